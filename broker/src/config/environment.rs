@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use millrace_metadata::config::broker_keys;
+use millrace_metadata::config::{broker_keys, why_no_effect};
 
-use super::kafka;
 use super::layers::{Origin, Values, similar};
 
 /// What variables of this program begin with.
@@ -45,7 +44,7 @@ pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: 
             continue;
         }
         let guess = name.trim_start_matches(PREFIX).to_ascii_lowercase().replace('_', ".");
-        if guess == "log.dirs" || kafka::reason(&guess).is_some() {
+        if guess == "log.dirs" || why_no_effect(&guess).is_some() {
             values.set(&guess, &value, place, Origin::Environment);
         } else {
             let hint = similar(&guess).map(|key| format!("; did you mean {}?", variable(&key))).unwrap_or_default();

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use millrace_metadata::config::{BrokerConfig, BrokerConfigErrors, ConfigError, broker_key, broker_keys};
+use millrace_metadata::config::{
+    BrokerConfig, BrokerConfigErrors, ConfigError, broker_key, broker_keys, why_no_effect,
+};
 
-use super::{kafka, path};
+use super::path;
 use crate::error::{StartError, chain};
 
 /// The kind of place a value comes from: each has its own way of spelling one, and its own slips.
@@ -96,7 +98,7 @@ impl Values {
     }
 
     fn set_foreign(&mut self, key: &str, value: &str, place: String, origin: Origin) {
-        if kafka::reason(key).is_some() {
+        if why_no_effect(key).is_some() {
             self.foreign.insert(key.to_owned(), Setting { value: value.to_owned(), place });
         } else if origin == Origin::Properties {
             // Kafka hands unknown keys to its plugins, and so do its files.

@@ -10,6 +10,7 @@ mod client_metrics;
 mod describe;
 mod group_keys;
 mod human;
+mod kafka_keys;
 mod key;
 mod layers;
 mod log_keys;
@@ -25,6 +26,7 @@ pub use describe::{
     describe_topic,
 };
 pub use group_keys::{GROUP_KEYS, group_key};
+pub use kafka_keys::why_no_effect;
 pub(crate) use key::list;
 pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update, Valid};
 pub use layers::{Candidate, DynamicConfigs, Layers, Source};

@@ -4,12 +4,15 @@ use millrace_types::{BrokerId, ErrorCode};
 
 use super::edit::{Configs, changed};
 use super::{Planned, client_metrics, duplicates, group_config, topic_config};
-use crate::command::{ConfigOperation, ConfigResource, ResourceChange, SetConfigs};
-use crate::config::{broker_key, topic_key};
+use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
+use crate::config::{broker_key, topic_key, why_no_effect};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::name::holds_state;
 use crate::outcome::{CommandResult, ItemError};
+
+/// The most bytes of reasons in one error. Older versions of the response allow strings of 32 KiB.
+const REASONS_MAX: usize = 8 << 10;
 
 pub(super) fn plan(image: &Image, request: SetConfigs) -> Planned {
     let twice = duplicates(request.resources.iter().map(|change| &change.resource));
@@ -74,6 +77,7 @@ fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> R
         let text = format!("Unexpected broker id {id}: no such broker is registered.");
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
+    refuse_keys_without_effect(operation)?;
     let configs = image.broker_configs();
     let none = Configs::new();
     let current = match id {
@@ -87,6 +91,25 @@ fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> R
     Ok((overrides != *current).then_some(Change::SetBrokerConfig { broker: id, overrides }))
 }
 
+/// Refuses Kafka's keys that do not exist here, all in one error. A file may have them, because the broker warns about them at its
+/// start. A response cannot carry a warning, so a success would claim an effect.
+fn refuse_keys_without_effect(operation: &ConfigOperation) -> Result<(), ItemError> {
+    let explain = |key: &String| Some(format!("{key} has no effect here: {}.", why_no_effect(key)?));
+    let reasons: Vec<String> = match operation {
+        ConfigOperation::Replace(values) => values.iter().filter_map(|(key, _)| explain(key)).collect(),
+        ConfigOperation::Incremental(steps) => {
+            let setting = steps.iter().filter(|(_, kind, _)| *kind != ConfigOperationKind::Delete);
+            setting.filter_map(|(key, ..)| explain(key)).collect()
+        }
+    };
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    let mut text = reasons.join(" ");
+    text.truncate(text.floor_char_boundary(REASONS_MAX));
+    Err(ItemError::new(ErrorCode::InvalidConfig, text))
+}
+
 /// Checks a value of the dynamic configuration of brokers. Like Kafka, it answers INVALID_REQUEST for an invalid one
 /// (KAFKA-13609).
 fn broker_value(key: &str, value: &str) -> Result<String, ItemError> {
@@ -94,7 +117,10 @@ fn broker_value(key: &str, value: &str) -> Result<String, ItemError> {
         return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown broker config name: {key}")));
     };
     if !row.is_dynamic() {
-        let text = format!("Cannot update these configs dynamically: Set({key})");
+        let text = format!(
+            "Cannot update these configs dynamically: Set({key}). The broker reads this key at its start: set it in the \
+             configuration file and restart the broker."
+        );
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
     let value = row.normalize(value).map_err(|error| ItemError::new(ErrorCode::InvalidRequest, error.to_string()))?;

@@ -156,10 +156,12 @@ fn broker_keys_are_checked() {
     let mut error = |key: &str, value: &str| {
         step(&mut cluster, ConfigResource::Broker(None), &[(key, Set, Some(value))]).unwrap_err()
     };
-    assert_eq!(
-        error("node.id", "5"),
-        (ErrorCode::InvalidRequest, "Cannot update these configs dynamically: Set(node.id)".to_owned())
-    );
+    for key in ["node.id", "num.network.threads"] {
+        let (code, text) = error(key, "5");
+        assert_eq!(code, ErrorCode::InvalidRequest);
+        assert!(text.starts_with(&format!("Cannot update these configs dynamically: Set({key})")), "{text}");
+        assert!(text.contains("restart the broker"), "{text}");
+    }
     assert_eq!(error("no.such.key", "5").0, ErrorCode::InvalidConfig);
     assert_eq!(error("log.retention.ms", "x").0, ErrorCode::InvalidRequest);
     assert_eq!(error("log.cleanup.policy", "compact").0, ErrorCode::InvalidRequest);
@@ -253,4 +255,17 @@ fn groups_have_a_configuration() {
     let gone = [("consumer.session.timeout.ms", Delete, None), ("share.auto.offset.reset", Delete, None)];
     assert_eq!(step(&mut cluster, group("g"), &gone), Ok(()));
     assert!(cluster.image.group_configs().is_empty());
+}
+
+#[test]
+fn broker_keys_without_effect_are_refused_with_their_reasons() {
+    let mut cluster = with_topic();
+    let keys = ["num.io.threads", "log.cleaner.threads", "leader.replication.throttled.rate"];
+    let (code, text) =
+        step(&mut cluster, ConfigResource::Broker(None), &keys.map(|key| (key, Set, Some("8")))).unwrap_err();
+    assert_eq!(code, ErrorCode::InvalidConfig);
+    for key in keys {
+        assert!(text.contains(key) && text.contains(crate::config::why_no_effect(key).unwrap()), "{text}");
+    }
+    assert_eq!(step(&mut cluster, ConfigResource::Broker(None), &keys.map(|key| (key, Delete, None))), Ok(()));
 }

@@ -1,0 +1,143 @@
+//! Kafka's broker keys that do not exist here, each with the reason. Files and requests get the same reason.
+
+use super::broker_key;
+
+const CONTROLLER: &str = "there is no controller: the brokers decide together";
+const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `peer.listener`";
+const REPLICATION: &str =
+    "replicas fetch by sessions of their own; replica.fetch.max.bytes and replica.lag.time.max.ms hold";
+const TRANSACTIONS: &str = "transactions are not served";
+const GROUPS: &str = "only classic consumer groups are served";
+const QUOTAS: &str = "there are no quotas";
+const CLASSES: &str = "there is no Java here to load a class";
+const METRICS: &str = "metrics are at /metrics of `admin.listener`";
+const THREADS: &str = "the threads are those of num.network.threads and storage.flush.threads";
+const SECURITY: &str = "no listener speaks SSL or SASL";
+const COMPACTION: &str = "topics are not compacted";
+const CHECKPOINTS: &str = "what a checkpoint says is in the write-ahead store at any time";
+const SOCKETS: &str = "the operating system chooses the sizes of sockets' buffers";
+const TIERED: &str = "there is no tiered storage";
+const REMOVED: &str = "Kafka has removed it";
+const ZOOKEEPER: &str = "there is no ZooKeeper";
+const THROTTLE: &str = "replica.catch.up.bytes.per.second limits the traffic to replicas that are far behind";
+const ONE_DIRECTORY: &str = "a broker has one data directory";
+
+/// Keys, or what keys begin with where a dot is last, and why they have no effect. The first that fits holds.
+const REASONS: &[(&str, &str)] = &[
+    ("add.partitions.to.txn.", TRANSACTIONS),
+    ("advertised.host.name", REMOVED),
+    ("advertised.port", REMOVED),
+    ("allow.everyone.if.no.acl.found", "there are no access control lists: every client may do everything"),
+    ("alter.config.policy.class.name", CLASSES),
+    ("alter.log.dirs.", ONE_DIRECTORY),
+    ("authorizer.class.name", "there are no access control lists: every client may do everything"),
+    ("background.threads", THREADS),
+    ("broker.heartbeat.interval.ms", CONTROLLER),
+    ("broker.id.generation.enable", ZOOKEEPER),
+    ("broker.session.timeout.ms", "peer.session.timeout.ms says how long another broker may be silent"),
+    ("client.quota.callback.class", CLASSES),
+    ("config.providers", "nothing fills in ${...} in a value"),
+    ("connection.failed.authentication.delay.ms", SECURITY),
+    ("connections.max.reauth.ms", SECURITY),
+    ("control.plane.listener.name", CONTROLLER),
+    ("controlled.shutdown.", "a broker that stops always hands over what it leads"),
+    ("controller.", CONTROLLER),
+    ("cordoned.log.dirs", ONE_DIRECTORY),
+    ("create.topic.policy.class.name", CLASSES),
+    ("delegation.token.", SECURITY),
+    ("delete.records.purgatory.purge.interval.requests", "waiting requests need no purge"),
+    ("early.start.listeners", "listeners open when the broker can serve"),
+    ("fetch.purgatory.purge.interval.requests", "waiting requests need no purge"),
+    ("follower.fetch.last.tiered.offset.enable", TIERED),
+    ("follower.replication.throttled.rate", THROTTLE),
+    ("group.consumer.", GROUPS),
+    ("group.coordinator.", GROUPS),
+    ("group.share.", GROUPS),
+    ("group.streams.", GROUPS),
+    ("host.name", REMOVED),
+    ("initial.broker.registration.timeout.ms", CONTROLLER),
+    ("inter.broker.listener.name", CLUSTER),
+    ("inter.broker.protocol.version", REMOVED),
+    ("kafka.metrics.", METRICS),
+    ("leader.imbalance.per.broker.percentage", "a preferred leader asks for each of its partitions"),
+    ("leader.replication.throttled.rate", THROTTLE),
+    ("listener.name.", SECURITY),
+    ("log.cleaner.", COMPACTION),
+    ("log.dir.failure.timeout.ms", ONE_DIRECTORY),
+    ("log.flush.offset.checkpoint.interval.ms", CHECKPOINTS),
+    ("log.flush.scheduler.interval.ms", "log.flush.interval.ms is kept to without it"),
+    ("log.flush.start.offset.checkpoint.interval.ms", CHECKPOINTS),
+    ("log.message.downconversion.enable", REMOVED),
+    ("log.message.format.version", REMOVED),
+    ("log.message.timestamp.difference.max.ms", REMOVED),
+    ("max.connection.creation.rate", QUOTAS),
+    ("max.connections.per.ip.overrides", "max.connections.per.ip holds for every address"),
+    ("metadata.", "the metadata are in the data directory and look after themselves"),
+    ("metric.reporters", METRICS),
+    ("metrics.", METRICS),
+    ("num.io.threads", THREADS),
+    ("num.recovery.threads.per.data.dir", "a start takes the threads it needs"),
+    ("num.replica.alter.log.dirs.threads", ONE_DIRECTORY),
+    ("offsets.commit.required.acks", REMOVED),
+    ("offsets.load.buffer.size", "a coordinator reads by offsets.topic.segment.bytes"),
+    ("offsets.topic.compression.codec", "__consumer_offsets is not compressed"),
+    ("port", REMOVED),
+    ("principal.builder.class", CLASSES),
+    ("process.roles", CONTROLLER),
+    ("producer.purgatory.purge.interval.requests", "waiting requests need no purge"),
+    ("queued.max.", "connection.max.in.flight.requests bounds what waits"),
+    ("quota.", QUOTAS),
+    ("remote.", TIERED),
+    ("replica.alter.log.dirs.io.max.bytes.per.second", ONE_DIRECTORY),
+    ("replica.fetch.", REPLICATION),
+    ("replica.high.watermark.checkpoint.interval.ms", CHECKPOINTS),
+    ("replica.socket.", REPLICATION),
+    ("replication.quota.", QUOTAS),
+    ("request.timeout.ms", REPLICATION),
+    ("reserved.broker.max.id", ZOOKEEPER),
+    ("sasl.", SECURITY),
+    ("security.inter.broker.protocol", CLUSTER),
+    ("security.providers", SECURITY),
+    ("share.", GROUPS),
+    ("socket.connection.setup.", CLUSTER),
+    ("socket.listen.backlog.size", "the operating system's limit holds (net.core.somaxconn)"),
+    ("socket.receive.buffer.bytes", SOCKETS),
+    ("socket.send.buffer.bytes", SOCKETS),
+    ("ssl.", SECURITY),
+    ("super.users", "there are no access control lists: every client may do everything"),
+    ("telemetry.max.bytes", "clients push no metrics to the broker"),
+    ("transaction.", TRANSACTIONS),
+    ("transactional.", TRANSACTIONS),
+    ("zookeeper.", ZOOKEEPER),
+];
+
+/// Why a key of Kafka's has no effect; `None` for a key that is none of Kafka's, or that works.
+#[must_use]
+pub fn why_no_effect(key: &str) -> Option<&'static str> {
+    if broker_key(key).is_some() {
+        return None;
+    }
+    let fits = |known: &str| if known.ends_with('.') { key.starts_with(known) } else { key == known };
+    REASONS.iter().find(|(known, _)| fits(known)).map(|(_, reason)| *reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Every key of a broker of Kafka 4.3, as its DescribeConfigs lists them.
+    const KEYS: &str = include_str!("kafka_keys.txt");
+
+    #[test]
+    fn every_key_of_kafkas_works_or_has_its_reason() {
+        let without: Vec<&str> = KEYS
+            .split_whitespace()
+            .filter(|key| broker_key(key).is_none() && why_no_effect(key).is_none() && *key != "log.dirs")
+            .collect();
+        assert!(without.is_empty(), "{without:?}");
+        assert!(KEYS.split_whitespace().count() > 300);
+        for (key, reason) in REASONS {
+            assert!(!reason.ends_with('.') && broker_key(key).is_none(), "{key}");
+        }
+    }
+}
