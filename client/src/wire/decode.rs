@@ -5,6 +5,7 @@ use kafka_protocol::messages::{ApiKey, ResponseHeader, ResponseKind};
 use kafka_protocol::protocol::Decodable;
 use millrace_protocol::lengths;
 
+use super::apis::decode_body;
 use crate::error::{ClientError, Result};
 
 /// Decodes the response to a request of `api` with `version`. `frame` is the whole frame without its length.
@@ -21,5 +22,5 @@ pub(crate) fn decode_response(api: ApiKey, name: &'static str, version: i16, mut
         version
     };
     lengths::check_response(api as i16, version, &frame).map_err(|error| failed(&error))?;
-    ResponseKind::decode(api, &mut frame, version).map_err(|error| failed(&error))
+    decode_body(api, &mut frame, version).map_err(|error| failed(&error))
 }

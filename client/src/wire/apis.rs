@@ -1,0 +1,62 @@
+//! The APIs that this client uses. The codec's own dispatch would link the code of all Kafka APIs into every program.
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
+use kafka_protocol::protocol::{Decodable, Encodable};
+
+const UNUSED: &str = "this client does not use the API";
+
+macro_rules! apis {
+    ($($api:ident),* $(,)?) => {
+        /// Returns the API of a request and its name for error messages, or `None` for requests that this client never sends.
+        pub(crate) fn api_of(request: &RequestKind) -> Option<(ApiKey, &'static str)> {
+            match request {
+                $(RequestKind::$api(_) => Some((ApiKey::$api, stringify!($api))),)*
+                _ => None,
+            }
+        }
+
+        pub(super) fn encode_body(request: &RequestKind, out: &mut BytesMut, version: i16) -> Result<(), String> {
+            let encoded = match request {
+                $(RequestKind::$api(body) => body.encode(out, version),)*
+                _ => return Err(UNUSED.to_owned()),
+            };
+            encoded.map_err(|error| error.to_string())
+        }
+
+        pub(super) fn decode_body(api: ApiKey, body: &mut Bytes, version: i16) -> Result<ResponseKind, String> {
+            let decoded = match api {
+                $(ApiKey::$api => Decodable::decode(body, version).map(ResponseKind::$api),)*
+                _ => return Err(UNUSED.to_owned()),
+            };
+            decoded.map_err(|error| error.to_string())
+        }
+    };
+}
+
+apis!(
+    Produce,
+    Fetch,
+    ListOffsets,
+    Metadata,
+    OffsetCommit,
+    OffsetFetch,
+    FindCoordinator,
+    JoinGroup,
+    Heartbeat,
+    LeaveGroup,
+    SyncGroup,
+    DescribeGroups,
+    ListGroups,
+    ApiVersions,
+    CreateTopics,
+    DeleteTopics,
+    DeleteRecords,
+    InitProducerId,
+    OffsetForLeaderEpoch,
+    DescribeConfigs,
+    IncrementalAlterConfigs,
+    CreatePartitions,
+    DeleteGroups,
+    OffsetDelete
+);
