@@ -12,8 +12,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const RESERVE_MAX: u64 = 512;
 /// The most descriptors that are kept for segment files, with any number of clients.
 const FILES_MAX: u64 = 1_024;
-/// Descriptors of a client connection: its own, and a second one to close it when its arbiter hangs.
-const PER_CONNECTION: u64 = 2;
+/// The most accepted connections that wait for their arbiter.
+const WAITING_MAX: u64 = 1_024;
 
 /// The division of this process's descriptors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub(crate) struct Shares {
     pub(crate) clients: usize,
     /// The most connections of the HTTP interface.
     pub(crate) http: usize,
+    /// The most accepted connections that wait for their arbiter. Each has a second descriptor until then.
+    pub(crate) waiting: usize,
     /// Descriptors for client connections and segment files together.
     common: u64,
 }
@@ -33,14 +35,15 @@ impl Shares {
     }
 
     fn of(limit: u64) -> Self {
-        let (reserve, files) = ((limit / 4).min(RESERVE_MAX), (limit / 4).min(FILES_MAX));
-        let common = limit - reserve;
-        Self { clients: count((common - files) / PER_CONNECTION), http: count(reserve / 2), common }
+        let (reserve, files) = ((limit / 4).min(RESERVE_MAX), (limit / 8).min(FILES_MAX));
+        let waiting = (limit / 32).min(WAITING_MAX);
+        let common = limit - reserve - waiting;
+        Self { clients: count(common - files), http: count(reserve / 2), waiting: count(waiting), common }
     }
 
     /// Returns how many segment files may be open with this number of client connections.
     pub(crate) fn files(self, connections: usize) -> usize {
-        count(self.common.saturating_sub((connections as u64).saturating_mul(PER_CONNECTION)))
+        count(self.common.saturating_sub(connections as u64))
     }
 
     /// Logs, once, that connections are refused because the process has too few descriptors.
@@ -79,10 +82,10 @@ mod tests {
     #[test]
     fn connections_leave_room_for_files_and_http() {
         let few = Shares::of(1_024);
-        assert_eq!((few.clients, few.http), (256, 128));
-        assert_eq!((few.files(0), few.files(256)), (768, 256));
+        assert_eq!((few.clients, few.http), (608, 128));
+        assert_eq!((few.files(0), few.files(608)), (736, 128));
         let many = Shares::of(1 << 20);
-        assert_eq!((many.clients, many.http, many.files(many.clients)), (523_520, 256, 1_024));
+        assert_eq!((many.clients, many.http, many.files(many.clients)), (1_046_016, 256, 1_024));
         assert_eq!((Shares::of(0).clients, Shares::of(0).files(9)), (1, 1));
     }
 

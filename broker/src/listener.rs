@@ -20,6 +20,9 @@ const BACKLOG: u32 = 1_024;
 /// How long to wait after a failed accept, usually because the process has no descriptor left.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// How long to wait while too many accepted connections wait for their arbiters. The kernel queues further ones.
+const CROWDED_PAUSE: Duration = Duration::from_millis(1);
+
 /// A bound listener.
 #[derive(Debug)]
 pub(crate) struct Listener {
@@ -80,6 +83,9 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 
 async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>) {
     loop {
+        while shared.hang_ups.waiting() >= shared.descriptors.waiting && !shared.leaves_clients() {
+            tokio::time::sleep(CROWDED_PAUSE).await;
+        }
         match listener.accept().await {
             // The broker hangs, and the client should use another one.
             Ok((_, peer)) if shared.leaves_clients() => tracing::debug!(%peer, "closed a connection: the broker hangs"),

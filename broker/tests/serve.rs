@@ -318,11 +318,11 @@ fn few_descriptors_serve_many_partitions_and_leave_the_admin_interface_reachable
             assert_eq!(client.produce("many", partition, &["value"]), Ok(offset), "partition {partition}");
         }
     }
-    // A quarter of the descriptors is kept for files, a quarter is the reserve, and a connection uses two.
-    let _others: Vec<Client> = (0..100).map(|_| broker.connect()).collect();
+    // More than half of the descriptors serve connections.
+    let _others: Vec<Client> = (0..200).map(|_| broker.connect()).collect();
     until("every place is taken", || {
         let (_, metrics) = broker.http("GET", "/metrics", "");
-        metrics.contains("millrace_connections 64\n").then_some(())
+        metrics.contains("millrace_connections 152\n").then_some(())
     });
     assert_eq!(broker.http("GET", "/health/live", "").0, 200);
     assert_eq!(client.produce("many", 0, &["value"]), Ok(2));

@@ -157,6 +157,11 @@ impl Arrival {
         Self { all, connection, arrived: 0 }
     }
 
+    /// Lets other threads close the connection through its own socket, which frees its second descriptor.
+    pub(super) fn share_socket(&self, stream: Arc<tokio::net::TcpStream>) {
+        self.all.hang_ups.share(self.connection, stream);
+    }
+
     /// Whether the connection may be read, with these numbers of received and missing bytes of its request.
     pub(crate) fn may_read(&mut self, arrived: usize, missing: usize, now: impl FnOnce() -> Instant) -> bool {
         if arrived < SMALL || !self.all.is_full() {

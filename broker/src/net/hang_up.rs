@@ -1,18 +1,42 @@
 //! Closes client connections from a thread that does not serve them, when their arbiters hang. Otherwise each client would wait
 //! for the time-out of its request before it contacts another broker.
+//!
+//! A connection has a second descriptor only while it waits for its arbiter. Then the arbiter shares its own socket.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
+use socket2::SockRef;
+
+/// The means to close one connection.
+#[derive(Debug)]
+enum Handle {
+    /// A second descriptor.
+    Waiting(TcpStream),
+    /// The arbiter's socket.
+    Served(Arc<tokio::net::TcpStream>),
+}
+
+impl Handle {
+    fn shut_down(&self) {
+        // An error means that the connection has already ended.
+        let _ended = match self {
+            Self::Waiting(stream) => stream.shutdown(Shutdown::Both),
+            Self::Served(stream) => SockRef::from(&**stream).shutdown(Shutdown::Both),
+        };
+    }
+}
 
 /// A second handle for each connection, by number.
 #[derive(Debug, Default)]
 pub(crate) struct HangUps {
-    streams: Mutex<BTreeMap<u64, TcpStream>>,
+    streams: Mutex<BTreeMap<u64, Handle>>,
+    /// The number of [`Handle::Waiting`].
+    waiting: AtomicUsize,
     last: AtomicU64,
 }
 
@@ -24,23 +48,40 @@ impl HangUps {
     pub(crate) fn add(self: &Arc<Self>, stream: &TcpStream) -> io::Result<HangUp> {
         let second = stream.try_clone()?;
         let number = self.last.fetch_add(1, Ordering::Relaxed);
-        self.streams.lock().insert(number, second);
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        self.streams.lock().insert(number, Handle::Waiting(second));
         Ok(HangUp { all: Arc::clone(self), number })
+    }
+
+    /// Replaces the second descriptor of a connection with the socket of its arbiter.
+    pub(super) fn share(&self, number: u64, stream: Arc<tokio::net::TcpStream>) {
+        let old = self.streams.lock().get_mut(&number).map(|handle| std::mem::replace(handle, Handle::Served(stream)));
+        self.release(old);
+    }
+
+    /// Returns the number of connections that wait for their arbiter.
+    pub(crate) fn waiting(&self) -> usize {
+        self.waiting.load(Ordering::Relaxed)
+    }
+
+    fn release(&self, handle: Option<Handle>) {
+        if let Some(Handle::Waiting(second)) = handle {
+            drop(second);
+            self.waiting.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     /// Closes one connection, if it is still open.
     pub(super) fn hang_up(&self, number: u64) {
         if let Some(stream) = self.streams.lock().get(&number) {
-            // An error means that the connection has already ended.
-            let _ended = stream.shutdown(Shutdown::Both);
+            stream.shut_down();
         }
     }
 
     /// Closes every connection. Their arbiters notice it as soon as they run again.
     pub(crate) fn hang_up_all(&self) {
         for stream in self.streams.lock().values() {
-            // An error means that the connection has already ended.
-            let _ended = stream.shutdown(Shutdown::Both);
+            stream.shut_down();
         }
     }
 }
@@ -62,7 +103,8 @@ impl HangUp {
 impl Drop for HangUp {
     fn drop(&mut self) {
         // The descriptor is closed after the lock is released.
-        let _second = self.all.streams.lock().remove(&self.number);
+        let handle = self.all.streams.lock().remove(&self.number);
+        self.all.release(handle);
     }
 }
 
@@ -93,5 +135,23 @@ mod tests {
         assert!(second.read(&mut [0]).is_err(), "the other connection stays open");
         drop(hang_up);
         assert!(all.streams.lock().is_empty());
+        assert_eq!(all.waiting(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_served_connection_is_closed_without_a_second_descriptor() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
+        let mut client = TcpStream::connect(listener.local_addr().expect("an address")).expect("connected");
+        client.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
+        let (served, _) = listener.accept().expect("accepted");
+        served.set_nonblocking(true).expect("set");
+        let all = Arc::<HangUps>::default();
+        let hang_up = all.add(&served).expect("taken");
+        assert_eq!(all.waiting(), 1);
+        let served = Arc::new(tokio::net::TcpStream::from_std(served).expect("registered"));
+        all.share(hang_up.number(), Arc::clone(&served));
+        assert_eq!(all.waiting(), 0);
+        all.hang_up_all();
+        assert_eq!(client.read(&mut [0]).expect("the end"), 0);
     }
 }

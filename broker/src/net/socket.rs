@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use millrace_node::wire::Frame;
@@ -46,7 +47,7 @@ pub(crate) enum Incoming {
 /// A client's socket.
 #[derive(Debug)]
 pub(crate) struct Socket {
-    stream: TcpStream,
+    stream: Arc<TcpStream>,
     reader: RefCell<FrameReader>,
     arrival: RefCell<Arrival>,
     clock: Clock,
@@ -69,6 +70,8 @@ pub(crate) struct Socket {
 impl Socket {
     /// A socket that rejects frames above `max_frame` bytes, and counts large ones by `arrival`.
     pub(crate) fn new(stream: TcpStream, max_frame: usize, arrival: Arrival, clock: Clock) -> Rc<Self> {
+        let stream = Arc::new(stream);
+        arrival.share_socket(Arc::clone(&stream));
         Rc::new(Self {
             stream,
             reader: RefCell::new(FrameReader::new(max_frame)),
