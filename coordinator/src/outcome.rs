@@ -1,5 +1,7 @@
 //! The result of a request or a timer: records and replies for the host.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::response::GroupResponse;
@@ -28,6 +30,8 @@ pub struct Outcome {
     pub records: Vec<Record>,
     /// The responses, each with the token of its request.
     pub replies: Vec<(u64, GroupResponse)>,
+    /// The groups whose record was too large to append, each with its size in bytes. The host logs them.
+    pub oversized: Vec<(Arc<str>, usize)>,
 }
 
 impl Outcome {

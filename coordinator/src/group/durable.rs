@@ -28,7 +28,9 @@ impl Group {
             members: self.members.values().map(|member| member.to_value(protocol)).collect(),
         };
         let key = group_key(&self.id);
-        if key.len() + value.encoded_len() > work.config.max_record_bytes {
+        let bytes = key.len() + value.encoded_len();
+        if bytes > work.config.max_record_bytes {
+            work.out.oversized.push((Arc::clone(&self.id), bytes));
             return false;
         }
         let value = value.encode();

@@ -125,6 +125,14 @@ impl Serve {
 
     /// Queues an outcome's records and holds its replies until they are committed.
     pub(super) fn take(&mut self, outcome: Outcome, out: &mut Vec<GroupEffect>) {
+        for (group, bytes) in outcome.oversized {
+            tracing::warn!(
+                group = &*group,
+                needed_bytes = bytes + FRAME_BYTES,
+                "a group cannot finish its rebalance: its members and assignments exceed max.message.bytes of \
+                 __consumer_offsets. Raise that setting"
+            );
+        }
         self.enqueue(outcome.records);
         for (token, response) in outcome.replies {
             match self.waiting.remove(&token) {
