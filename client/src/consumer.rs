@@ -11,14 +11,14 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::config::ConsumerConfig;
-use crate::core::Random;
 use crate::core::admin::LookupKey;
 use crate::core::call::CallId;
 use crate::core::cluster::Goal;
 use crate::core::consumer::{ConsumerCore, ConsumerEvent, Polled, Rebalance};
+use crate::core::{Machine, Random};
 use crate::error::{ClientError, Result};
 use crate::finding::PATIENCE;
-use crate::model::{ConsumerRecord, FoundOffset, OffsetAndMetadata, OffsetSpec, TopicPartition};
+use crate::model::{ConsumerRecord, FoundOffset, OffsetAndMetadata, OffsetSpec, PartitionDescription, TopicPartition};
 use crate::net::{Front, Host, seed};
 
 /// Upper bound for waits, since the runtime's clock overflows with [`Duration::MAX`].
@@ -190,6 +190,18 @@ impl Consumer {
     #[must_use]
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.host.peek(|front, _| front.core.assignment())
+    }
+
+    /// Returns the partitions of a topic from the cached metadata, without waiting. The list is empty while the topic is unknown. The
+    /// call adds the topic to the cache, which is refreshed every `metadata_max_age`.
+    #[must_use]
+    pub fn known_partitions(&self, topic: &str) -> Vec<PartitionDescription> {
+        self.host.with(|front, now| {
+            let metadata = &mut front.core.cluster().metadata;
+            metadata.want(now.instant, &Arc::from(topic));
+            let partitions = metadata.topic(topic).into_iter().flat_map(|topic| &topic.partitions);
+            partitions.zip(0..).map(|(partition, number)| partition.describe(number)).collect()
+        })
     }
 
     /// Returns the next records, in the order of their offsets in each partition, or an empty list after `timeout`. The call also

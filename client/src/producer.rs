@@ -277,14 +277,7 @@ impl Producer {
                 changed.await;
                 continue;
             };
-            let described = partitions.into_iter().zip(0..).map(|(partition, number)| PartitionDescription {
-                partition: number,
-                leader: partition.leader,
-                leader_epoch: partition.leader_epoch,
-                replicas: partition.replicas,
-                in_sync: partition.in_sync,
-            });
-            return Ok(described.collect());
+            return Ok(partitions.iter().zip(0..).map(|(partition, number)| partition.describe(number)).collect());
         }
     }
 

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::RequestId;
 use crate::error::ClientError;
-use crate::model::TopicPartition;
+use crate::model::{PartitionDescription, TopicPartition};
 use crate::wire::text;
 
 /// Time without use after which a producer removes a topic from the cache (`metadata.max.idle.ms`).
@@ -44,6 +44,18 @@ pub(crate) struct Partition {
     pub(crate) in_sync: Vec<i32>,
     /// The last known leader, or -1 for none.
     pub(crate) last_leader: i32,
+}
+
+impl Partition {
+    pub(crate) fn describe(&self, number: i32) -> PartitionDescription {
+        PartitionDescription {
+            partition: number,
+            leader: self.leader,
+            leader_epoch: self.leader_epoch,
+            replicas: self.replicas.clone(),
+            in_sync: self.in_sync.clone(),
+        }
+    }
 }
 
 /// A topic, as of the last response.

@@ -130,6 +130,10 @@ impl ConsumerCore {
             if reader.retry_at > now {
                 continue;
             }
+            // A lookup ends only when all its partitions have an answer, so this one would delay the others.
+            if reader.paused && self.cluster.metadata.leader(&partition.topic, partition.partition).is_none() {
+                continue;
+            }
             if reader.unread && spec == OffsetSpec::Latest {
                 match self.topics_seen.is_newer(partition) {
                     None => continue,
