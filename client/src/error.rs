@@ -194,6 +194,16 @@ pub enum ClientError {
         /// Ids of the brokers with its replicas.
         replicas: Arc<[i32]>,
     },
+    /// The address that a broker advertises leads to another cluster than the bootstrap addresses. The client does not use it.
+    #[error("{address} leads to another cluster: its id is {found}, not {expected}")]
+    OtherCluster {
+        /// The advertised address.
+        address: Arc<str>,
+        /// Id of the cluster at the bootstrap addresses.
+        expected: Arc<str>,
+        /// Id of the cluster at the advertised address.
+        found: Arc<str>,
+    },
 }
 
 impl ClientError {
@@ -205,6 +215,8 @@ impl ClientError {
             Self::NotDelivered { cause, .. } => cause.is_retriable(),
             Self::Timeout { .. } | Self::Disconnected { .. } | Self::NoBroker { .. } | Self::BufferFull => true,
             Self::Corrupt { .. } | Self::AdvertisedUnreachable { .. } | Self::NoLeader { .. } => true,
+            // The cluster may have been created again, which the next metadata shows.
+            Self::OtherCluster { .. } => true,
             Self::NotKafka { .. }
             | Self::UnsupportedVersion { .. }
             | Self::Protocol { .. }

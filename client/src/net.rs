@@ -101,6 +101,7 @@ pub(crate) fn seed() -> u64 {
 impl<F: Front> Host<F> {
     /// Starts the host in the running tokio runtime.
     pub(crate) fn start(mut front: F, config: &ClientConfig) -> Arc<Self> {
+        front.machine().cluster().check_cluster_id();
         let counts_writes = front.machine().counts_writes();
         let inner = Inner { front, connections: BTreeMap::new(), deadline: Instant::NEVER, closed: false };
         let host = Arc::new(Self {

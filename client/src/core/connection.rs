@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestKind, ResponseKind};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, MetadataRequest, RequestKind, ResponseKind};
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::{ErrorCode, Instant};
 
@@ -23,6 +23,8 @@ enum State {
     Opening,
     /// An ApiVersions request was sent.
     Negotiating,
+    /// A Metadata request for the cluster id was sent.
+    Identifying(ApiVersions),
     /// Requests may be sent.
     Ready(ApiVersions),
 }
@@ -48,7 +50,7 @@ const REBALANCE_WAIT: Duration = Duration::from_secs(3);
 pub(crate) enum Arrival {
     /// The connection is ready.
     Ready,
-    /// Send these bytes, to continue the negotiation with another version.
+    /// Send these bytes, to continue the negotiation with another version or with the cluster id.
     Renegotiate(Bytes),
     /// The response to a request.
     Answer(RequestId, Box<Result<ResponseKind>>),
@@ -59,6 +61,8 @@ pub(crate) enum Arrival {
 pub(crate) struct Connection {
     /// `host:port`, for error messages.
     pub(crate) address: Arc<str>,
+    /// The cluster id that the broker must report before the connection is ready.
+    pub(crate) expected_cluster: Option<Arc<str>>,
     client_id: StrBytes,
     state: State,
     in_flight: VecDeque<InFlight>,
@@ -78,6 +82,7 @@ impl Connection {
     pub(crate) fn new(now: Instant, address: Arc<str>, client_id: StrBytes, setup: Duration) -> Self {
         Self {
             address,
+            expected_cluster: None,
             client_id,
             state: State::Opening,
             in_flight: VecDeque::new(),
@@ -119,6 +124,11 @@ impl Connection {
     /// Whether the socket is connected, but the broker has not responded yet.
     pub(crate) fn is_negotiating(&self) -> bool {
         matches!(self.state, State::Negotiating)
+    }
+
+    /// Whether the host is still connecting.
+    pub(crate) fn is_opening(&self) -> bool {
+        matches!(self.state, State::Opening)
     }
 
     pub(crate) fn in_flight(&self) -> usize {
@@ -202,6 +212,7 @@ impl Connection {
         match (expected.request, body) {
             (Some(request), body) => Ok(Arrival::Answer(request, Box::new(body))),
             (None, Ok(ResponseKind::ApiVersions(versions))) => self.negotiated(now, expected.version, &versions),
+            (None, Ok(ResponseKind::Metadata(metadata))) => self.identified(metadata.cluster_id.as_deref()),
             (None, Ok(_)) => Err(ClientError::protocol("ApiVersions", "a response to another request")),
             (None, Err(error)) => Err(error),
         }
@@ -215,12 +226,35 @@ impl Connection {
     ) -> Result<Arrival> {
         match ErrorCode::from_code(versions.error_code) {
             ErrorCode::None => {
-                self.state = State::Ready(ApiVersions::read(versions));
+                let versions = ApiVersions::read(versions);
+                if self.expected_cluster.is_some()
+                    && let Some(version) = versions.choose(ApiKey::Metadata, i16::MAX)
+                {
+                    self.state = State::Identifying(versions);
+                    let request = RequestKind::Metadata(MetadataRequest::default().with_topics(Some(Vec::new())));
+                    return self.encode(now, request, version, None, self.setup_deadline).map(Arrival::Renegotiate);
+                }
+                self.state = State::Ready(versions);
                 Ok(Arrival::Ready)
             }
             ErrorCode::UnsupportedVersion if requested > 0 => Ok(Arrival::Renegotiate(self.request_versions(now, 0)?)),
             code => Err(ClientError::broker("ApiVersions", code)),
         }
+    }
+
+    /// Makes the connection ready, unless the broker reports another cluster. A broker need not report any.
+    fn identified(&mut self, found: Option<&str>) -> Result<Arrival> {
+        if let (Some(expected), Some(found)) = (&self.expected_cluster, found)
+            && !found.is_empty()
+            && found != &**expected
+        {
+            let (address, expected) = (Arc::clone(&self.address), Arc::clone(expected));
+            return Err(ClientError::OtherCluster { address, expected, found: Arc::from(found) });
+        }
+        if let State::Identifying(versions) = &mut self.state {
+            self.state = State::Ready(std::mem::take(versions));
+        }
+        Ok(Arrival::Ready)
     }
 
     /// Removes and returns the requests that get no response, because the connection has ended.

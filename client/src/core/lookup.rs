@@ -289,8 +289,8 @@ impl Lookup {
                 Ask::EpochEnd(_) => "OffsetForLeaderEpoch",
                 Ask::Delete(_) => "DeleteRecords",
             };
-            let leaderless = cluster.metadata.leaderless(&partition.topic, partition.partition);
-            let cause = cluster.trouble().or(leaderless).or(item.last_error);
+            let leader_error = cluster.leader_error(&partition.topic, partition.partition);
+            let cause = cluster.trouble().or(leader_error).or(item.last_error);
             self.told.insert(partition, Err(ClientError::timeout(what, cause)));
         }
     }

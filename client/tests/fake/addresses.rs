@@ -147,14 +147,17 @@ async fn one_correct_address_is_enough() {
 async fn the_client_waits_for_a_broker_that_is_starting() {
     within(async {
         let (socket, address) = unused_port();
+        let second = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let producer = async {
-            let config = ProducerConfig::new(&address.to_string());
+            let config = ProducerConfig::new(&format!("{address},{}", second.local_addr().unwrap()));
             let producer = Producer::connect_within(config, Duration::from_secs(20)).await.unwrap();
             producer.send(ProducerRecord::to("t").value("v")).await.unwrap().await.unwrap();
         };
         let start = async {
-            // The time that the broker needs for its start.
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            // The client tries its addresses in turn. So the broker's address has refused it between these two connections.
+            for _ in 0..2 {
+                drop(second.accept().await.unwrap());
+            }
             Broker::serve_at(socket.listen(16).unwrap(), address.port())
         };
         let (broker, ()) = tokio::join!(start, producer);
@@ -172,4 +175,42 @@ async fn the_caller_sets_the_time_limit() {
         Producer::connect_lazy(config).expect("it connects later");
     })
     .await;
+}
+
+#[tokio::test]
+async fn an_advertised_address_of_another_cluster_is_reported_and_gets_no_record() {
+    within(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let other = Broker::serve_at(listener, port);
+        let broker = Broker::serve_at(TcpListener::bind("127.0.0.1:0").await.unwrap(), port);
+        let mut config = ProducerConfig::new(&broker.bootstrap());
+        (config.client.request_timeout, config.delivery_timeout) = (Duration::from_secs(2), Duration::from_secs(3));
+        let lazy = Producer::connect_lazy(config).unwrap();
+        let delivery = lazy.send(ProducerRecord::to("t").value("v")).await.unwrap();
+        for error in errors(&broker.bootstrap()).await.into_iter().chain([delivery.await.unwrap_err()]) {
+            assert!(error.to_string().contains(&format!("{port} leads to another cluster")), "{error}");
+        }
+        assert_eq!(other.records("t"), 0);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_client_follows_a_cluster_that_was_created_again() {
+    // With the name, the advertised address is not a bootstrap address, so the client checks it.
+    for host in ["127.0.0.1", "localhost"] {
+        within(async {
+            let broker = Broker::start().await;
+            let mut config = ProducerConfig::new(&broker.bootstrap().replace("127.0.0.1", host));
+            config.idempotence = false;
+            let producer = Producer::connect(config).await.unwrap();
+            for _ in 0..2 {
+                producer.send(ProducerRecord::to("t").value("v")).await.unwrap().await.unwrap();
+                assert_eq!(broker.records("t"), 1);
+                broker.wipe();
+            }
+        })
+        .await;
+    }
 }

@@ -49,6 +49,8 @@ struct State {
     logs: BTreeMap<(String, i32), Partition>,
     committed: BTreeMap<(String, i32), i64>,
     generation: i32,
+    /// How often the broker was wiped.
+    wipes: u32,
 }
 
 /// The broker.
@@ -95,6 +97,16 @@ impl Broker {
         format!("127.0.0.1:{}", self.port)
     }
 
+    /// Drops all data and takes a new cluster id. Each open connection is closed at its next request.
+    pub fn wipe(&self) {
+        let mut state = self.state.lock().expect("not poisoned");
+        *state = State { wipes: state.wipes + 1, ..State::default() };
+    }
+
+    fn cluster_id(&self) -> String {
+        format!("{}-{}", self.port, self.state.lock().expect("not poisoned").wipes)
+    }
+
     /// Returns the number of records in a topic.
     pub fn records(&self, topic: &str) -> i64 {
         let state = self.state.lock().expect("not poisoned");
@@ -102,10 +114,11 @@ impl Broker {
     }
 
     async fn serve(self: Arc<Self>, mut stream: TcpStream) {
+        let cluster_id = self.cluster_id();
         loop {
             let Ok(length) = stream.read_i32().await else { return };
             let mut frame = BytesMut::zeroed(length as usize);
-            if stream.read_exact(&mut frame).await.is_err() {
+            if stream.read_exact(&mut frame).await.is_err() || cluster_id != self.cluster_id() {
                 return;
             }
             let Some(response) = self.handle(frame.freeze()).await else { return };
@@ -177,6 +190,7 @@ impl Broker {
             .with_host(StrBytes::from_static_str("127.0.0.1"))
             .with_port(i32::from(self.advertised));
         m::MetadataResponse::default()
+            .with_cluster_id(Some(StrBytes::from_string(self.cluster_id())))
             .with_brokers(vec![broker])
             .with_topics(request.topics.unwrap_or_default().into_iter().map(topic).collect())
     }

@@ -75,6 +75,9 @@ impl Link {
     /// Records the end of a connection. `is_mute` tells that it had no response. Such an error does not replace an earlier one that
     /// names the protocol at the address.
     pub(super) fn failed(&mut self, reason: &ClientError, is_mute: bool) {
+        if matches!(reason, ClientError::OtherCluster { .. }) && self.error.as_ref() != Some(reason) {
+            tracing::warn!(%reason, "a broker is not used: check its advertised address");
+        }
         self.mute = is_mute;
         if !is_mute || !matches!(self.error, Some(ClientError::NotKafka { .. })) {
             self.error = Some(reason.clone());
@@ -113,7 +116,8 @@ impl Cluster {
         let id = ConnectionId(self.next_id);
         link.connection = Some(id);
         let address = Arc::from(format!("{host}:{port}"));
-        let connection = Connection::new(now, address, self.client_id.clone(), self.config.connect_timeout);
+        let mut connection = Connection::new(now, address, self.client_id.clone(), self.config.connect_timeout);
+        connection.expected_cluster = self.expected_cluster(&host, port);
         self.connections.insert(id, (key, connection));
         self.outputs.push_back(NetOutput::Open { connection: id, host, port });
     }

@@ -42,6 +42,7 @@ pub struct Cluster {
     pub(super) stopped: bool,
     pub(super) doubt: Doubt,
     pub(super) reach: Reach,
+    pub(super) checks_cluster_id: bool,
 }
 
 impl Cluster {
@@ -70,6 +71,7 @@ impl Cluster {
             stopped: false,
             doubt: Doubt::default(),
             reach: Reach::default(),
+            checks_cluster_id: false,
         }
     }
 

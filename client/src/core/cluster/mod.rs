@@ -6,6 +6,7 @@
 
 mod coordinators;
 mod doubt;
+mod identity;
 mod link;
 mod machine;
 pub(crate) mod metadata;

@@ -187,7 +187,7 @@ impl Cluster {
     /// Returns the error for a connection that is not ready, although nothing has failed.
     pub(super) fn no_answer(&self, key: LinkKey, connection: &Connection) -> ClientError {
         let is_name = self.address(key).is_some_and(|(host, _)| host.parse::<IpAddr>().is_err());
-        let reason = if connection.is_negotiating() {
+        let reason = if !connection.is_opening() {
             "it accepts the connection, but does not respond"
         } else if is_name {
             "no response: the name is slow to resolve, the host is down, or a firewall drops the packets"

@@ -100,7 +100,8 @@ impl ConsumerCore {
             return Err(ClientError::State { reason: "unsubscribe before partitions are assigned" });
         }
         self.selection = Selection::Partitions;
-        self.readers.retain(|partition, _| partitions.contains(partition));
+        let kept: BTreeSet<&TopicPartition> = partitions.iter().collect();
+        self.readers.retain(|partition, _| kept.contains(partition));
         for partition in partitions {
             self.readers.entry(partition.clone()).or_insert_with(|| Reader::new(Stage::Committed));
         }
@@ -301,8 +302,8 @@ impl ConsumerCore {
 
     /// The reason why a partition cannot be read, if the cluster client knows one.
     pub(crate) fn obstacle(&self, partition: &TopicPartition) -> Option<ClientError> {
-        let leaderless = self.cluster.metadata.leaderless(&partition.topic, partition.partition);
-        self.cluster.trouble().or(leaderless)
+        let leader_error = self.cluster.leader_error(&partition.topic, partition.partition);
+        self.cluster.trouble().or(leader_error)
     }
 
     fn reader(&mut self, partition: &TopicPartition) -> Result<&mut Reader> {

@@ -324,9 +324,9 @@ impl ProducerCore {
                 // The subtraction cannot underflow, because a batch was created before that time.
                 let before = Instant::from_micros(now.as_micros().saturating_sub(timeout.as_micros() as u64));
                 let late = queue.expire(before);
-                let leaderless = self.cluster.metadata.leaderless(&self.accumulator.topic(place), place.1);
+                let leader_error = self.cluster.leader_error(&self.accumulator.topic(place), place.1);
                 for mut batch in late {
-                    let cause = self.cluster.trouble().or_else(|| leaderless.clone());
+                    let cause = self.cluster.trouble().or_else(|| leader_error.clone());
                     let cause = cause.or_else(|| batch.last_error.take()).or_else(|| self.cluster_error());
                     self.give_up(batch, ClientError::timeout("delivery", cause));
                 }

@@ -1,0 +1,34 @@
+//! Keeps the client away from advertised addresses that lead to another cluster.
+//!
+//! The bootstrap addresses define the cluster, so they are never checked. If the cluster is created again with a new id, the
+//! connections to all other addresses fail. The client then falls back to a bootstrap address, and learns the new id there.
+
+use std::sync::Arc;
+
+use super::Cluster;
+use super::link::LinkKey;
+use crate::error::ClientError;
+
+impl Cluster {
+    /// Makes each new connection to an advertised address request the cluster id first. A host needs this if its network can have
+    /// more than one cluster.
+    pub fn check_cluster_id(&mut self) {
+        self.checks_cluster_id = true;
+    }
+
+    /// Returns the cluster id that the broker at this address must report, if it has to be checked.
+    pub(super) fn expected_cluster(&self, host: &str, port: u16) -> Option<Arc<str>> {
+        let id = self.metadata.cluster_id.as_ref().filter(|id| self.checks_cluster_id && !id.is_empty())?;
+        let mut bootstrap = (0..self.config.bootstrap.len()).filter_map(|at| self.address(LinkKey::Bootstrap(at)));
+        (!bootstrap.any(|known| (&*known.0, known.1) == (host, port))).then(|| Arc::clone(id))
+    }
+
+    /// Returns an error if the partition has no leader, or if the leader's address leads to another cluster.
+    pub(crate) fn leader_error(&self, topic: &Arc<str>, partition: i32) -> Option<ClientError> {
+        let Some((leader, _)) = self.metadata.leader(topic, partition) else {
+            return self.metadata.leaderless(topic, partition);
+        };
+        let error = self.links.get(&LinkKey::Data(leader))?.error.clone();
+        error.filter(|error| matches!(error, ClientError::OtherCluster { .. }))
+    }
+}
