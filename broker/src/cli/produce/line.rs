@@ -5,14 +5,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_client::{Header, ProducerRecord};
 
-use super::ProduceArgs;
+use super::{ProduceArgs, document};
 use crate::cli::escape::unescape;
 
 /// How lines become records.
 pub(super) struct Form {
     topic: Arc<str>,
     partition: Option<i32>,
+    timestamp: Option<i64>,
     headers: Vec<Header>,
+    is_json: bool,
     /// Between key and value, if lines have keys.
     separator: Option<Vec<u8>>,
     /// The key or value that stands for none.
@@ -29,6 +31,8 @@ impl Form {
         Self {
             topic: args.topic.as_str().into(),
             partition: args.partition,
+            timestamp: args.timestamp,
+            is_json: args.json_input,
             headers: args.headers.iter().map(header).collect(),
             separator: args.key_separator.as_deref().map(unescape).filter(|separator| !separator.is_empty()),
             null: args.null.as_deref().map(|text| text.as_bytes().to_vec()),
@@ -39,7 +43,7 @@ impl Form {
     /// The record of a line with its end; none where the line is empty and empty lines are not wanted.
     ///
     /// # Errors
-    /// The line has no key.
+    /// The line has no key, or is not the JSON of a record.
     pub(super) fn record(&self, line: &Bytes) -> Result<Option<ProducerRecord>, String> {
         let text = line.strip_suffix(b"\n").unwrap_or(line);
         // As Windows ends its lines.
@@ -49,6 +53,10 @@ impl Form {
         }
         let mut record = ProducerRecord::to(Arc::clone(&self.topic));
         (record.partition, record.headers) = (self.partition, self.headers.clone());
+        record.timestamp = self.timestamp;
+        if self.is_json {
+            return document::read(text, record).map(Some).map_err(|reason| format!("{reason} in {}", shortened(text)));
+        }
         let Some(separator) = &self.separator else {
             record.value = self.value(line.slice_ref(text));
             return Ok(Some(record));
