@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use millrace_client::{Admin, ClientConfig, ClientError, OtherProtocol, TopicPartition};
+use millrace_client::{Admin, ClientConfig, ClientError, OtherProtocol, PartitionDescription, TopicPartition};
 use millrace_types::ErrorCode;
 
 use super::CliResult;
@@ -19,6 +19,10 @@ pub(super) const EXIT_UNREACHABLE: u8 = 3;
 pub(super) const EXIT_MISSING: u8 = 4;
 /// Exit code for what the cluster refused for any other reason.
 pub(super) const EXIT_REFUSED: u8 = 5;
+
+/// The advice for a partition without a leader.
+pub(super) const NO_LEADER: &str =
+    "A majority of its replicas has to run: start their brokers. `millrace topic describe TOPIC` shows where they are.";
 
 /// How long a command may take that is told nothing else.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -169,14 +173,11 @@ fn advice(error: &ClientError) -> (u8, &'static str) {
             (EXIT_UNREACHABLE, "Name a listener without TLS with --bootstrap: these commands speak to no other.")
         }
         ClientError::NotKafka { .. } => (EXIT_UNREACHABLE, "Name a broker's address with --bootstrap."),
-        ClientError::AdvertisedUnreachable { .. } => (
+        ClientError::AdvertisedUnreachable { .. } | ClientError::OtherCluster { .. } => (
             EXIT_UNREACHABLE,
             "Set the brokers' advertised addresses to ones that this machine reaches: `millrace serve --advertise`.",
         ),
-        ClientError::NoLeader { .. } => (
-            EXIT_UNREACHABLE,
-            "A majority of its replicas has to run: start their brokers. `millrace topic describe TOPIC` shows where they are.",
-        ),
+        ClientError::NoLeader { .. } => (EXIT_UNREACHABLE, NO_LEADER),
         ClientError::Timeout { cause: Some(cause), .. } | ClientError::NotDelivered { cause, .. } => advice(cause),
         ClientError::Timeout { cause: None, .. } => (
             EXIT_UNREACHABLE,
@@ -296,11 +297,24 @@ pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
 /// # Errors
 /// The topic, or one of the partitions, does not exist.
 pub(super) async fn partitions_of(admin: &Admin, topic: &str, only: &[i32]) -> Result<Vec<TopicPartition>, CliError> {
+    let described = describe_partitions(admin, topic, only).await?;
+    Ok(described.iter().map(|one| TopicPartition::new(topic, one.partition)).collect())
+}
+
+/// Like [`partitions_of`], with leaders and replicas.
+///
+/// # Errors
+/// The topic, or one of the partitions, does not exist.
+pub(super) async fn describe_partitions(
+    admin: &Admin,
+    topic: &str,
+    only: &[i32],
+) -> Result<Vec<PartitionDescription>, CliError> {
     let described = explain(admin, Kind::Topic, admin.describe_topics(&[topic]).await?).await.into_iter().next();
     let (_, described) = described.ok_or_else(|| CliError::missing(format!("there is no topic {topic}")))?;
     let described = described?;
-    let known: BTreeMap<i32, TopicPartition> =
-        described.partitions.iter().map(|p| (p.partition, TopicPartition::new(topic, p.partition))).collect();
+    let known: BTreeMap<i32, PartitionDescription> =
+        described.partitions.into_iter().map(|p| (p.partition, p)).collect();
     if only.is_empty() {
         return Ok(known.into_values().collect());
     }

@@ -1,6 +1,7 @@
 //! `millrace consume`: the records of a topic on standard output.
 
 mod format;
+mod partitions;
 mod run;
 mod start;
 

@@ -1,6 +1,6 @@
 //! One run of `millrace consume`: polls, prints, and at its end commits exactly what was printed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,13 +8,17 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millrace_client::{
-    Assignor, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, RebalanceListener, TopicPartition,
+    Assignor, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, OffsetSpec, RebalanceListener,
+    TopicPartition,
 };
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::ConsumeArgs;
 use super::format::document;
+use super::partitions::{Changes, Partitions};
 use super::start::{Range, Start, ends, some};
-use crate::cli::connect::{CliError, EXIT_REFUSED, partitions_of};
+use crate::cli::connect::{CliError, EXIT_REFUSED, EXIT_UNREACHABLE, NO_LEADER, describe_partitions};
 use crate::cli::printer::{self, Printer};
 use crate::cli::progress::Progress;
 
@@ -32,6 +36,12 @@ const JOIN_MAX: Duration = Duration::from_secs(60);
 
 /// Polls between two looks whether this member's partitions are done while others' are not.
 const POLLS: u64 = 64;
+
+/// The greatest age of the metadata, which shows new partitions.
+const METADATA_AGE: Duration = Duration::from_secs(2);
+
+/// How long `--exit-at-end` waits for the first leader of a partition without `--timeout`: as long as for an unreachable cluster.
+const LEADER_WAIT: Duration = Duration::from_millis(2500);
 
 const NOT_COMMITTED: &str = "what was printed is not committed, and the group will read it again";
 
@@ -51,15 +61,26 @@ pub(super) struct Run<'a> {
     progress: Progress,
     polls: u64,
     silence: Duration,
+    partitions: Partitions,
+    started: Instant,
+    /// The time of the next look at the metadata, counted from `started`.
+    next_look: Duration,
 }
 
 /// Remembers the first assignment, which may be none.
 #[derive(Default)]
-struct Joined(AtomicBool);
+struct Joined {
+    is_assigned: AtomicBool,
+    /// Partitions that are paused until they have a leader, so that they do not delay the others.
+    postponed: Mutex<BTreeSet<TopicPartition>>,
+}
 
 impl RebalanceListener for Joined {
-    fn assigned<'a>(&'a self, _: &'a Consumer, _: &'a [TopicPartition]) -> BoxFuture<'a, ()> {
-        self.0.store(true, Ordering::Relaxed);
+    fn assigned<'a>(&'a self, consumer: &'a Consumer, partitions: &'a [TopicPartition]) -> BoxFuture<'a, ()> {
+        self.is_assigned.store(true, Ordering::Relaxed);
+        let postponed = self.postponed.lock();
+        let paused: Vec<TopicPartition> = partitions.iter().filter(|one| postponed.contains(one)).cloned().collect();
+        let _already_lost = consumer.pause(&paused);
         Box::pin(std::future::ready(()))
     }
 
@@ -76,7 +97,7 @@ impl<'a> Run<'a> {
     /// Finds the partitions and where to begin in them.
     pub(super) async fn start(args: &'a ConsumeArgs) -> Result<Self, CliError> {
         let admin = args.connect.admin().await?;
-        let partitions = partitions_of(&admin, &args.topic, &args.partition).await?;
+        let described = describe_partitions(&admin, &args.topic, &args.partition).await?;
         admin.close().await;
         let mut run = Self {
             args,
@@ -90,41 +111,106 @@ impl<'a> Run<'a> {
             progress: Progress::new(std::io::stderr().is_terminal() && !std::io::stdout().is_terminal(), None),
             polls: 0,
             silence: Duration::ZERO,
+            partitions: Partitions::new(args, &described),
+            started: Instant::now(),
+            next_look: Duration::ZERO,
         };
+        let all = described.iter().map(|one| TopicPartition::new(args.topic.as_str(), one.partition));
+        let (postponed, led): (Vec<_>, Vec<_>) = all.partition(|one| run.partitions.is_postponed(one.partition));
+        // The end of a partition is unknown until it has a leader.
+        run.unread = args.exit_at_end.then(|| postponed.iter().map(|one| (one.partition, i64::MAX)).collect());
+        run.begin(led, postponed.is_empty()).await?;
         if args.group.is_some() {
-            if args.exit_at_end {
-                let ends = ends(&run.consumer, &partitions).await?;
-                run.unread = Some(ends.into_iter().map(|(partition, end)| (partition.partition, end)).collect());
-            }
+            run.joined.postponed.lock().extend(postponed);
             let joined: Arc<dyn RebalanceListener> = Arc::clone(&run.joined) as _;
             run.consumer.subscribe_with(&[&args.topic], joined)?;
-        } else {
-            run.assign(partitions).await?;
         }
         Ok(run)
     }
 
-    async fn assign(&mut self, mut partitions: Vec<TopicPartition>) -> Result<(), CliError> {
+    /// Begins to read partitions that have a leader. `are_all` tells that there are no others.
+    async fn begin(&mut self, partitions: Vec<TopicPartition>, are_all: bool) -> Result<(), CliError> {
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        if self.args.group.is_some() {
+            return self.begin_in_group(partitions).await;
+        }
         let start = match self.args.offset {
-            None if !self.args.exit_at_end => {
-                // The consumer begins where `offset_reset` says.
-                return Ok(self.consumer.assign(&partitions)?);
-            }
+            // The consumer begins where `offset_reset` says.
+            None if !self.args.exit_at_end => return self.assign(&partitions),
             None => Start::Beginning,
             Some(start) => start,
         };
-        let Range { from, ends } = Range::find(&self.consumer, start, &partitions).await?;
-        let offset = |partition: &TopicPartition| from.get(partition).copied().unwrap_or(0);
-        if self.args.exit_at_end {
-            partitions.retain(|partition| ends.get(partition).is_some_and(|end| offset(partition) < *end));
-            let end = |partition: &TopicPartition| ends.get(partition).copied().unwrap_or(0);
-            self.unread = Some(partitions.iter().map(|p| (p.partition, end(p))).collect());
+        let Range { mut from, ends } = Range::find(&self.consumer, start, &partitions, are_all).await?;
+        if let Some(unread) = &mut self.unread {
+            for (partition, end) in ends {
+                if from.get(&partition).is_some_and(|offset| *offset < end) {
+                    unread.insert(partition.partition, end);
+                } else {
+                    unread.remove(&partition.partition);
+                    from.remove(&partition);
+                }
+            }
         }
-        self.consumer.assign(&partitions)?;
+        self.assign(&from.keys().cloned().collect::<Vec<_>>())?;
         if start == Start::Beginning {
             return Ok(());
         }
-        partitions.iter().try_for_each(|partition| Ok(self.consumer.seek(partition, offset(partition))?))
+        from.iter().try_for_each(|(partition, offset)| Ok(self.consumer.seek(partition, *offset)?))
+    }
+
+    async fn begin_in_group(&mut self, partitions: Vec<TopicPartition>) -> Result<(), CliError> {
+        if let Some(unread) = &mut self.unread {
+            let ends = ends(&self.consumer, &partitions).await?;
+            unread.extend(ends.into_iter().map(|(partition, end)| (partition.partition, end)));
+        }
+        let led = BTreeSet::from_iter(partitions);
+        self.joined.postponed.lock().retain(|partition| !led.contains(partition));
+        let mut own = self.consumer.assignment();
+        own.retain(|partition| led.contains(partition));
+        Ok(self.consumer.resume(&own)?)
+    }
+
+    /// Adds partitions to the assignment.
+    fn assign(&self, partitions: &[TopicPartition]) -> Result<(), CliError> {
+        Ok(self.consumer.assign(&[&self.consumer.assignment(), partitions].concat())?)
+    }
+
+    /// Begins to read partitions that are new or have got a leader, and reports those without one.
+    async fn follow_metadata(&mut self) -> Result<(), CliError> {
+        let now = self.started.elapsed();
+        if now < self.next_look {
+            return Ok(());
+        }
+        self.next_look = now + POLL;
+        let Changes { added, led, overdue } =
+            self.partitions.update(now, &self.consumer.known_partitions(&self.args.topic));
+        if !overdue.is_empty() {
+            crate::cli::complain(&format!("waiting: {}", self.partitions.explain(&overdue)));
+        }
+        if !added.is_empty() {
+            self.assign(&added)?;
+            // All their records were written after the start of the command.
+            added.iter().try_for_each(|partition| self.consumer.seek_to(partition, OffsetSpec::Earliest))?;
+        }
+        self.begin(led, false).await?;
+        if now < self.args.connect.patience().unwrap_or(LEADER_WAIT) { Ok(()) } else { self.give_up_leaderless() }
+    }
+
+    /// Fails if the only unread partitions have had no leader since the start.
+    fn give_up_leaderless(&self) -> Result<(), CliError> {
+        let Some(unread) = &self.unread else { return Ok(()) };
+        let own: Vec<i32> = if self.args.group.is_some() {
+            self.consumer.assignment().iter().map(|one| one.partition).filter(|one| unread.contains_key(one)).collect()
+        } else {
+            unread.keys().copied().collect()
+        };
+        if own.is_empty() || !own.iter().all(|number| self.partitions.is_postponed(*number)) {
+            return Ok(());
+        }
+        let text = format!("not all records were read: {}\n  {NO_LEADER}", self.partitions.explain(&own));
+        Err(CliError::with_code(EXIT_UNREACHABLE, text))
     }
 
     /// Prints until one of the ends that were asked for. What was polled and not printed is known when this is given up.
@@ -134,10 +220,13 @@ impl<'a> Run<'a> {
             self.polls += 1;
             if records.is_empty() {
                 self.silence += POLL;
-                self.look_around()?;
             } else {
                 self.silence = Duration::ZERO;
                 self.print(records).await?;
+            }
+            self.follow_metadata().await?;
+            if self.silence > Duration::ZERO {
+                self.look_around()?;
             }
             if self.polls.is_multiple_of(POLLS) || self.silence > Duration::ZERO {
                 self.leave_to_others();
@@ -188,7 +277,7 @@ impl<'a> Run<'a> {
         if printer::is_closed() {
             return Err(CliError::with_code(0, "nobody reads any more"));
         }
-        let waits = self.args.group.is_some() && !self.joined.0.load(Ordering::Relaxed);
+        let waits = self.args.group.is_some() && !self.joined.is_assigned.load(Ordering::Relaxed);
         if waits && self.silence == JOIN_NOTICE {
             crate::cli::complain(
                 "waiting for partitions: the group gives up members that are gone only when their session ends",
@@ -221,7 +310,7 @@ impl<'a> Run<'a> {
     fn leave_to_others(&mut self) {
         let Some(unread) = self.unread.as_mut().filter(|_| self.args.group.is_some()) else { return };
         let own = self.consumer.assignment();
-        if self.joined.0.load(Ordering::Relaxed) && !own.iter().any(|p| unread.contains_key(&p.partition)) {
+        if self.joined.is_assigned.load(Ordering::Relaxed) && !own.iter().any(|p| unread.contains_key(&p.partition)) {
             unread.clear();
         }
     }
@@ -259,6 +348,9 @@ fn config(args: &ConsumeArgs) -> ConsumerConfig {
     let mut config = ConsumerConfig::new(&args.connect.bootstrap);
     config.client = args.connect.client();
     config.fetch_max_wait = config.fetch_max_wait.min(config.client.request_timeout / 2);
+    if !args.exit_at_end {
+        config.client.metadata_max_age = METADATA_AGE;
+    }
     config.group_id.clone_from(&args.group);
     config.assignors = vec![Assignor::Range, Assignor::CooperativeSticky];
     config.allow_auto_create_topics = false;

@@ -62,7 +62,7 @@ pub(super) struct Range {
 }
 
 impl Range {
-    /// Asks the leaders.
+    /// Asks the leaders. `are_all` tells that the command reads no other partitions.
     ///
     /// # Errors
     /// They did not answer, or no partition has come to the offset that was asked for.
@@ -70,6 +70,7 @@ impl Range {
         consumer: &Consumer,
         start: Start,
         partitions: &[TopicPartition],
+        are_all: bool,
     ) -> Result<Self, CliError> {
         let firsts = offsets(consumer, partitions, OffsetSpec::Earliest).await?;
         let ends = offsets(consumer, partitions, OffsetSpec::Latest).await?;
@@ -77,7 +78,7 @@ impl Range {
             Start::Beginning => firsts,
             Start::End => ends.clone(),
             Start::Last(count) => last(count, &firsts, &ends),
-            Start::At(offset) => at(offset, &firsts, &ends)?,
+            Start::At(offset) => at(offset, &firsts, &ends, are_all)?,
             Start::Time(time) => {
                 let mut found = offsets(consumer, partitions, OffsetSpec::Timestamp(time)).await?;
                 for (partition, offset) in found.iter_mut().filter(|(_, offset)| **offset < 0) {
@@ -111,14 +112,14 @@ fn last(count: i64, firsts: &Offsets, ends: &Offsets) -> Offsets {
 }
 
 /// The offset in each partition. Where records before it were deleted, or it is not reached yet, a person is told.
-fn at(offset: i64, firsts: &Offsets, ends: &Offsets) -> Result<Offsets, CliError> {
+fn at(offset: i64, firsts: &Offsets, ends: &Offsets, are_all: bool) -> Result<Offsets, CliError> {
     let first = |partition| firsts.get(partition).copied().unwrap_or(0);
     let outside: Vec<String> = ends
         .iter()
         .filter(|(partition, end)| offset < first(partition) || offset > **end)
         .map(|(partition, end)| format!("{partition} has offsets {} to {end}", first(partition)))
         .collect();
-    if ends.values().all(|end| offset > *end) {
+    if are_all && ends.values().all(|end| offset > *end) {
         return Err(CliError::new(format!("offset {offset} is beyond the end: {}", some(&outside))));
     }
     if !outside.is_empty() {
@@ -169,10 +170,10 @@ mod tests {
     #[test]
     fn an_offset_outside_the_log_is_refused_or_the_nearest_taken() {
         let (firsts, ends) = (offsets(&[0, 4]), offsets(&[5, 9]));
-        assert_eq!(at(7, &firsts, &ends).expect("in one"), offsets(&[5, 7]));
-        assert_eq!(at(2, &firsts, &ends).expect("in one"), offsets(&[2, 4]));
-        assert_eq!(at(9, &firsts, &ends).expect("the next record"), offsets(&[5, 9]));
-        let error = at(10, &firsts, &ends).expect_err("nowhere").to_string();
+        assert_eq!(at(7, &firsts, &ends, true).expect("in one"), offsets(&[5, 7]));
+        assert_eq!(at(2, &firsts, &ends, true).expect("in one"), offsets(&[2, 4]));
+        assert_eq!(at(9, &firsts, &ends, true).expect("the next record"), offsets(&[5, 9]));
+        let error = at(10, &firsts, &ends, true).expect_err("nowhere").to_string();
         assert_eq!(error, "offset 10 is beyond the end: t-0 has offsets 0 to 5, t-1 has offsets 4 to 9");
     }
 
