@@ -9,6 +9,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
+use common::cluster::{Cluster, SharedTopic};
 use common::{Broker, program, signal, until, wait};
 use rustix::process::Signal;
 use tempfile::{TempDir, tempdir};
@@ -303,4 +304,91 @@ fn brokers_are_listed_with_their_addresses() {
     assert_eq!(cells[1..], [&address, "-", "yes", "3", "3"], "{list}");
     let document: serde_json::Value = serde_json::from_slice(&shell.printed("broker list --json")).expect("JSON");
     assert_eq!((&document["reachable"], &document["leaders"]), (&true.into(), &3.into()), "{document}");
+}
+
+#[test]
+fn consume_reads_partitions_that_are_added_later() {
+    let shell = Shell::new(1, &[]);
+    shell.produce("produce t", b"old\n");
+    let readers = ["-b", "-o -1", "-b -g g"].map(|flags| {
+        let mut child = shell.spawn(&format!("consume t -n 3 {flags}"));
+        let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines().map(|line| line.expect("text"));
+        assert_eq!(lines.next().as_deref(), Some("old"));
+        (child, lines)
+    });
+    shell.printed("topic alter t --partitions 2");
+    shell.produce("produce t -p 1", b"a\nb\n");
+    for (child, lines) in readers {
+        let (status, errors) = end(child);
+        assert!(status.success(), "{errors}");
+        assert_eq!(lines.collect::<Vec<_>>(), ["a", "b"]);
+    }
+}
+
+#[test]
+fn consume_names_a_partition_without_a_leader_and_prints_the_others() {
+    let mut cluster = Cluster::start(
+        3,
+        &[SharedTopic { name: "all", partitions: 1, configs: &[] }],
+        &["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"],
+    );
+    cluster.create(1, &SharedTopic { name: "t", partitions: 3, configs: &[] }, 1);
+    let leaders = [0, 1, 2].map(|partition| cluster.leader("t", partition, None));
+    for (partition, leader) in (0..).zip(leaders) {
+        until("a record", || cluster.broker(leader).connect().produce("t", partition, &["v"]).ok());
+    }
+    let bootstrap = cluster.broker(leaders[0]).address;
+    let consume = |flags: &str| {
+        let line = format!("consume t -e -f %p --bootstrap {bootstrap} {flags}");
+        program().args(line.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs")
+    };
+    let outcome = |child: Child| {
+        let mut output = child.wait_with_output().expect("it ends");
+        output.stdout.sort_unstable();
+        let text = |bytes| String::from_utf8(bytes).expect("text");
+        (output.status.code(), text(output.stdout), text(output.stderr))
+    };
+    // The first group creates the topic of the offsets, while all brokers run.
+    assert_eq!(outcome(consume("-g first")).1, "012");
+    cluster.kill(leaders[2]);
+    until("no leader", || cluster.leader_by(leaders[0], "t", 2).is_none().then_some(()));
+    let mut patient = ["--timeout 60", "--timeout 60 -g patient"].map(consume);
+    for (child, expected) in ["-b", "-o -1", "-g g", "-p 2"].map(consume).into_iter().zip(["01", "01", "01", ""]) {
+        let (code, printed, errors) = outcome(child);
+        assert_eq!((code, printed.as_str()), (Some(3), expected), "{errors}");
+        assert!(errors.contains("not all records were read: t-2 has no leader"), "{errors}");
+    }
+    for child in &mut patient {
+        let notice =
+            BufReader::new(child.stderr.as_mut().expect("piped")).lines().next().expect("a line").expect("text");
+        assert!(notice.contains("waiting: t-2 has no leader"), "{notice}");
+    }
+    cluster.restart(leaders[2]);
+    for (code, printed, errors) in patient.map(outcome) {
+        assert_eq!((code, printed.as_str()), (Some(0), "012"), "{errors}");
+    }
+}
+
+#[test]
+fn produce_sets_timestamps_and_reads_the_json_of_consume() {
+    let shell = Shell::new(2, &[("retention.ms", "-1")]);
+    shell.produce("produce t -p 1 -k : -Z -H h=1 --timestamp 2023-11-14T22:13:20.123Z", b"a:\xFF\n\xFE:\n");
+    shell.produce("produce t --json-input", br#"{"partition":1,"timestamp":5,"value":"x\ny"}"#);
+    assert_eq!(shell.printed("consume t -e -f %T,"), b"1700000000123,1700000000123,5,");
+    let documents = shell.printed("consume t -e --json");
+    let copy = Shell::new(2, &[("retention.ms", "-1")]);
+    copy.produce("produce t --json-input", &documents);
+    assert_eq!(copy.printed("consume t -e --json"), documents);
+    copy.produce("produce t --json-input -p 0 --timestamp 1600000000", &documents);
+    assert_eq!(copy.printed("consume t -e -p 0 -n 1 -f %T"), b"1600000000000");
+}
+
+#[test]
+fn the_log_names_a_group_that_exceeds_max_message_bytes() {
+    let shell = Shell::new(1, &[]);
+    shell.printed("consume t -g small -e");
+    shell.printed("topic alter __consumer_offsets --config max.message.bytes=200");
+    until("a refusal", || (!shell.run("consume t -g readers -e", b"").status.success()).then_some(()));
+    let line = shell.broker.logged("exceed max.message.bytes");
+    assert!(line.contains("readers") && line.contains("needed_bytes"), "{line}");
 }

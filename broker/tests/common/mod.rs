@@ -53,6 +53,11 @@ impl Broker {
         started.unwrap_or_else(|starting| starting.give_up())
     }
 
+    /// Waits for a log line that contains `text`, and returns it.
+    pub fn logged(&self, text: &str) -> String {
+        until(text, || self.log.lock().expect("no panic").iter().find(|line| line.contains(text)).cloned())
+    }
+
     /// Checks that the broker runs, has logged no error or panic, and has never used more than `limit` bytes of memory.
     pub fn is_sound(&mut self, limit: u64) {
         assert!(self.is_running(), "the broker has ended");
