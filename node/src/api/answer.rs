@@ -9,7 +9,7 @@ use kafka_protocol::protocol::Encodable;
 
 use super::{Context, Outbox, Resume, Step};
 use crate::connection_state::ConnectionState;
-use crate::responses::Question;
+use crate::responses::{Asked, Question};
 use crate::wire::{self, Frame, WireError};
 
 /// Partitions, or items of a similar size, from which on a response is built on a worker thread. A smaller response takes a
@@ -82,14 +82,42 @@ impl Context<'_> {
         if size < LARGE {
             return wire::encode_body(&make(self), version).map(Answered::Ready);
         }
-        let origin = self.connection.origin.clone();
-        let question = Question { api: api as i16, version, listener: origin.listener.clone(), request: request() };
+        let question = self.question(api, request());
         let asked = self.shared.responses.ask(self.directory.generation());
         if let Some(body) = self.shared.responses.find(&question, asked) {
             return Ok(Answered::Ready(body));
         }
+        Ok(self.build(asked, source, move || (question, make)))
+    }
+
+    /// Like [`Context::answer`] from the directory, for a request that is large itself. `prepare` returns its canonical form and the
+    /// function that builds the response. Both run on a worker thread.
+    pub(super) fn answer_large_request<R: Encodable, M: FnOnce(&Context<'_>) -> R>(
+        &self,
+        api: ApiKey,
+        prepare: impl FnOnce() -> (Bytes, M) + Send + 'static,
+    ) -> Answered {
+        let question = self.question(api, Bytes::new());
+        self.build(self.shared.responses.ask(self.directory.generation()), Source::Directory, move || {
+            let (request, make) = prepare();
+            (Question { request, ..question }, make)
+        })
+    }
+
+    fn question(&self, api: ApiKey, request: Bytes) -> Question {
+        Question { api: api as i16, version: self.version, listener: self.connection.origin.listener.clone(), request }
+    }
+
+    fn build<R: Encodable, M: FnOnce(&Context<'_>) -> R>(
+        &self,
+        asked: Asked,
+        source: Source,
+        prepare: impl FnOnce() -> (Question, M) + Send + 'static,
+    ) -> Answered {
+        let (version, origin) = (self.version, self.connection.origin.clone());
         let (shared, now, id) = (self.shared.clone(), self.now, self.connection.id);
-        Ok(Answered::Build(BuildJob(Box::new(move || {
+        Answered::Build(BuildJob(Box::new(move || {
+            let (question, make) = prepare();
             let generation = || (source == Source::Directory).then(|| shared.directory.generation());
             shared.responses.find_or_build(&question, asked, generation, || {
                 let cx = Context {
@@ -104,6 +132,6 @@ impl Context<'_> {
                 };
                 wire::encode_body(&make(&cx), version)
             })
-        }))))
+        })))
     }
 }

@@ -12,6 +12,7 @@ use millrace_types::TopicId;
 
 use self::auto_create::Creating;
 use self::response::{Item, Options};
+use super::answer::LARGE;
 use super::elections::{self, Question};
 use super::groups::distinct;
 use super::{Api, Context, Step};
@@ -63,16 +64,21 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         return response::answer(cx, Some(refused), options).map(Step::from);
     }
     if by_id {
-        let items = distinct(topics.iter().map(|topic| topic.topic_id));
+        let items = distinct_if_few(topics.iter().map(|topic| topic.topic_id).collect());
         let items = items.into_iter().map(|id| Item::Id(TopicId(id))).collect();
         return response::answer(cx, Some(items), options).map(Step::from);
     }
-    let names = distinct(topics.into_iter().filter_map(|topic| topic.name.map(|name| name.0)));
+    let names = distinct_if_few(topics.into_iter().filter_map(|topic| topic.name.map(|name| name.0)).collect());
     let may_create = cx.settings.auto_create_topics && request.allow_auto_topic_creation;
     match Creating::begin(cx, &names, may_create, options) {
         Some(creating) => Ok(Step::Wait(Box::new(creating))),
         None => response::answer(cx, Some(names.into_iter().map(Item::Name).collect()), options).map(Step::from),
     }
+}
+
+/// Removes the duplicates of a short list. For a long list, [`response::answer`] does that on a worker thread.
+fn distinct_if_few<T: Ord + Clone>(values: Vec<T>) -> Vec<T> {
+    if values.len() < LARGE { distinct(values) } else { values }
 }
 
 /// The error for a topic of an invalid request.

@@ -9,6 +9,7 @@ use millrace_metadata::{
 use millrace_types::{ErrorCode, Instant};
 
 use super::response::{self, Item, Options};
+use crate::api::groups::distinct;
 use crate::api::{Context, Resume, Waiting, metadata_call};
 use crate::call::{Answer, Call};
 use crate::deadline;
@@ -37,7 +38,7 @@ impl Creating {
         let image = cx.directory.image();
         let creatable =
             |name: &&StrBytes| image.topic(name).is_none() && check_topic_name(name).is_ok() && !is_reserved(name);
-        let missing: Vec<&StrBytes> = names.iter().filter(creatable).collect();
+        let missing: Vec<&StrBytes> = distinct(names.iter().filter(creatable));
         let (internal, ordinary): (Vec<&StrBytes>, Vec<&StrBytes>) =
             missing.into_iter().partition(|name| is_internal(name));
         let mut calls = BTreeMap::new();

@@ -91,6 +91,13 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
             move |cx| all(cx, options),
         );
     };
+    if items.len() >= LARGE {
+        return Ok(cx.answer_large_request(ApiKey::Metadata, move || {
+            items.sort_unstable_by(|a, b| a.key().cmp(&b.key()));
+            items.dedup_by(|a, b| a.key() == b.key());
+            (question(Some(&items), options), move |cx: &Context<'_>| of(cx, items, options))
+        }));
+    }
     let size = items.len() + items.iter().map(|item| item.partitions(&image)).sum::<usize>();
     if size >= LARGE {
         // Clients of one application ask for the same topics, each in an order of its own.

@@ -253,3 +253,19 @@ fn a_large_response_tells_each_change_at_once() {
     let error = world.request(client, 12, &all).topics[0].partitions[7].error_code;
     assert_eq!(error, ErrorCode::LeaderNotAvailable.code(), "a leader that is silent is not named");
 }
+
+#[test]
+fn a_long_list_of_topics_is_sorted_on_a_worker_thread() {
+    let mut world = World::new(1);
+    for name in ["a", "b"] {
+        world.topic(name, 1, &[]);
+    }
+    let client = world.connect();
+    world.hold = true;
+    world.send(client, 12, 7, &request(&["b", "a"].repeat(LARGE)));
+    assert!(world.receive::<MetadataRequest>(client, 12).is_none(), "the arbiter has not compared the names");
+    world.hold = false;
+    world.run();
+    let (_, response) = world.receive::<MetadataRequest>(client, 12).expect("an answer");
+    assert_eq!(shown(&response), [(Some("a"), 0), (Some("b"), 0)]);
+}
