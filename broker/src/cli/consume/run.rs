@@ -12,7 +12,6 @@ use millrace_client::{
     TopicPartition,
 };
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use super::ConsumeArgs;
 use super::format::document;
@@ -21,6 +20,7 @@ use super::start::{Range, Start, ends, some};
 use crate::cli::connect::{CliError, EXIT_REFUSED, EXIT_UNREACHABLE, NO_LEADER, describe_partitions};
 use crate::cli::printer::{self, Printer};
 use crate::cli::progress::Progress;
+use crate::clock::Clock;
 
 /// How long a poll waits for records.
 const POLL: Duration = Duration::from_millis(250);
@@ -62,8 +62,8 @@ pub(super) struct Run<'a> {
     polls: u64,
     silence: Duration,
     partitions: Partitions,
-    started: Instant,
-    /// The time of the next look at the metadata, counted from `started`.
+    clock: Clock,
+    /// The time of the next look at the metadata, counted from the start of `clock`.
     next_look: Duration,
 }
 
@@ -112,7 +112,7 @@ impl<'a> Run<'a> {
             polls: 0,
             silence: Duration::ZERO,
             partitions: Partitions::new(args, &described),
-            started: Instant::now(),
+            clock: Clock::start(),
             next_look: Duration::ZERO,
         };
         let all = described.iter().map(|one| TopicPartition::new(args.topic.as_str(), one.partition));
@@ -179,7 +179,7 @@ impl<'a> Run<'a> {
 
     /// Begins to read partitions that are new or have got a leader, and reports those without one.
     async fn follow_metadata(&mut self) -> Result<(), CliError> {
-        let now = self.started.elapsed();
+        let now = Duration::from_micros(self.clock.instant().as_micros());
         if now < self.next_look {
             return Ok(());
         }
