@@ -1,46 +1,46 @@
-//! Chance: the one source of randomness of a run, split so that one part's draws do not shift another's.
+//! The only source of randomness in a run.
 
 use millrace_client::core::Random;
 
-/// A seeded source of chance.
+/// A seeded random number generator.
 #[derive(Debug, Clone)]
 pub struct Dice(Random);
 
 impl Dice {
-    /// The source of `seed`.
+    /// Creates the generator for `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Random::new(seed))
     }
 
-    /// A source of its own, so that more draws in one part of a run leave the others as they were.
+    /// Returns an independent generator, so that extra draws in one part of a run do not affect the other parts.
     #[must_use]
     pub fn split(&mut self) -> Self {
         Self::new(self.number())
     }
 
-    /// Any number.
+    /// Draws any `u64`.
     pub fn number(&mut self) -> u64 {
         self.0.number()
     }
 
-    /// A number below `bound`; 0 for a bound of 0.
+    /// Draws a number below `bound`. Returns 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         let product = u128::from(self.number()) * u128::from(bound);
         u64::try_from(product >> 64).unwrap_or(0)
     }
 
-    /// A number from `low` to `high`, both included; the larger of `low` and `high` never below `low`.
+    /// Draws a number in `low..=high`. Returns `low` if `high` is smaller.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// Whether a chance of `percent` in a hundred came true.
+    /// Returns `true` with a probability of `percent` percent.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// One of `choices`, which are not empty.
+    /// Draws one of `choices`, which must not be empty.
     pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         let at = usize::try_from(self.below(choices.len() as u64)).unwrap_or(0);
         choices[at.min(choices.len() - 1)]

@@ -1,4 +1,5 @@
-//! What has ever been in the replicas' logs, and what was committed: the memory of the checkers that look into replicas.
+//! Ghost state: data that only the invariant checkers keep. It records every batch that was ever in a replica's log,
+//! and which batches were committed.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use millrace_raft::{Configuration, ReplicaKey, Status};
 use millrace_replica::PartitionView;
 use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
-/// Bytes of a log that are read at once.
+/// The maximum number of bytes in one read of a log.
 const CHUNK: usize = 1 << 20;
 
 /// One batch of a log.
@@ -21,7 +22,7 @@ pub struct Rec {
     pub crc: u32,
 }
 
-/// The log of one replica as it was after its last step.
+/// The checkers' copy of one replica's log, as of the replica's last step.
 #[derive(Debug, Clone, Default)]
 pub struct Mirror {
     /// The batches by base offset.
@@ -30,15 +31,16 @@ pub struct Mirror {
     pub start: Offset,
     /// The log end offset.
     pub end: Offset,
-    /// The replica has said that it holds what lies below as durably as its topic asks, and has not cut it since.
+    /// The replica has acknowledged all records below this offset, as durably as its topic requires. A truncation
+    /// lowers the offset.
     pub acknowledged: Offset,
 }
 
 impl Mirror {
-    /// Follows the log; the base offsets of batches that are new are returned.
+    /// Updates the mirror from the log. Returns the base offsets of the new batches.
     ///
     /// # Errors
-    /// What is in the log cannot be read.
+    /// The log cannot be read.
     pub fn follow(&mut self, view: &PartitionView) -> Result<Vec<Offset>, String> {
         let (start, end) = (view.log.log_start(), view.log.log_end());
         if end < self.end || start > self.end {
@@ -71,13 +73,14 @@ impl Mirror {
         Ok(added)
     }
 
-    /// The log was opened again: what is in it has to be looked at anew. Returns what was there before.
+    /// Empties the mirror after the log was reopened, so that the whole log is read again. Returns the old mirror.
     pub fn reopen(&mut self) -> Self {
         let acknowledged = self.acknowledged;
         std::mem::replace(self, Self { acknowledged, ..Self::default() })
     }
 
-    /// Takes in what the replica says that it holds; `end` is where the log ends once a cut under way is done.
+    /// Records that the replica has acknowledged the offsets below `upto`. `end` is the log end offset after any
+    /// truncation in progress.
     pub fn acknowledges(&mut self, upto: Offset, end: Offset) {
         self.acknowledged = self.acknowledged.max(upto).min(end);
     }
@@ -90,7 +93,7 @@ impl Mirror {
     }
 }
 
-/// What is known of one partition.
+/// The checkers' state for one partition.
 #[derive(Debug, Default)]
 pub struct Ghost {
     /// The process that led each epoch.
@@ -99,29 +102,31 @@ pub struct Ghost {
     pub batches: BTreeMap<(Offset, LeaderEpoch), (Rec, Option<LeaderEpoch>)>,
     /// Where each epoch begins.
     pub starts: BTreeMap<LeaderEpoch, Offset>,
-    /// What was committed, and in which epoch first.
+    /// The committed batches, each with the epoch that first committed it.
     pub committed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
     /// How far each epoch's leader has committed.
     pub commits: BTreeMap<LeaderEpoch, Offset>,
-    /// What the high watermark has passed, and in which epoch first.
+    /// The batches below a high watermark, each with the first epoch whose high watermark passed it.
     pub passed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
-    /// How far each epoch's high watermark has come.
+    /// The highest high watermark of each epoch.
     pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
     /// How much of the leader's log each replica has acknowledged in each epoch.
     pub words: BTreeMap<(LeaderEpoch, ReplicaKey), Offset>,
-    /// The same of replicas that were members once, and are gone.
+    /// The acknowledgements of replicas that have since been removed.
     pub former: BTreeMap<(LeaderEpoch, ReplicaKey), Offset>,
-    /// The members as each replica holds them durably; one whose disk is another now holds nothing.
+    /// The configuration that each replica has stored durably. A replica whose disk was replaced has no entry.
     pub held: BTreeMap<ReplicaKey, Configuration>,
-    /// The newest of all members that any replica ever held.
+    /// The newest configuration that any replica has ever stored.
     pub newest: Option<Configuration>,
 }
 
 impl Ghost {
-    /// The replica `key` says what it holds. Its word counts when that reaches into its epoch (rule R4), and it has lost nothing.
+    /// Records the position that replica `key` acknowledges. It counts for the current epoch only if the position is in
+    /// that epoch (rule R4) and the replica is not recovering.
     pub fn heard(&mut self, key: ReplicaKey, mirror: &mut Mirror, status: &Status) {
         let Status { epoch, acknowledged: held, .. } = status;
-        // Who has been told to delete everything holds it all, whether that was flushed or not.
+        // A replica that must delete all its records acknowledges its log start offset, even if they were never
+        // flushed. That is not an acknowledgement of the records.
         let held_records = if held.offset > status.log_start { held.offset } else { 0 };
         mirror.acknowledges(held_records, status.position.offset);
         if held.epoch == *epoch && !status.recovering {
@@ -130,7 +135,7 @@ impl Ghost {
         }
     }
 
-    /// The replica `key` holds these members; whether that is news.
+    /// Records that replica `key` has stored `configuration`. Returns whether this is a change.
     pub fn holds(&mut self, key: ReplicaKey, configuration: &Configuration) -> bool {
         if self.held.get(&key).is_some_and(|held| held.id == configuration.id) {
             return false;
@@ -142,7 +147,7 @@ impl Ghost {
         true
     }
 
-    /// What lies at `end` and above is lost, and everybody is told: it is owed no longer.
+    /// Accepts the reported loss of the records at `end` and above, so that the checkers no longer require them.
     pub fn lose(&mut self, end: Offset) {
         self.committed.retain(|_, (batch, _)| batch.last < end);
         self.passed.retain(|_, (batch, _)| batch.last < end);
@@ -151,5 +156,5 @@ impl Ghost {
     }
 }
 
-/// The ghosts of all partitions.
+/// The checkers' state for all partitions.
 pub type Ghosts = BTreeMap<TopicPartition, Ghost>;

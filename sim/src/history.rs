@@ -1,4 +1,4 @@
-//! What the clients did and saw, and what the broker said about it: the material of the checkers.
+//! Records the clients' requests and the brokers' responses for the invariant checkers.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +8,20 @@ use crate::invariant::recreated::Recreated;
 use crate::invariant::{FinalLog, acked, function, idempotent, order, reads, suffix};
 use crate::observed::{Ack, Churned, Commit, Outcome, Part, Partition, Sent, Tick, Value, Violation};
 
-/// Everything that happened.
+/// All client operations of a run and their results.
 #[derive(Debug, Default)]
 pub struct History {
-    /// The partitions of the topics that live through the run.
+    /// The partitions of the permanent topics, which exist for the whole run.
     pub parts: BTreeMap<Part, Partition>,
     /// Commits by group and partition.
     pub commits: BTreeMap<(String, Part), Vec<Commit>>,
-    /// Topics that come and go.
+    /// The topics that the administrator creates and deletes during the run.
     pub churned: BTreeMap<String, Churned>,
-    /// What these have held, where clients work with them.
+    /// The records of the deleted and recreated topics that clients use.
     pub recreated: Recreated,
-    /// Acknowledged sends and commits.
+    /// The number of acknowledged sends and offset commits.
     pub acks: u64,
-    /// Records that consumers were given.
+    /// The number of records that consumers have received.
     pub reads: u64,
     violation: Option<Violation>,
     tick: Tick,
@@ -29,13 +29,13 @@ pub struct History {
 }
 
 impl History {
-    /// The next point in the order of things.
+    /// Advances the logical clock and returns its new value.
     pub fn tick(&mut self) -> Tick {
         self.tick += 1;
         self.tick
     }
 
-    /// A value that nobody has used.
+    /// Returns a record value that is unique in this run.
     pub fn new_value(&mut self) -> Value {
         self.next_value += 1;
         self.next_value
@@ -47,26 +47,26 @@ impl History {
         self.violation.as_ref()
     }
 
-    /// Reports a violation; the first one stays.
+    /// Reports a violation. Only the first violation is kept.
     pub fn violated(&mut self, invariant: &'static str, text: String) {
         self.violation.get_or_insert(Violation { invariant, text });
     }
 
-    /// Takes over what a checker found.
+    /// Reports the violation in a checker's result, if there is one.
     pub fn check(&mut self, result: Result<(), Violation>) {
         if let Err(violation) = result {
             self.violation.get_or_insert(violation);
         }
     }
 
-    /// A producer sends `value`.
+    /// Records that a producer has sent `value`.
     pub fn sent(&mut self, part: &Part, value: Value, idempotent: bool) {
         let invoked = self.tick();
         let sent = Sent { invoked, idempotent, outcome: Outcome::Unknown };
         self.parts.entry(part.clone()).or_default().sent.insert(value, sent);
     }
 
-    /// The producer of `value` was told that it is at `offset`.
+    /// Records that `value` was acknowledged at `offset`.
     pub fn acked(&mut self, part: &Part, value: Value, offset: Offset) {
         let acked = self.tick();
         self.acks += 1;
@@ -78,35 +78,35 @@ impl History {
         self.saw(part, offset, value, "a producer");
     }
 
-    /// The producer of `value` was told that it is not in the log.
+    /// Records that `value` was refused, so it must not be in the log.
     pub fn refused(&mut self, part: &Part, value: Value) {
         if let Some(sent) = self.parts.get_mut(part).and_then(|partition| partition.sent.get_mut(&value)) {
             sent.outcome = Outcome::Refused;
         }
     }
 
-    /// Somebody saw `value` at `offset`.
+    /// Records that a client saw `value` at `offset`.
     pub fn saw(&mut self, part: &Part, offset: Offset, value: Value, who: &str) {
         let result = function::check(self.parts.entry(part.clone()).or_default(), part, offset, value, who);
         self.check(result);
     }
 
-    /// The log of `part` came back ending at `end`; after a power loss or a failed flush it `may_lose` what was
-    /// acknowledged from the page cache.
+    /// Checks the log of `part`, which was reopened with log end offset `end`. `may_lose` is set after a power loss or
+    /// a failed flush: records acknowledged from the page cache may then be missing.
     pub fn came_back(&mut self, part: &Part, end: Offset, may_lose: bool, loss_reported: bool) {
         let Some(partition) = self.parts.get_mut(part) else { return };
         let result = suffix::came_back(partition, part, end, may_lose, loss_reported);
         self.check(result);
     }
 
-    /// Everything at `end` and above is lost, and its loss is told.
+    /// Accepts the reported loss of the records at `end` and above.
     pub fn lost(&mut self, part: &Part, end: Offset) {
         if let Some(partition) = self.parts.get_mut(part) {
             suffix::lost(partition, end);
         }
     }
 
-    /// A commit is asked for; the returned number names it.
+    /// Records an offset commit request. Returns its number, to be passed to [`Self::committed`].
     pub fn committing(&mut self, group: &str, part: &Part, offset: Offset) -> usize {
         let invoked = self.tick();
         let commits = self.commits.entry((group.to_owned(), part.clone())).or_default();

@@ -1,7 +1,7 @@
-//! Deterministic simulation of brokers, one or a cluster: the real cores and the real storage code, a simulated disk, network and clock,
-//! the client library's cores as clients, faults drawn from a seed, and checkers of everything that was promised.
+//! Deterministic simulation of one broker or a cluster.
 //!
-//! One seed is one run: the same seed gives the same trace, byte by byte.
+//! The real broker cores, storage code and client cores run on a simulated disk, network and clock. Faults are drawn
+//! from a seed, and checkers verify the invariants. The same seed gives the same trace, byte for byte.
 
 #![forbid(unsafe_code)]
 

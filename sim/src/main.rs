@@ -1,4 +1,5 @@
-//! Sweeps seeds: `millrace-sim --cluster --seeds 1000`, or replays one: `millrace-sim --cluster --seed 7 --trace`.
+//! The simulator's command line. `millrace-sim --cluster --seeds 1000` runs many seeds, and
+//! `millrace-sim --cluster --seed 7 --trace` replays one.
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -9,7 +10,7 @@ use millrace_sim::mutation::{self, Catcher};
 use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::sweep::{self, Sweep, Totals};
 
-/// A run allocates more than anything else; this takes a tenth less time than the system's.
+/// Allocation is the largest cost of a run. Runs take 10% less time with mimalloc than with the system allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -22,31 +23,31 @@ struct Arguments {
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Only this seed.
+    /// Run only this seed.
     #[arg(long)]
     seed: Option<u64>,
-    /// Several brokers: so many, or as many as the seed says. Without it there is one.
+    /// Simulate a cluster of this many brokers instead of a single broker. Without a number, the seed decides the size.
     #[arg(long, value_name = "BROKERS", num_args = 0..=1, default_missing_value = "0")]
     cluster: Option<usize>,
-    /// Partitions move in every run.
+    /// Reassign partitions in every run.
     #[arg(long, requires = "cluster")]
     moves: bool,
     /// How many threads run seeds.
     #[arg(long, default_value_t = 1)]
     threads: usize,
-    /// Leave out all faults but those of a kind.
+    /// Inject only this kind of fault.
     #[arg(long, value_enum, default_value_t = Faults::All)]
     faults: Faults,
-    /// Go on after a violation, and list all seeds with one.
+    /// Continue after a violation, and list all seeds that fail.
     #[arg(long)]
     go_on: bool,
-    /// Print what happens.
+    /// Print the trace of events.
     #[arg(long)]
     trace: bool,
     /// Break this rule, to see whether the checkers notice; needs the feature `mutations`.
     #[arg(long)]
     mutation: Option<String>,
-    /// Break each rule in turn, and fail if the simulator misses one that it has to notice.
+    /// Break each rule in turn, and fail if the simulator misses one that it is expected to detect.
     #[arg(long)]
     all_mutations: bool,
     /// List the rules that can be broken.
@@ -54,18 +55,18 @@ struct Arguments {
     list: bool,
 }
 
-/// Kinds of faults, as they are named here.
+/// The values of `--faults`.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Faults {
-    /// Everything that is drawn.
+    /// All faults that the seed selects.
     All,
-    /// Processes and machines end, or stand still.
+    /// Crashes, clean stops, power losses and process pauses.
     Crash,
-    /// Connections and ways between machines, and leaders that are asked to hand over.
+    /// Connection resets, network partitions and leadership transfers.
     Network,
-    /// Disks, and the power losses that show what they hold.
+    /// Disk faults, and power losses that reveal unflushed data.
     Disk,
-    /// None.
+    /// No faults.
     None,
 }
 
@@ -144,7 +145,7 @@ fn break_all(arguments: &Arguments) -> Result<ExitCode, String> {
     Ok(if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The line that runs a seed again.
+/// Returns the command line that replays `seed`.
 fn repro(seed: u64, sweep: &Sweep) -> String {
     let (features, rule) = match &sweep.mutation {
         None => ("", String::new()),

@@ -1,15 +1,15 @@
-//! The rules that can be broken by name, and who must notice.
+//! The mutations, which each break one rule on purpose, and the test that must detect each of them.
 
 use std::fmt;
 
 use crate::options::Profile;
 
-/// Who notices that a rule is broken.
+/// The test that detects a mutation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Catcher {
-    /// The checkers of a run, within a few seeds.
+    /// The simulator's invariant checkers detect it within a few seeds.
     Simulator,
-    /// A test nearer to the rule: the simulator meets what it takes too seldom, or cannot make it happen at all.
+    /// A dedicated test detects it, because the simulator rarely or never reaches the necessary state.
     Test(&'static str),
 }
 
@@ -25,16 +25,16 @@ impl fmt::Display for Catcher {
 /// A rule that can be broken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rule {
-    /// Its name.
+    /// The name of the mutation that breaks the rule.
     pub name: String,
-    /// Who notices when there is one broker; `None` when that does not meet the rule.
+    /// The test that detects the mutation with one broker. `None` if the rule does not apply to a single broker.
     pub single: Option<Catcher>,
-    /// Who notices when there are several; `None` when one broker shows it as well.
+    /// The test that detects the mutation in a cluster. `None` if a single broker is enough to detect it.
     pub cluster: Option<Catcher>,
 }
 
 impl Rule {
-    /// Who notices in this profile.
+    /// Returns the test that must detect the mutation in `profile`.
     #[must_use]
     pub fn catcher(&self, profile: Profile) -> Catcher {
         let (this, other) =
@@ -48,7 +48,7 @@ impl Rule {
     }
 }
 
-/// The rules of `storage`, `replica`, `node` and `raft` that can be broken in this build, and who notices.
+/// Returns all rules that this build can break.
 #[must_use]
 pub fn all() -> Vec<Rule> {
     #[cfg(feature = "mutations")]
@@ -105,7 +105,6 @@ mod table {
     use super::Catcher::{self, Simulator, Test};
     use super::Rule;
 
-    /// Every rule.
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
         let replica = REPLICA.iter().map(|(mutation, catcher)| single(mutation, *catcher));
@@ -133,7 +132,7 @@ mod table {
         Rule { name: format!("{mutation:?}"), single: None, cluster: Some(catcher) }
     }
 
-    /// The rules of the consensus; each has a seed or a script of its own there.
+    /// The consensus mutations. Each also has its own seed or script in the `raft` crate.
     pub(super) fn raft() -> impl Iterator<Item = (Raft, Catcher)> {
         let of = |mutation: &Raft| {
             let caught = CAUGHT.contains(mutation);
@@ -145,7 +144,7 @@ mod table {
         Raft::ALL.iter().map(of)
     }
 
-    /// Of them, those that simulated clusters of three notice within a dozen seeds.
+    /// The consensus mutations that simulated three-broker clusters detect within a dozen seeds.
     const CAUGHT: &[Raft] = &[
         Raft::AdoptEpochBeforeLog,
         Raft::VoteForAnyPosition,
@@ -163,7 +162,7 @@ mod table {
         Raft::UnanimousCuresNobody,
     ];
 
-    /// The rules of sessions; each has a seed of its own there.
+    /// The mutations of sessions between brokers. Each also has its own seed in the `cluster` crate.
     pub(super) const PEER: &[(Peer, Catcher)] = &[
         (Peer::AcceptStale, SESSIONS),
         (Peer::IgnoreHistory, SESSIONS),
@@ -186,21 +185,20 @@ mod table {
         (Peer::IgnoreQuota, SESSIONS),
     ];
 
-    /// The rules of replicas.
     pub(super) fn replica() -> impl Iterator<Item = (Replica, Catcher)> {
         REPLICA.iter().chain(MEMBERS).copied()
     }
 
-    /// The rules of the metadata store and of the group coordinators.
+    /// The mutations of the metadata store and the group coordinators.
     pub(super) fn node() -> impl Iterator<Item = (Node, Catcher)> {
         GROUPS.iter().chain(TARGETS).copied()
     }
 
-    /// The rules of answers to what is to be durable first.
+    /// Mutations that answer a request before its change is durable.
     const GROUPS: &[(Node, Catcher)] =
         &[(Node::AnswerMetadataBeforeDurable, Simulator), (Node::AnswerGroupBeforeCommit, Simulator)];
 
-    /// The rules of what the metadata store tells replicas.
+    /// Mutations of the targets and retirement requests that the metadata store sends to replicas.
     const TARGETS: &[(Node, Catcher)] = &[
         (Node::TargetOfFirstDirectories, DIRECTORIES),
         (Node::RetargetNobody, DIRECTORIES),
@@ -208,7 +206,7 @@ mod table {
         (Node::RetireOnce, RETIREMENT),
     ];
 
-    /// The rules of members and of witnesses.
+    /// Mutations of membership changes and witnesses.
     const MEMBERS: &[(Replica, Catcher)] = &[
         (Replica::KeepStrayLearner, STEPS),
         (Replica::VacateEarly, STEPS),
@@ -223,7 +221,7 @@ mod table {
         (Replica::LeaveWithoutHandingOver, MOVES),
     ];
 
-    /// The rules of what the metadata say about moves.
+    /// Mutations of reassignments in the metadata.
     pub(super) const METADATA: &[(Metadata, Catcher)] = &[(
         Metadata::BelieveLateTarget,
         Test("metadata/src/plan/tests/reassignments.rs: a_report_about_an_earlier_target_changes_nothing"),
@@ -317,7 +315,8 @@ mod table {
 mod tests {
     use super::*;
 
-    /// Where the rules are listed that the table is to have. Those of placement and of the metadata log have tests in `metadata` alone.
+    /// The source files whose mutations must all be in the table. Mutations of placement and of the metadata log are
+    /// tested only in `metadata`.
     const LISTS: [&str; 5] = [
         include_str!("../../storage/src/mutation.rs"),
         include_str!("../../replica/src/mutation.rs"),

@@ -1,4 +1,4 @@
-//! What clients have sent to partitions, groups and topics, and what they have seen there: the input of the invariants.
+//! The clients' requests and results for partitions, groups and topics. They are the input of the invariant checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +10,7 @@ use millrace_types::{LeaderEpoch, Offset};
 pub struct Violation {
     /// The invariant that is broken.
     pub invariant: &'static str,
-    /// The contradiction.
+    /// A description of the violation.
     pub text: String,
 }
 
@@ -97,7 +97,7 @@ pub struct Partition {
     pub lost: BTreeSet<Value>,
     /// The highest high watermark of each leader epoch, for partitions with several replicas.
     pub told: BTreeMap<LeaderEpoch, Offset>,
-    /// The highest offset of a request to delete the records below it.
+    /// The highest log start offset that a client has requested by deleting records.
     pub trim_asked: Offset,
     /// The highest log start offset that was acknowledged.
     pub trim_acked: Offset,
@@ -107,8 +107,8 @@ pub struct Partition {
     pub limited: bool,
     /// Whether flushed records were corrupted on purpose. Reads must report that, and other operations may fail.
     pub damaged: bool,
-    /// Whether one of several replicas was corrupted on purpose. Reads may return wrong records until the corruption is found, and it
-    /// must be repaired.
+    /// Whether one of several replicas was corrupted on purpose. Reads may return wrong records until the corruption is
+    /// found, and it must be repaired.
     pub rotten: bool,
 }
 

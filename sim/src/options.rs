@@ -1,4 +1,4 @@
-//! What a seed stands for: every tunable and every fault of a run, drawn once and printed.
+//! The settings and fault rates of a run. They are drawn from the seed once, and printed in the trace.
 
 mod cluster;
 
@@ -12,34 +12,34 @@ use crate::dice::Dice;
 /// How many brokers a run has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Profile {
-    /// One, which makes its topics itself.
+    /// One standalone broker.
     #[default]
     Single,
-    /// One to five, drawn.
+    /// A cluster of one to five brokers, as the seed decides.
     Drawn,
-    /// So many, founded together.
+    /// A cluster of this many brokers.
     Brokers(usize),
-    /// The same, and partitions move in every run.
+    /// A cluster of this many brokers, with partition reassignments in every run.
     Moving(usize),
 }
 
 /// Which kinds of faults a run may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Kinds {
-    /// All that are drawn.
+    /// All faults that the seed selects.
     #[default]
     All,
-    /// Of processes and machines: they end, and come back.
+    /// Crashes, clean stops, power losses and process pauses.
     Crash,
-    /// Of the network.
+    /// Connection resets, network partitions and leadership transfers.
     Network,
-    /// Of disks, with the power losses that show them.
+    /// Disk faults, and power losses that reveal unflushed data.
     Disk,
-    /// None.
+    /// No faults.
     None,
 }
 
-/// One topic that lives through the whole run.
+/// The settings of a permanent topic, which exists for the whole run.
 #[derive(Debug, Clone)]
 pub struct TopicOptions {
     /// Its name.
@@ -54,7 +54,7 @@ pub struct TopicOptions {
     pub segment_bytes: u64,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u64,
-    /// Whether records of it are deleted while the run lasts.
+    /// Whether a client deletes records of this topic during the run.
     pub trimmed: bool,
     /// Number of replicas.
     pub replicas: usize,
@@ -67,14 +67,14 @@ pub struct TopicOptions {
 }
 
 impl TopicOptions {
-    /// Whether acknowledged means flushed.
+    /// Whether records are flushed before they are acknowledged.
     #[must_use]
     pub const fn is_durable(&self) -> bool {
         self.flush_messages == 1
     }
 }
 
-/// How often a fault comes; 0 for never. Each is a mean time between two of them in milliseconds.
+/// The rate of each fault. A field ending in `_ms` is the mean time between two such faults, and 0 disables the fault.
 #[derive(Debug, Clone, Copy)]
 pub struct FaultOptions {
     /// The process is killed.
@@ -87,68 +87,68 @@ pub struct FaultOptions {
     pub flush_ms: u64,
     /// The disk is full for a while.
     pub full_ms: u64,
-    /// Percentage of these times that last for seconds, so that brokers do something about it.
+    /// Percentage of full disks that stay full for seconds, long enough for the broker to react.
     pub full_long_percent: u64,
-    /// A connection is reset.
+    /// A client connection is reset.
     pub reset_ms: u64,
     /// The wall clock jumps.
     pub clock_ms: u64,
-    /// Percentage of restarts at which a bit flips in a log, beyond its end or among what is flushed.
+    /// Percentage of restarts that corrupt a log file, either after its last batch or in flushed records.
     pub rot_percent: u64,
-    /// Percentage of starts that lose power again before they are through.
+    /// Percentage of starts that are interrupted by a power loss.
     pub start_power_percent: u64,
     /// A connection between brokers is reset.
     pub wire_ms: u64,
-    /// Ways between machines are cut.
+    /// Network routes between machines are blocked.
     pub cut_ms: u64,
     /// A process is paused.
     pub pause_ms: u64,
-    /// Several machines lose power, or all.
+    /// Several or all machines lose power at once.
     pub blackout_ms: u64,
     /// Leadership is handed over.
     pub transfer_ms: u64,
-    /// The disk of a machine is replaced, or the next step of that is taken.
+    /// A disk replacement begins, or advances to its next step.
     pub replace_ms: u64,
     /// The disk of a machine hangs for a while.
     pub hang_ms: u64,
 }
 
-/// Everything drawn for a run.
+/// All settings of a run.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Virtual milliseconds with faults.
+    /// Length of the phase with faults, in virtual milliseconds.
     pub safety_ms: u64,
     /// The topics.
     pub topics: Vec<TopicOptions>,
-    /// Clients by kind: idempotent producers, plain producers, consumers, group members.
+    /// Number of clients of each kind: idempotent producers, plain producers, consumers, group members.
     pub clients: [u64; 4],
-    /// Records each producer sends at most.
+    /// Maximum number of records that each producer sends during the faults.
     pub records: u64,
     /// Largest padding of a value in bytes.
     pub padding: u64,
     /// `batch.size` of producers.
     pub batch_bytes: u64,
-    /// Microseconds between two sends of a producer at most.
+    /// Maximum time between two sends of a producer, in microseconds.
     pub send_gap: u64,
-    /// Codec number of the producers.
+    /// The producers' compression codec, by its number in the Kafka protocol.
     pub codec: u64,
-    /// Fetch: bytes of one answer.
+    /// `fetch.max.bytes` of consumers.
     pub fetch_bytes: u64,
-    /// Network: shortest and longest delay in microseconds.
+    /// Minimum and maximum network delay between clients and brokers, in microseconds.
     pub delay: (u64, u64),
-    /// Messages between cores: longest delay in microseconds.
+    /// Maximum delay of a message between cores, in microseconds.
     pub mail_delay: u64,
     /// Shortest and longest duration of a flush in microseconds.
     pub flush_delay: (u64, u64),
-    /// Files above which a group is flushed by one `syncfs`.
+    /// A group flush of more files than this uses a single `syncfs`.
     pub sync_all_above: usize,
     /// Percentage of writes after which the kernel writes a page back by itself.
     pub write_back_percent: u8,
-    /// Bytes of a journal's room.
+    /// Bytes that a journal allocates for records after its snapshot.
     pub journal_room: u64,
     /// `log.segment.initial.bytes`.
     pub initial_segment_bytes: u64,
-    /// By how much segments are smaller than any topic may ask for.
+    /// Divides segment sizes, so that segments can be smaller than any topic setting allows.
     pub segment_divisor: u64,
     /// Partitions of `__consumer_offsets`.
     pub offsets_partitions: u64,
@@ -160,12 +160,12 @@ pub struct Options {
     pub fetch_sessions: u64,
     /// The faults.
     pub faults: FaultOptions,
-    /// What only a cluster has.
+    /// The settings that apply only to clusters.
     pub cluster: ClusterOptions,
 }
 
 impl Options {
-    /// What `seed` stands for.
+    /// Draws the options of a run. New draws go at the end, so that existing seeds keep their other options.
     #[must_use]
     pub fn draw(dice: &mut Dice, profile: Profile, kinds: Kinds) -> Self {
         let mut options = Self::draw_single(dice);
@@ -187,8 +187,7 @@ impl Options {
         options
     }
 
-    /// In some of the runs with full disks these are full for longer than a broker puts up with, and there is time for it. Drawn last:
-    /// other runs are what they would be without these lines.
+    /// In some runs, keeps full disks full for longer than a broker tolerates, and extends the run to allow for that.
     fn fill_disks_for_long(&mut self, dice: &mut Dice) {
         if self.faults.full_ms > 0 && dice.chance(40) {
             self.faults.full_long_percent = dice.pick(&[20, 60]);
@@ -245,7 +244,7 @@ impl Options {
         }
     }
 
-    /// What is otherwise when there are several brokers.
+    /// Adjusts the single-broker options for a cluster.
     fn cluster(&mut self, dice: &mut Dice) {
         let brokers = self.cluster.brokers;
         for topic in &mut self.topics {
@@ -283,7 +282,7 @@ impl Options {
         }
     }
 
-    /// One or two of the brokers hold witnesses alone, and most topics have an even number of replicas, to need one.
+    /// Makes one or two brokers witness-only. Most topics get an even number of replicas, so that they need a witness.
     fn add_witnesses(&mut self, dice: &mut Dice) {
         let brokers = self.cluster.brokers;
         let most = if self.cluster.replaced.is_some() { brokers.saturating_sub(3) } else { brokers - 2 };
@@ -308,7 +307,7 @@ impl Options {
         self.cluster.brokers - self.cluster.witnesses.len()
     }
 
-    /// Whether the brokers were founded together.
+    /// Whether the brokers were set up as a cluster, which can have just one broker.
     #[must_use]
     pub const fn is_cluster(&self) -> bool {
         self.cluster.founded
@@ -320,7 +319,7 @@ impl Options {
         self.cluster.brokers
     }
 
-    /// Number of replicas of the partitions of a topic that lives through the run.
+    /// The initial replication factor of a permanent topic.
     #[must_use]
     pub fn replicas_of(&self, topic: &str) -> usize {
         self.topics.iter().find(|known| known.name == topic).map_or(1, |known| known.replicas)
@@ -328,7 +327,7 @@ impl Options {
 }
 
 impl FaultOptions {
-    /// Whether nothing goes wrong.
+    /// Whether all faults are disabled.
     #[must_use]
     pub const fn is_calm(&self) -> bool {
         let one = self.kill_ms + self.power_ms + self.stop_ms + self.flush_ms + self.full_ms + self.reset_ms;
@@ -342,7 +341,6 @@ impl FaultOptions {
         one + several + self.rot_percent + self.clock_ms + self.start_power_percent == 0
     }
 
-    /// None at all.
     const fn none() -> Self {
         Self {
             kill_ms: 0,
@@ -366,7 +364,7 @@ impl FaultOptions {
     }
 
     fn draw(dice: &mut Dice) -> Self {
-        // Half of the kinds are left out of a run: faults that always come together hide each other.
+        // Each run omits about half of the fault kinds, because faults that always occur together can hide each other.
         let mut mean = |percent, choices: &[u64]| if dice.chance(percent) { dice.pick(choices) } else { 0 };
         Self {
             kill_ms: mean(50, &[100, 400, 1_000]),
@@ -389,7 +387,7 @@ impl FaultOptions {
         }
     }
 
-    /// Leaves out all faults but those of some kinds.
+    /// Disables all faults that do not belong to `kinds`.
     const fn keep(&mut self, kinds: Kinds) {
         let none = Self::none();
         *self = match kinds {
@@ -412,7 +410,7 @@ impl FaultOptions {
     }
 
     fn draw_cluster(&mut self, dice: &mut Dice) {
-        // What a machine seldom meets, one of several meets less seldom: whatever happens is to leave time for work.
+        // Halve the crash rates, so that the cluster has time to make progress between faults.
         for mean in [&mut self.kill_ms, &mut self.power_ms, &mut self.stop_ms] {
             *mean *= 2;
         }

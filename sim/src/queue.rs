@@ -1,7 +1,7 @@
-//! The event queue: what happens next, in virtual time.
+//! The event queue, ordered by virtual time.
 //!
-//! Events of one moment are ordered by a number drawn from the seed, so that no order of arrival is taken for granted
-//! that the real hosts do not promise. What must keep its order gets distinct moments.
+//! Simultaneous events are ordered randomly, so that no code can rely on an order that the real hosts do not guarantee.
+//! Events that must stay in order need distinct times.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,37 +11,37 @@ use crate::dice::Dice;
 /// A moment in microseconds of virtual time.
 pub type Micros = u64;
 
-/// Events in the order of (moment, drawn number).
+/// A queue of events, ordered by time and then by a random tie-breaker.
 #[derive(Debug)]
 pub struct Queue<E> {
-    /// Moment, drawn number, and the place of the event: events are large, and the heap moves what it holds.
+    /// Time, tie-breaker and index into `events`. The events are stored separately because they are expensive to move.
     heap: BinaryHeap<Reverse<(Micros, u32, u32)>>,
     events: Vec<Option<E>>,
-    /// Places that are free.
+    /// The unused indexes of `events`.
     free: Vec<u32>,
     dice: Dice,
 }
 
 impl<E> Queue<E> {
-    /// A queue without events that breaks ties by `dice`.
+    /// Creates an empty queue that breaks ties with `dice`.
     #[must_use]
     pub fn new(dice: Dice) -> Self {
         Self { heap: BinaryHeap::new(), events: Vec::new(), free: Vec::new(), dice }
     }
 
-    /// Lets `event` happen at `at`.
+    /// Schedules `event` for the time `at`.
     pub fn push(&mut self, at: Micros, event: E) {
         let tie = u32::try_from(self.dice.number() >> 32).unwrap_or(0);
         let place = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
-            // Two million events end a run.
+            // The index fits, because a run ends after two million events.
             u32::try_from(self.events.len() - 1).unwrap_or(u32::MAX)
         });
         self.events[place as usize] = Some(event);
         self.heap.push(Reverse((at, tie, place)));
     }
 
-    /// The next event and its moment.
+    /// Removes the next event and returns it with its time.
     pub fn pop(&mut self) -> Option<(Micros, E)> {
         let Reverse((at, _, place)) = self.heap.pop()?;
         self.free.push(place);

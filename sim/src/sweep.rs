@@ -1,4 +1,4 @@
-//! Many seeds, on several threads: what they come to together, and those that violate something.
+//! Runs many seeds on several threads, and collects their totals and violations.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,35 +20,35 @@ pub fn seed() -> u64 {
     SEED.get()
 }
 
-/// What to sweep.
+/// The parameters of a sweep over a range of seeds.
 #[derive(Debug, Clone)]
 pub struct Sweep {
-    /// The first seed, and the first behind the last.
+    /// The seeds to run.
     pub seeds: std::ops::Range<u64>,
-    /// How many brokers.
+    /// The number of brokers.
     pub profile: Profile,
-    /// Which faults.
+    /// The kinds of faults to inject.
     pub kinds: Kinds,
-    /// Print what happens.
+    /// Whether to print the trace.
     pub trace: bool,
-    /// How many threads.
+    /// The number of threads.
     pub threads: usize,
-    /// Go on after a violation.
+    /// Whether to continue after a violation.
     pub go_on: bool,
-    /// The rule that is broken.
+    /// The name of the mutation to enable.
     pub mutation: Option<String>,
 }
 
-/// What a sweep came to.
+/// The result of a sweep.
 #[derive(Debug, Default)]
 pub struct Totals {
-    /// Seeds that were run.
+    /// The number of seeds that were run.
     pub seeds: u64,
-    /// What happened in all of them.
+    /// The sum of the counters of all runs.
     pub counts: Counts,
-    /// The traces of all seeds, added.
+    /// The wrapping sum of the trace hashes of all runs.
     pub trace: u64,
-    /// What was violated, by seed.
+    /// The reports of the runs with a violation, sorted by seed.
     pub failed: Vec<Report>,
 }
 
@@ -64,7 +64,7 @@ impl Totals {
 }
 
 impl Sweep {
-    /// Runs one seed. Where a panic unwinds it is a violation like any other: a formula of a core that does not hold.
+    /// Runs one seed. A panic that unwinds, such as a failed assertion in a core, is reported as a violation.
     fn run_one(&self, seed: u64) -> Report {
         let ran = panic::catch_unwind(|| run(seed, self.profile, self.kinds, self.trace));
         ran.unwrap_or_else(|payload| {
@@ -75,10 +75,10 @@ impl Sweep {
         })
     }
 
-    /// Runs every seed, or as many as there are up to the first violation; `told` hears of each that is through.
+    /// Runs the seeds, and calls `on_report` after each. Stops at the first violation unless `go_on` is set.
     ///
     /// # Errors
-    /// There is no such rule to break.
+    /// The mutation is unknown.
     pub fn run(&self, told: impl Fn(&Report) + Sync) -> Result<Totals, String> {
         let (next, stop) = (AtomicU64::new(self.seeds.start), AtomicBool::new(false));
         let totals = Mutex::new(Totals::default());

@@ -1,4 +1,5 @@
-//! What happened, as lines: hashed always, printed on demand. Two runs of one seed have the same hash.
+//! The trace of a run's events. Its lines are always hashed, and printed on demand. Two runs of one seed have the same
+//! hash.
 
 use std::fmt;
 use std::io::Write;
@@ -23,12 +24,12 @@ impl Trace {
     pub fn line(&mut self, at: u64, text: fmt::Arguments<'_>) {
         use fmt::Write as _;
         self.line.clear();
-        // A String takes everything.
+        // Writing to a `String` cannot fail.
         let _infallible = write!(self.line, "{at:>10} {text}");
         self.hash = hash_on(self.hash, self.line.as_bytes());
         self.lines += 1;
         if self.print {
-            // Whoever reads may have stopped reading.
+            // The reader may have closed the pipe.
             let _closed = writeln!(std::io::stdout().lock(), "{}", self.line);
         }
     }
@@ -46,7 +47,7 @@ impl Trace {
     }
 }
 
-/// A hash of `bytes` continued from `hash`, by words of eight bytes: every frame of a run goes through it.
+/// Extends `hash` with `bytes`. It processes eight bytes at a time for speed, because every frame of a run is hashed.
 #[must_use]
 pub fn hash_on(hash: u64, bytes: &[u8]) -> u64 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;

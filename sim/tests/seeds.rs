@@ -6,7 +6,7 @@ use std::path::Path;
 
 use millrace_sim::options::{Kinds, Profile};
 
-/// Seeds of one test run. The longer sweeps are `cargo run --profile sim -p millrace-sim`.
+/// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT: u64 = 30;
 const SWEPT_CLUSTERS: u64 = 8;
 
@@ -30,8 +30,8 @@ fn passes(seed: u64, profile: Profile) {
     assert!(report.counts.acks > 0 && report.counts.reads > 0, "seed {seed} did nothing: {report:?}");
 }
 
-/// The seeds of `file`: one per line with the number of brokers before it, if there are several, and `moves` before that, if partitions
-/// move; `#` begins a comment.
+/// Parses a seed file. Each line is `[moves] [BROKERS] SEED`, where `moves` forces reassignments and `BROKERS` selects
+/// a cluster. `#` begins a comment.
 fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let text = std::fs::read_to_string(file).unwrap();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());

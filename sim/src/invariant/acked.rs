@@ -1,12 +1,12 @@
-//! An acknowledged value is at its offset in the final log; a refused one is nowhere, and what was acknowledged to be deleted is not
-//! back.
+//! Every acknowledged value is at its offset in the final log. Refused values are not in the log, and records do not
+//! reappear after their deletion was acknowledged.
 
 use super::{FinalLog, violation};
 use crate::observed::{Outcome, Part, Partition, Violation};
 
 const NAME: &str = "acked";
 
-/// Checks one partition. What was deleted on request is owed no more.
+/// Checks one partition. Records that a client asked to delete may be missing.
 ///
 /// # Errors
 /// The first violation.

@@ -1,8 +1,8 @@
-//! I13: without faults the first leader that commits something stays; before it there may be split votes.
+//! I13: without faults, the first leader that commits remains the leader. Split votes may happen before that.
 
 use crate::ghost::Ghost;
 
-/// Looks at a partition of a run without faults.
+/// Checks a partition in a run without faults.
 ///
 /// # Errors
 /// Leaders of more than one epoch have committed.

@@ -1,4 +1,4 @@
-//! I14: at one epoch of the metadata every broker has applied the same entries.
+//! I14: all brokers at the same metadata epoch have applied the same entries.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,15 @@ use millrace_types::BrokerId;
 use super::violation;
 use crate::observed::Violation;
 
-/// What was applied at each epoch, and who was seen with it first.
+/// For each metadata epoch, the hash of the applied entries and the first broker seen with that hash.
 #[derive(Debug, Default)]
 pub struct Chains(BTreeMap<u64, (String, BrokerId)>);
 
 impl Chains {
-    /// A broker has applied `epoch`, and all its entries have this hash.
+    /// Checks `hash`, which covers all entries that `broker` has applied up to `epoch`.
     ///
     /// # Errors
-    /// Another broker has applied something else.
+    /// Another broker has a different hash at this epoch.
     pub fn check(&mut self, broker: BrokerId, epoch: u64, hash: &ChainHash) -> Result<(), Violation> {
         let (known, first) = self.0.entry(epoch).or_insert_with(|| (hash.to_string(), broker));
         if *known == hash.to_string() {

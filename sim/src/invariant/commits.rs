@@ -1,18 +1,19 @@
-//! A group's committed offset is that of the last acknowledged commit, or of one whose outcome nobody knows.
+//! A group's committed offset comes from the last acknowledged commit, or from a commit with an unknown outcome.
 //!
-//! A coordinator that does not know of its successor yet answers from what it knows, for as long as rule R17 lets it: it owes what
-//! its own epoch or an earlier one has acknowledged. Commits take no such exception: one is acknowledged when it is in the log, so
-//! that every coordinator of a later epoch finds it.
+//! A replaced coordinator can answer from stale state until rule R17 ends its leadership. So it only has to return
+//! commits acknowledged in its own epoch or earlier. Writes have no such exception: a commit is acknowledged once it is
+//! in the log, so every later coordinator finds it.
 
 use millrace_types::{LeaderEpoch, Offset};
 
 use super::violation;
 use crate::observed::{Commit, Part, Tick, Violation};
 
-/// Checks what a group that asked at `asked` finds as its committed offset, by the coordinator of `epoch`; -1 is none.
+/// Checks the committed offset `found`, which the coordinator of `epoch` returned for a request sent at `asked`. An
+/// offset of -1 means that nothing is committed.
 ///
 /// # Errors
-/// No order of the commits explains it.
+/// No order of the commits results in this offset.
 pub fn check(
     group: &str,
     part: &Part,
@@ -26,7 +27,7 @@ pub fn check(
         .map(|commit| commit.invoked)
         .max();
     let explains = |commit: &Commit| match (commit.acked, last_begun) {
-        // A commit that was over before another acknowledged one began was overwritten by it.
+        // A commit is overwritten if it finished before another acknowledged commit began.
         (Some(acked), Some(begun)) => acked >= begun || commit.invoked == begun,
         _ => true,
     };

@@ -1,14 +1,15 @@
-//! I3: what is committed never changes, and every later leader holds it (Raft 5.4).
+//! I3: committed records never change, and every later leader has them (Raft 5.4).
 
 use millrace_raft::Status;
 use millrace_types::LeaderEpoch;
 
 use crate::ghost::{Ghost, Mirror};
 
-/// A new leader of `epoch` holds what earlier epochs have committed, and what their high watermarks have passed (I5).
+/// Checks that the new leader of `epoch` has every batch that was committed, or below the high watermark (I5), in an
+/// earlier epoch.
 ///
 /// # Errors
-/// It does not.
+/// The leader lacks such a batch.
 pub fn check_leader(ghost: &Ghost, mirror: &Mirror, epoch: LeaderEpoch) -> Result<(), String> {
     for (what, owed) in [("committed", &ghost.committed), ("acknowledged", &ghost.passed)] {
         for (base, (batch, since)) in owed {
@@ -21,10 +22,10 @@ pub fn check_leader(ghost: &Ghost, mirror: &Mirror, epoch: LeaderEpoch) -> Resul
     Ok(())
 }
 
-/// What a leader commits agrees with what was committed.
+/// Records the batches that a leader has newly committed.
 ///
 /// # Errors
-/// It does not.
+/// A different batch was already committed at the same offset.
 pub fn check_commit(ghost: &mut Ghost, mirror: &Mirror, status: &Status) -> Result<(), String> {
     let Some(commit) = status.commit else { return Ok(()) };
     let known = ghost.commits.insert(status.epoch, commit).unwrap_or(0);

@@ -1,6 +1,6 @@
-//! I19: any two configurations of one generation that can elect a leader have majorities that meet (Raft thesis 4.1).
+//! I19: if two configurations of one generation can both elect a leader, their majorities overlap (Raft thesis 4.1).
 //!
-//! A configuration can elect as long as a majority of its voters knows no newer one.
+//! A configuration can elect a leader as long as a majority of its voters knows no newer configuration.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,10 @@ use millrace_raft::{Configuration, ReplicaKey};
 
 use crate::ghost::Ghost;
 
-/// A replica holds another configuration than before.
+/// Checks all configurations after a replica has stored a new one.
 ///
 /// # Errors
-/// Two groups of voters that have nobody in common can each elect a leader.
+/// Two disjoint groups of voters can each elect a leader.
 pub fn check(ghost: &Ghost, gone: &BTreeSet<ReplicaKey>) -> Result<(), String> {
     let active: BTreeSet<_> =
         ghost.held.values().filter(|held| elects(ghost, gone, held)).map(|held| held.id).collect();
@@ -20,7 +20,7 @@ pub fn check(ghost: &Ghost, gone: &BTreeSet<ReplicaKey>) -> Result<(), String> {
     for (a, b) in active.iter().flat_map(|a| active.iter().map(move |b| (*a, *b))) {
         let common = a.voters.iter().filter(|voter| b.voter(voter.key).is_some()).count();
         let all = a.voters.len() + b.voters.len() - common;
-        // Majorities meet in every case exactly when their sizes add up to more than all voters of both.
+        // Two majorities always overlap if, and only if, the sum of their sizes exceeds the number of distinct voters.
         if a.id.generation == b.id.generation && a.majority() + b.majority() <= all {
             return Err(format!("{a:?} and {b:?} can both elect"));
         }
@@ -28,8 +28,8 @@ pub fn check(ghost: &Ghost, gone: &BTreeSet<ReplicaKey>) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a majority of the voters may vote under a configuration. One that has not been seen yet holds the first; one whose
-/// disk is another now holds none.
+/// Whether a majority of the voters can still vote under `configuration`. A voter that has not been seen yet has the
+/// initial configuration. A voter whose disk was replaced cannot vote.
 fn elects(ghost: &Ghost, gone: &BTreeSet<ReplicaKey>, configuration: &Configuration) -> bool {
     let knows_newer = |key: &ReplicaKey| ghost.held.get(key).is_some_and(|held| held.id > configuration.id);
     let keys = configuration.voters.iter().map(|voter| voter.key);

@@ -1,6 +1,11 @@
-//! I10: the high watermark stays below what the majority holds. I11: `min.insync.replicas` data voters have acknowledged what it
-//! passes, and where acknowledged means flushed they hold it at that moment, with power or without. I5: what it has passed never
-//! changes.
+//! Invariants of the records below the high watermark.
+//!
+//! I10: a majority has these records.
+//!
+//! I11: `min.insync.replicas` data voters have acknowledged them. If the topic flushes before it acknowledges, these
+//! voters have the records when the high watermark passes them, even if a machine is powered off.
+//!
+//! I5: these records never change.
 
 use millrace_raft::{ReplicaKey, RoleKind, Status};
 use millrace_types::{LeaderEpoch, Offset};
@@ -10,28 +15,30 @@ use crate::ghost::{Ghost, Mirror, Rec};
 /// The replicas of a partition that may count as copies.
 #[derive(Debug)]
 pub struct Copies<'a> {
-    /// The logs of all data voters, of those without power as they were when last seen, where any was, and whether they may
-    /// not hold what they have acknowledged, since their disks were replaced or have rotted.
+    /// For each data voter: its key, its log as last seen (if ever), and whether a replaced or corrupt disk may have
+    /// lost acknowledged records. Voters without power are included.
     pub logs: &'a [(ReplicaKey, Option<&'a Mirror>, bool)],
-    /// Whether acknowledged means flushed.
+    /// Whether records are flushed before they are acknowledged.
     pub durable: bool,
-    /// As many have to be.
+    /// The required number of copies.
     pub needed: usize,
 }
 
 impl Copies<'_> {
-    /// Replicas that count for the batch at `base` under the leader of `epoch`.
+    /// Counts the copies of the batch at `base` for the leader of `epoch`.
     ///
-    /// What is acknowledged from the page cache, or on a disk that is then replaced or rots, may be gone the moment after: there only the
-    /// word counts, and only in the epoch in which it was given (rules R1 and R4).
+    /// A batch can vanish right after its acknowledgement if it was only in the page cache, or if the disk is replaced
+    /// or corrupted. Then the acknowledgement itself counts, but only for the epoch in which it was sent (rules R1 and
+    /// R4).
     fn of(&self, ghost: &Ghost, epoch: LeaderEpoch, base: Offset, batch: &Rec) -> usize {
         let holds = |mirror: &Mirror| {
             base < mirror.start || (mirror.batches.get(&base) == Some(batch) && batch.last < mirror.acknowledged)
         };
         let said_in = |epoch, key: &ReplicaKey| ghost.words.get(&(epoch, *key)).is_some_and(|upto| batch.last < *upto);
-        // A leader may have what passed in an earlier epoch from its leader, whom nobody has seen doing it.
+        // The leader may have inherited a high watermark from an earlier leader, without the checkers seeing it
+        // advance.
         let said_once = |key: &ReplicaKey| (batch.epoch..=epoch).any(|epoch| said_in(epoch, key));
-        // A leader that was cut off hears late what replicas have told it that are no members any more.
+        // An isolated leader can receive late acknowledgements from replicas that have since been removed.
         let said_before = |key: &ReplicaKey| ghost.former.get(&(epoch, *key)).is_some_and(|upto| batch.last < *upto);
         let counts = |(key, mirror, has_forgotten): &&(ReplicaKey, Option<&Mirror>, bool)| {
             (mirror.is_none() && said_before(key))
@@ -43,13 +50,13 @@ impl Copies<'_> {
     }
 }
 
-/// The high watermark of a leader, or of one that has just resigned, has come to a new place.
+/// Checks the high watermark of a leader, or of a replica that has just resigned.
 ///
 /// # Errors
-/// It is too high.
+/// The high watermark is too high.
 pub fn check(ghost: &mut Ghost, mirror: &Mirror, status: &Status, copies: &Copies<'_>) -> Result<(), String> {
     let (high_watermark, start) = (status.high_watermark, status.epoch_start.unwrap_or(0));
-    // Who has resigned counts no more what is committed.
+    // A resigned leader no longer tracks the committed offset.
     if status.role != RoleKind::Resigned && status.commit.unwrap_or(0).max(start) < high_watermark {
         return Err(format!("the high watermark is {high_watermark}, committed is {:?}", status.commit));
     }

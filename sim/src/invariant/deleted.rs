@@ -1,18 +1,21 @@
-//! I20: no replica's data is deleted while it is in the newest configuration of its partition, unless its topic is deleted.
+//! I20: a replica's data is not deleted while the replica is in the newest configuration, unless its topic is deleted.
 //!
-//! One that knows that it is no member any more may go although it is a learner, or the witness, again and has not been told yet: what it
-//! has held counts for nobody before it says that it knows (`CountBeforeJoining`). A data voter knows. A replica that hears that its broker
-//! keeps the witness from now on goes too: the witness begins with its word in elections, and needs no record.
+//! There is one exception: a replica knows that it was removed, but not yet that it was added again as a learner or
+//! witness. Its data does not count until it reports the new configuration (`CountBeforeJoining`). A data voter always
+//! knows that it is a member.
+//!
+//! A replica is also deleted when it learns that its broker now hosts the witness. The witness inherits the replica's
+//! vote and needs no records.
 
 use millrace_raft::{Configuration, ReplicaKey};
 use millrace_replica::Part;
 
 use crate::ghost::Ghost;
 
-/// What `key` has of the partition is deleted from its disk, and its topic is not.
+/// Checks that the replica or witness `key` may be deleted from its disk while the topic still exists.
 ///
 /// # Errors
-/// It is a member.
+/// `key` is still a member.
 pub fn check(ghost: &Ghost, key: ReplicaKey, part: Part) -> Result<(), String> {
     let Some(newest) = &ghost.newest else { return Ok(()) };
     let names = |known: &Configuration| match part {

@@ -4,10 +4,10 @@ use millrace_types::LeaderEpoch;
 
 use crate::ghost::Ghost;
 
-/// The replica of process number `process` leads in `epoch`; whether that is new.
+/// Records that `process` leads in `epoch`. Returns whether the epoch had no known leader before.
 ///
 /// # Errors
-/// Another process leads in it.
+/// Another process has led in this epoch.
 pub fn check(ghost: &mut Ghost, epoch: LeaderEpoch, process: u64) -> Result<bool, String> {
     match ghost.leaders.insert(epoch, process) {
         None => Ok(true),

@@ -1,4 +1,4 @@
-//! A partition's leader epoch grows with each start and never repeats; so does the broker's incarnation.
+//! A partition's leader epoch and a broker's incarnation both grow with each start and never repeat.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use millrace_types::{BrokerId, Incarnation, LeaderEpoch, TopicPartition};
 use super::violation;
 use crate::observed::Violation;
 
-/// The epochs that were ever published, and the process that did.
+/// All leader epochs that were published, and the process that published each.
 #[derive(Debug, Default)]
 pub struct Epochs {
-    /// Who led an epoch.
+    /// The process that led each epoch.
     owners: BTreeMap<(TopicPartition, LeaderEpoch), u64>,
     /// The latest epoch that each broker led, and its process.
     latest: BTreeMap<(TopicPartition, BrokerId), (LeaderEpoch, u64)>,
@@ -18,10 +18,10 @@ pub struct Epochs {
 }
 
 impl Epochs {
-    /// Takes in the epoch that process number `process` of `broker` shows to everybody as its own.
+    /// Records that `process` of `broker` has published itself as the leader of `epoch`.
     ///
     /// # Errors
-    /// Another process has shown it, or this broker has shown a later one.
+    /// Another process has published this epoch, or this broker has published a later epoch.
     pub fn check(
         &mut self,
         partition: TopicPartition,
@@ -41,15 +41,15 @@ impl Epochs {
         Ok(())
     }
 
-    /// The data directory of `broker` is another one, or an old copy: its starts are counted anew.
+    /// Forgets the incarnation of `broker` after its data directory was replaced or restored from an old copy.
     pub fn forget(&mut self, broker: BrokerId) {
         self.incarnations.remove(&broker);
     }
 
-    /// Takes in the incarnation of a process of `broker` that has started.
+    /// Records the incarnation of a newly started process of `broker`.
     ///
     /// # Errors
-    /// It is not above those before.
+    /// The incarnation is not higher than all previous ones.
     pub fn started(&mut self, broker: BrokerId, incarnation: Incarnation) -> Result<(), Violation> {
         let latest = self.incarnations.entry(broker).or_default();
         if incarnation <= *latest {

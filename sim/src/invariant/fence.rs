@@ -1,14 +1,14 @@
-//! I18: who was started again has nothing to say as who it was before (rule R8).
+//! I18: after a broker restarts, messages from its earlier incarnations reach no replica (rule R8).
 
 use std::collections::BTreeMap;
 
 use millrace_raft::ReplicaInstance;
 use millrace_types::BrokerId;
 
-/// A message of `from` reaches a replica of the broker `at`, which hears these processes.
+/// Checks a message from `from` to a replica on broker `at`. That broker has sessions with the `reachable` processes.
 ///
 /// # Errors
-/// It does not hear that one.
+/// The sender is not one of these processes.
 pub fn check(from: &ReplicaInstance, at: BrokerId, heard: &BTreeMap<BrokerId, ReplicaInstance>) -> Result<(), String> {
     match heard.get(&from.key.broker) {
         Some(known) if known == from => Ok(()),

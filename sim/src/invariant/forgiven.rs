@@ -1,11 +1,12 @@
-//! I8: what is given up when every voter has elected a leader, as too few had kept all (rule R13), no voter has any more.
+//! I8: a unanimous election (rule R13) gives up only records that no voter has any more.
 
 use millrace_raft::ReplicaKey;
 use millrace_types::Offset;
 
 use crate::ghost::{Ghost, Mirror};
 
-/// Where what is given up begins: the leader that all have elected holds something else there, from before what is lost, or nothing.
+/// Returns the first offset that a unanimous election gives up. At this offset, the new leader has an older batch or
+/// none in place of the committed batch.
 #[must_use]
 pub fn end(ghost: &Ghost, leader: &Mirror) -> Offset {
     let owed = [&ghost.committed, &ghost.passed].into_iter().flat_map(|owed| owed.range(leader.start..));
@@ -13,10 +14,11 @@ pub fn end(ghost: &Ghost, leader: &Mirror) -> Offset {
     lost.map(|(base, _)| *base).min().unwrap_or(Offset::MAX)
 }
 
-/// The leader that all have elected gives up what was at `end` and above; these voters run, and hold these logs.
+/// Checks that a unanimously elected leader may give up the records at `end` and above. `voters` has the logs of the
+/// running voters.
 ///
 /// # Errors
-/// One of them holds what was acknowledged, or committed, at `end` or above.
+/// A voter still has an acknowledged or committed batch at `end` or above.
 pub fn check(ghost: &Ghost, end: Offset, voters: &[(ReplicaKey, &Mirror)]) -> Result<(), String> {
     for (what, owed) in [("committed", &ghost.committed), ("acknowledged", &ghost.passed)] {
         for (base, (batch, since)) in owed.iter().rev().take_while(|(_, (batch, _))| batch.last >= end) {

@@ -1,4 +1,4 @@
-//! A value of an idempotent producer is in the log once at most, whatever was retried.
+//! A value from an idempotent producer is in the log at most once, despite retries.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::observed::{Part, Partition, Violation};
 /// Checks one partition.
 ///
 /// # Errors
-/// A value that is there twice.
+/// A value is in the log twice.
 pub fn check(partition: &Partition, part: &Part, log: &FinalLog) -> Result<(), Violation> {
     let mut found = BTreeMap::new();
     for (offset, value) in &log.records {

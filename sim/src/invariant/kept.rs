@@ -1,12 +1,12 @@
-//! A replica that starts again holds what it has acknowledged: all of it where acknowledged means flushed, else all of it unless
-//! the power went off or a flush failed.
+//! A restarted replica still has all records that it acknowledged. Only records acknowledged from the page cache may be
+//! lost, and only after a power loss or a failed flush.
 
 use crate::ghost::Mirror;
 
-/// The log that was `before` has been opened again.
+/// Compares a reopened log with its state `before` the restart.
 ///
 /// # Errors
-/// Something is gone that it had acknowledged.
+/// An acknowledged batch is missing.
 pub fn check(before: &Mirror, now: &Mirror) -> Result<(), String> {
     let owed = before.batches.range(now.start..).filter(|(_, batch)| batch.last < before.acknowledged);
     for (base, batch) in owed {

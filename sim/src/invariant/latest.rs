@@ -1,4 +1,4 @@
-//! The latest offset is above every offset that was acknowledged before it was asked for.
+//! The latest offset that a leader returns is above every offset acknowledged before the request.
 
 use std::collections::BTreeMap;
 
@@ -7,37 +7,37 @@ use millrace_types::{LeaderEpoch, Offset};
 use super::violation;
 use crate::observed::{Part, Partition, Tick, Violation};
 
-/// A question for the latest offset.
+/// A request for the latest offset.
 #[derive(Debug)]
 pub struct Question {
-    /// When it was asked.
+    /// When the request was sent.
     pub invoked: Tick,
-    /// How far the high watermark of each epoch's leader had come by then. One that is cut off may hear later of what its followers
-    /// had acknowledged to it, and has answered before.
+    /// The high watermark of each epoch when the request was sent. An isolated leader's high watermark can still rise
+    /// after its response, when delayed acknowledgements of followers arrive.
     pub told: BTreeMap<LeaderEpoch, Offset>,
 }
 
 impl Question {
-    /// A question about `partition`, asked now.
+    /// Creates a request for `partition`, with a copy of its current high watermarks.
     #[must_use]
     pub fn new(partition: &Partition, invoked: Tick) -> Self {
         Self { invoked, told: partition.told.clone() }
     }
 }
 
-/// Checks the answer `latest` of the leader of `epoch` to a question. A leader that does not know of its successor yet cannot know
-/// what that has acknowledged; what its own epoch or an earlier one has, it must tell.
+/// Checks the response `latest` from the leader of `epoch`. It must cover the records acknowledged in that epoch or
+/// earlier. Later epochs do not count, because the leader may not know about its successor yet.
 ///
 /// # Errors
-/// The answer is too low.
+/// `latest` is too low.
 pub fn check(
     partition: &Partition,
     part: &Part,
     question: &Question,
     (latest, epoch): (Offset, LeaderEpoch),
 ) -> Result<(), Violation> {
-    // A failed disk takes back what was acknowledged from the page cache, until the restart. Of several replicas the one whose disk
-    // has failed leads no longer.
+    // After a disk failure, a sole replica serves only flushed records until it restarts. If there are several
+    // replicas, the failed one stops leading instead.
     if partition.damaged || (partition.limited && !partition.durable) {
         return Ok(());
     }
@@ -58,7 +58,8 @@ mod tests {
     use super::*;
     use crate::observed::Ack;
 
-    /// Epoch 1 is cut off with its high watermark at 2; epoch 2 has acknowledged 2 and 3, which it found in its log.
+    /// The leader of epoch 1 is isolated, with high watermark 2. The leader of epoch 2 found offsets 2 and 3 in its log
+    /// and has acknowledged them.
     fn cut_off() -> Partition {
         let ack = |offset: Offset| (offset, Ack { value: 7, invoked: 1, acked: 5 });
         Partition { acked: (0..4).map(ack).collect(), told: BTreeMap::from([(1, 2), (2, 4)]), ..Partition::default() }

@@ -3,7 +3,7 @@
 use millrace_raft::Raft;
 use millrace_types::Offset;
 
-/// Looks at a replica that has just started.
+/// Checks a replica that has just started.
 ///
 /// # Errors
 /// Its epochs contradict its log.

@@ -1,14 +1,15 @@
-//! I2: an offset and an epoch name one batch, and the batch before it; an epoch begins at one offset (Raft 5.3).
+//! I2: an offset and an epoch identify one batch and its predecessor. An epoch begins at the same offset in every log
+//! (Raft 5.3).
 
 use millrace_raft::Raft;
 use millrace_types::Offset;
 
 use crate::ghost::{Ghost, Mirror};
 
-/// The batches at the offsets `added` are new in a log.
+/// Checks the new batches of a log, whose base offsets are in `added`.
 ///
 /// # Errors
-/// Another log has or had something else there.
+/// Another log has or had a different batch or predecessor for the same offset and epoch.
 pub fn check(ghost: &mut Ghost, mirror: &Mirror, added: &[Offset]) -> Result<(), String> {
     for base in added {
         let Some(batch) = mirror.batches.get(base) else { continue };
@@ -32,7 +33,7 @@ pub fn check(ghost: &mut Ghost, mirror: &Mirror, added: &[Offset]) -> Result<(),
     Ok(())
 }
 
-/// Whether a log can be read to its end, and everything in it was in one before.
+/// Whether the log has no gaps, and each of its batches was seen in some log before.
 #[must_use]
 pub fn knows(ghost: &Ghost, mirror: &Mirror) -> bool {
     let mut ends = mirror.batches.keys().copied().skip(1).chain([mirror.end]);
@@ -42,10 +43,10 @@ pub fn knows(ghost: &Ghost, mirror: &Mirror) -> bool {
     })
 }
 
-/// The epochs that a replica knows begin where they began for others.
+/// Checks the start offsets of a replica's last two epochs.
 ///
 /// # Errors
-/// One does not.
+/// An epoch begins at a different offset on another replica.
 pub fn check_epochs(ghost: &mut Ghost, raft: &Raft) -> Result<(), String> {
     for marker in raft.epochs().rev().take(2).filter(|marker| marker.epoch > 0) {
         let start = *ghost.starts.entry(marker.epoch).or_insert(marker.start);

@@ -1,12 +1,12 @@
-//! An acknowledged creation of a topic survives, and so does a deletion.
+//! An acknowledged creation or deletion of a topic is never lost.
 
 use super::violation;
 use crate::observed::{Churned, Violation};
 
-/// Checks whether the topic `name` may be there or not.
+/// Checks the existence of topic `name` against its acknowledged creation or deletion.
 ///
 /// # Errors
-/// It is gone although it was created, or there although it was deleted.
+/// A created topic is missing, or a deleted topic exists.
 pub fn check(topic: Option<&Churned>, name: &str, exists: bool) -> Result<(), Violation> {
     match topic {
         Some(topic) if topic.created && !exists => {

@@ -1,6 +1,7 @@
-//! What must hold in every run, one file per invariant.
+//! The invariants that must hold in every run, one per file.
 //!
-//! Those that need only one event are checked when it happens, the others on the final log when all has healed.
+//! An invariant about a single event is checked when the event happens. The others are checked on the final logs, after
+//! the cluster has recovered from the faults.
 
 pub mod acked;
 pub mod calm;
@@ -38,7 +39,7 @@ use millrace_types::Offset;
 
 use crate::observed::{Value, Violation};
 
-/// The log of one partition as the broker holds it in the end.
+/// The log of one partition at the end of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FinalLog {
     /// The log start offset.

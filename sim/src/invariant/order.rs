@@ -1,4 +1,4 @@
-//! Real time: what was sent after another record was acknowledged comes behind it.
+//! Real-time order: a record that is sent after another record was acknowledged gets a higher offset.
 
 use super::violation;
 use crate::observed::{Part, Partition, Violation};
@@ -8,7 +8,7 @@ use crate::observed::{Part, Partition, Violation};
 /// # Errors
 /// Two records in the wrong order.
 pub fn check(partition: &Partition, part: &Part) -> Result<(), Violation> {
-    // From the end of the log: no later record may be acknowledged before an earlier one was sent.
+    // Scan backwards: no record may be acknowledged before a record with a lower offset was sent.
     let mut first_acked = None;
     for (offset, ack) in partition.acked.iter().rev() {
         if let Some((acked, later)) = first_acked

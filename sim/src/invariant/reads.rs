@@ -1,39 +1,40 @@
-//! A consumer that reads on reads every record once and in order, and what it reads is the final log.
+//! A consumer reads every record once and in order, and the records that it reads match the final log.
 
 use millrace_types::Offset;
 
 use super::{FinalLog, violation};
 use crate::observed::{Part, Partition, Violation};
 
-/// Where one consumer is in one partition.
+/// The position of one consumer in one partition.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Position {
     /// The offset expected next; none before the first record.
     pub next: Option<Offset>,
-    /// Losses of the partition that the consumer's position has lived through.
+    /// The partition's number of losses when the consumer last read a record.
     pub losses: u64,
-    /// The first record may be anywhere: the consumer goes on from a committed offset.
+    /// Whether the first record may have any offset, because the consumer resumes from a committed offset.
     pub anywhere: bool,
-    /// Everybody knew at the last record that what lies below is deleted.
+    /// The highest acknowledged log start offset when the consumer last read a record.
     pub trimmed: Offset,
 }
 
 impl Position {
-    /// The consumer was given the record at `offset`.
+    /// Records that the consumer has received the record at `offset`.
     ///
     /// # Errors
-    /// It went back, or records were left out that nobody deleted.
+    /// The consumer went backwards, or skipped records that were not deleted.
     pub fn read(&mut self, partition: &Partition, part: &Part, offset: Offset) -> Result<(), Violation> {
         let next = self.next.replace(offset + 1);
         let trimmed = std::mem::replace(&mut self.trimmed, partition.trim_acked);
         let lossy = std::mem::replace(&mut self.losses, partition.losses) != partition.losses;
-        // Where a suffix was lost, the consumer starts over at the end of what is left, or at the beginning.
+        // After the log loses a suffix, the consumer restarts at the new end of the log, or at its start.
         if lossy || partition.misleads() {
             return Ok(());
         }
         let expected = next.unwrap_or(if self.anywhere { offset } else { 0 });
-        // Where the position itself is deleted, the consumer starts over where its leader's log begins; another leader need not
-        // have heard of the deletion yet, until the deletion is acknowledged: then every in-sync replica has.
+        // If the record at its position is deleted, the consumer restarts at the leader's log start offset. A new
+        // leader may not know about the deletion yet. Once the deletion is acknowledged, all in-sync replicas know
+        // about it.
         let deleted = !partition.told.is_empty() && expected < partition.trim_asked && offset >= trimmed;
         if next.is_some() && offset < expected && !deleted {
             return violation("reads", format!("a consumer of {part} went back from {expected} to {offset}"));
@@ -45,10 +46,10 @@ impl Position {
     }
 }
 
-/// Checks what was ever seen, by anybody, against the final log.
+/// Checks all records that clients have seen against the final log.
 ///
 /// # Errors
-/// Something was seen that is not there.
+/// The final log lacks such a record, or has a gap.
 pub fn check_final(partition: &Partition, part: &Part, log: &FinalLog) -> Result<(), Violation> {
     for (offset, value) in partition.seen.range(log.start..).filter(|_| !partition.rotten) {
         if log.records.get(offset) != Some(value) {

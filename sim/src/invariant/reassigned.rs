@@ -1,28 +1,28 @@
-//! L4 of moves: when the faults are over every reassignment ends, and each broker then has exactly what the metadata name there, in
-//! memory and on its disk: nothing is missing, and nothing is left behind.
+//! L4 for reassignments: after the faults end, every reassignment finishes. Each broker then has exactly the partitions
+//! that the metadata assigns to it, in memory and on disk.
 
 use std::collections::BTreeSet;
 
 use millrace_metadata::Image;
 use millrace_types::{BrokerId, TopicPartition};
 
-/// What a broker has of partitions.
+/// The partitions that a broker has in memory and on disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Held {
-    /// The partitions of which a replica runs, or is about to.
+    /// The partitions with a replica that is running or about to start.
     pub replicas: BTreeSet<TopicPartition>,
-    /// The partitions of which the witness runs.
+    /// The partitions with a running witness.
     pub witnesses: BTreeSet<TopicPartition>,
-    /// Those of the replicas that hold records.
+    /// The partitions whose replica has records.
     pub written: BTreeSet<TopicPartition>,
-    /// The partitions that have a directory of their own: a log has one since it was first written to.
+    /// The partitions that have a directory. A log creates its directory on the first write.
     pub directories: BTreeSet<TopicPartition>,
 }
 
-/// The broker holds `held`, and its metadata are `image`.
+/// Compares the partitions that `broker` has with its metadata `image`.
 ///
 /// # Errors
-/// A partition still moves, or the broker has something else than it shall have.
+/// A reassignment is still in progress, or the broker has missing or leftover partitions.
 pub fn check(image: &Image, broker: BrokerId, held: &Held) -> Result<(), String> {
     for topic in image.topics() {
         if let Some(at) = topic.partitions.iter().position(|assignment| assignment.reassignment.is_some()) {

@@ -1,11 +1,11 @@
-//! I7: who may have lost what it has acknowledged leads nothing (rule R11).
+//! I7: a replica that may have lost acknowledged records does not lead (rule R11).
 
 use millrace_raft::{RoleKind, Status};
 
-/// The state of a replica.
+/// Checks the status of a replica.
 ///
 /// # Errors
-/// It leads, and recovers.
+/// The replica leads while it is recovering.
 pub fn check(status: &Status) -> Result<(), String> {
     if status.role == RoleKind::Leader && status.recovering {
         return Err(format!("it leads epoch {} and recovers", status.epoch));

@@ -1,7 +1,7 @@
-//! What a deleted topic held is gone with it: whoever writes to the next topic of its name, or reads it, meets nothing of the one before.
+//! The records of a deleted topic never appear in a later topic with the same name.
 //!
-//! Clients name these topics by their names, which come again. So the log of each topic id is noted as its leaders commit it, and what a
-//! client was told is compared with that: a value is unique in a run, hence tells the log that it is in.
+//! Clients address topics by name, and names are reused. So the checker records the committed log of each topic id and
+//! compares the clients' results with these logs. Values are unique in a run, so a value identifies its log.
 
 use std::collections::BTreeMap;
 
@@ -12,27 +12,28 @@ use crate::observed::{Ack, Outcome, Part, Partition, Sent, Tick, Value, Violatio
 
 const NAME: &str = "recreated";
 
-/// The logs of all topics that have come and gone, one for each topic id and partition.
+/// The logs of all topics that were created and deleted, one per topic id and partition.
 #[derive(Debug, Default)]
 pub struct Recreated {
     logs: BTreeMap<TopicPartition, FinalLog>,
-    /// The partitions as they were first seen.
+    /// The partitions, in the order in which they were first seen.
     order: Vec<TopicPartition>,
-    /// Where a value is: in one log, or in several when its producer could not know that it had been written.
+    /// The log and offset of each value. A value can be in several logs if its producer retried a write with an unknown
+    /// outcome.
     places: BTreeMap<Value, Vec<(TopicPartition, Offset)>>,
     sent: BTreeMap<Value, Sent>,
-    /// The log that each acknowledgement was about, and the offset that it named.
+    /// The log and offset of each acknowledged value.
     acked: BTreeMap<Value, (TopicPartition, Offset, Ack)>,
-    /// Logs with records that are deleted.
+    /// The number of deleted logs that had records.
     pub deleted: u64,
 }
 
-/// How far a consumer has read: the offset expected next in each log. What it was given can be in several, and a broker that lags behind
-/// can send it back to a former one for a moment.
+/// The offset that a consumer expects next in each log. One offset is not enough: a value can be in several logs, and a
+/// broker with stale metadata can briefly serve a deleted topic.
 pub type Reading = BTreeMap<TopicPartition, Offset>;
 
 impl Recreated {
-    /// How far the log of `partition`, which is there, is known to be committed.
+    /// Returns the offset up to which `partition` is known to be committed. Registers the partition if it is new.
     pub fn end(&mut self, partition: TopicPartition) -> Offset {
         let log = self.logs.entry(partition).or_insert_with(|| {
             self.order.push(partition);
@@ -41,11 +42,11 @@ impl Recreated {
         log.end
     }
 
-    /// What is in `log`, which begins where the log was known to end, is committed.
+    /// Adds the newly committed records in `log`, which starts at the offset that [`Self::end`] returned.
     ///
     /// # Errors
-    /// A value was acknowledged in the log of an earlier topic. That of a later one is no fault: a log that goes may commit what its
-    /// producer had given up waiting for.
+    /// A value was already acknowledged in an earlier topic. An acknowledgement in a later topic is allowed: a log that
+    /// is being deleted can still commit a batch after the producer stopped waiting for it.
     pub fn committed(&mut self, partition: TopicPartition, log: FinalLog) -> Result<(), Violation> {
         let known = self.logs.entry(partition).or_default();
         known.end = log.end;
@@ -62,22 +63,22 @@ impl Recreated {
         Ok(())
     }
 
-    /// A producer sends `value`.
+    /// Records that a producer has sent `value`.
     pub fn sent(&mut self, value: Value, invoked: Tick) {
         self.sent.insert(value, Sent { invoked, idempotent: true, outcome: Outcome::Unknown });
     }
 
-    /// The producer of `value` was told that it is not in the log.
+    /// Records that `value` was refused, so it must not be in any log.
     pub fn refused(&mut self, value: Value) {
         if let Some(sent) = self.sent.get_mut(&value) {
             sent.outcome = Outcome::Refused;
         }
     }
 
-    /// The producer of `value` was told at `acked` that it is at `offset`.
+    /// Records that `value` was acknowledged with `offset`, at the time `acked`.
     ///
     /// # Errors
-    /// No log holds it there.
+    /// No log has the value at this offset.
     pub fn acked(&mut self, value: Value, offset: Offset, acked: Tick) -> Result<(), Violation> {
         let places = self.places.get(&value).into_iter().flatten();
         let Some((partition, _)) = places.rev().find(|(_, at)| *at == offset) else {
@@ -91,10 +92,10 @@ impl Recreated {
         Ok(())
     }
 
-    /// A consumer is given `value` at `offset`.
+    /// Records that a consumer has received `value` at `offset`.
     ///
     /// # Errors
-    /// No log holds it there, or it is not what follows there on what the consumer has read.
+    /// No log has the value at this offset, or the offset is not the consumer's next one in that log.
     pub fn read(&self, reading: &mut Reading, offset: Offset, value: Value) -> Result<(), Violation> {
         let places = self.places.get(&value).into_iter().flatten();
         let follows = |log: &TopicPartition| reading.get(log).copied().unwrap_or(0) == offset;
@@ -109,7 +110,7 @@ impl Recreated {
         Ok(())
     }
 
-    /// Checks every log, those that are there as their leaders hold them in the end.
+    /// Checks every log. For partitions that still exist, `existing` has the leader's final log.
     ///
     /// # Errors
     /// The first violation.

@@ -1,16 +1,16 @@
-//! After a power loss or a failed flush a log that acknowledges from the page cache may have lost a suffix, and says so; one that
-//! acknowledges after the flush has lost nothing.
+//! A log that acknowledges after the flush loses no acknowledged record. A log that acknowledges from the page cache
+//! may lose a suffix after a power loss or a failed flush, and must report the loss.
 
 use millrace_types::Offset;
 
 use super::violation;
 use crate::observed::{Part, Partition, Violation};
 
-/// Takes in that the log came back ending at `end`. What lies below stays owed: that it is there is checked on the
-/// final log.
+/// Checks a log that was reopened with log end offset `end`. The records below `end` are checked later, in the final
+/// log.
 ///
 /// # Errors
-/// Acknowledged records are gone, and that was not allowed or not reported.
+/// Acknowledged records are missing, and the loss was not allowed or not reported.
 pub fn came_back(
     partition: &mut Partition,
     part: &Part,
@@ -41,7 +41,7 @@ pub fn came_back(
     Ok(())
 }
 
-/// What was seen and acknowledged at `end` and above is owed no longer.
+/// Forgets the reads and acknowledgements at `end` and above, so that the checkers no longer require these records.
 pub fn lost(partition: &mut Partition, end: Offset) {
     let seen = partition.seen.split_off(&end);
     let lost = partition.acked.split_off(&end);

@@ -1,11 +1,11 @@
-//! L4: when the faults are over, the members of a partition become who they shall be, on every replica.
+//! L4: after the faults end, every replica's configuration reaches the partition's target.
 
 use millrace_raft::{Configuration, Voter};
 
-/// A replica that is to be a member holds `configuration`; `target` are the voters that there shall be.
+/// Compares a member's `configuration` with `target`, the intended voters.
 ///
 /// # Errors
-/// These are other members.
+/// The voters differ, or a learner remains.
 pub fn check(configuration: &Configuration, target: &[Voter]) -> Result<(), String> {
     let sorted = |voters: &[Voter]| {
         let mut voters = voters.to_vec();

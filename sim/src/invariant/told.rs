@@ -1,13 +1,13 @@
-//! I6: once a leader tells the latest offset, it is at least what the leaders before it have told (KIP-207).
+//! I6: the latest offset that a leader reports is never below that of an earlier leader (KIP-207).
 
 use millrace_types::{LeaderEpoch, Offset};
 
 use crate::ghost::Ghost;
 
-/// The leader of `epoch` tells `latest`.
+/// Checks the offset `latest` that the leader of `epoch` reports.
 ///
 /// # Errors
-/// An earlier one has told more.
+/// An earlier leader had a higher high watermark.
 pub fn check(ghost: &Ghost, epoch: LeaderEpoch, latest: Offset) -> Result<(), String> {
     let before = ghost.high_watermarks.range(..epoch).map(|(_, told)| *told).max().unwrap_or(0);
     if latest >= before { Ok(()) } else { Err(format!("{latest} is told in epoch {epoch}, {before} was told before")) }

@@ -1,4 +1,4 @@
-//! Within one life of a process the high watermark never falls, and it covers what was acknowledged.
+//! While a process runs, the high watermark never falls, and it is above all acknowledged records.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use millrace_types::{Offset, TopicPartition};
 use super::violation;
 use crate::observed::Violation;
 
-/// The high watermarks of one life of a process.
+/// The high watermarks that one process has published.
 #[derive(Debug, Default)]
 pub struct Watermarks(BTreeMap<TopicPartition, Offset>);
 
 impl Watermarks {
-    /// Takes in the high watermark after a step.
+    /// Records the high watermark after a step.
     ///
     /// # Errors
-    /// It fell.
+    /// The high watermark fell.
     pub fn check(&mut self, partition: TopicPartition, high_watermark: Offset) -> Result<(), Violation> {
         let before = self.0.insert(partition, high_watermark).unwrap_or(0);
         if high_watermark < before {
@@ -27,13 +27,13 @@ impl Watermarks {
         Ok(())
     }
 
-    /// The replica of a partition is gone.
+    /// Forgets a partition whose replica was removed.
     pub fn forget(&mut self, partition: TopicPartition) {
         self.0.remove(&partition);
     }
 }
 
-/// A record at `offset` was acknowledged while the high watermark was `high_watermark`.
+/// Checks the high watermark at the moment when the record at `offset` was acknowledged.
 ///
 /// # Errors
 /// The high watermark is not above the record.

@@ -1,13 +1,14 @@
-//! I12: the witness is not ahead of a full in-sync replica: whoever of them is left gets its vote (rule R14).
+//! I12: the witness is never ahead of an in-sync replica, provisional ones aside. So it can vote for any in-sync
+//! replica that survives (rule R14).
 
 use millrace_raft::{ReplicaKey, RoleKind, Status};
 
 use crate::ghost::Ghost;
 
-/// The witness of a partition is in the state `told`, and these replicas are in sync, says `leader`.
+/// Compares the status of `witness` with the replicas that `leader` counts as in sync.
 ///
 /// # Errors
-/// One of them holds less than the witness was told of, or does not hold it durably.
+/// An in-sync replica has not durably stored its log up to the witness's position.
 pub fn check(
     ghost: &Ghost,
     told: &Status,
@@ -19,7 +20,7 @@ pub fn check(
         return Ok(());
     }
     for (key, held) in in_sync.iter().filter(|(_, held)| held.epoch == leader.epoch && !held.recovering) {
-        // A new leader has not counted itself yet.
+        // A new leader has not acknowledged a position in its own epoch yet.
         if *key == leads && held.acknowledged.epoch < leader.epoch {
             continue;
         }

@@ -1,4 +1,4 @@
-//! What only a cluster has: its brokers and their roles, the sessions between them, and disks that are replaced.
+//! Options that apply only to clusters: brokers and their roles, sessions between brokers, and disk replacement.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use millrace_raft::Settings;
 use super::{Options, Profile};
 use crate::dice::Dice;
 
-/// How much the clocks of machines drift.
+/// The maximum drift of a machine's clock, in microseconds per second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Drift(pub u64);
 
@@ -24,61 +24,61 @@ impl Drift {
     }
 }
 
-/// What only a cluster has.
+/// The options that apply only to clusters.
 #[derive(Debug, Clone)]
 pub struct ClusterOptions {
-    /// Whether the brokers were founded together.
+    /// Whether the brokers were set up as a cluster, which can have just one broker.
     pub founded: bool,
     /// Number of brokers.
     pub brokers: usize,
-    /// The places of those of them that hold witnesses alone.
+    /// The indexes of the witness-only brokers.
     pub witnesses: Vec<usize>,
     /// `offsets.topic.replication.factor`.
     pub offsets_replicas: usize,
     /// How much clocks drift.
     pub drift: Drift,
-    /// Between brokers: shortest and longest delay in microseconds.
+    /// Minimum and maximum network delay between brokers, in microseconds.
     pub wire_delay: (u64, u64),
-    /// Bytes per second of each connection between brokers and each direction; 0 for no bound.
+    /// Bytes per second in each direction of a connection between brokers; 0 for no limit.
     pub bandwidth: u64,
-    /// Whether sockets take what leaves for a way that is cut.
+    /// Whether socket writes still complete while the route is blocked.
     pub sockets_take: bool,
-    /// The lag that sessions are told of after a pause.
+    /// The event loop lag that is reported to the sessions after a process pause.
     pub lag_told: Duration,
-    /// What the sessions between brokers are tuned by.
+    /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
-    /// Bytes queued for a broker above which its followers that are far behind wait.
+    /// When more bytes than this are queued for a broker, its followers that are far behind must wait.
     pub room: usize,
     /// The timers of the consensus.
     pub timing: Settings,
     /// Whether the disk of one machine is replaced.
     pub replaced: Option<Replaced>,
-    /// The place of the one machine whose disk rots, where several replicas hold what is on it.
+    /// The index of the only machine whose replicated logs get corrupted.
     pub rotting: Option<usize>,
     /// `log.scrub.bytes.per.second`.
     pub scrub: u64,
-    /// The administrator moves partitions, once in so many milliseconds on average; 0 for never.
+    /// Mean time between two reassignment requests; 0 for no reassignments.
     pub moves_ms: u64,
     /// Whether brokers that hold data may hold witnesses (`witness.placement`).
     pub witness_any: bool,
-    /// Racks that the brokers stand in, and from whose replicas consumers read (KIP-392); 0 for none.
+    /// Number of racks; 0 for none. Consumers can fetch from a replica in their own rack (KIP-392).
     pub racks: u64,
-    /// Whether topics that come and go are written and read.
+    /// Whether clients write and read the topics that are deleted and recreated.
     pub churned_clients: bool,
-    /// Times and bounds of the metadata's log.
+    /// Timeouts and limits of the metadata log.
     pub log: LogSettings,
     /// `replica.fetch.max.bytes`.
     pub replica_fetch_bytes: u64,
     /// `group.initial.rebalance.delay.ms`.
     pub rebalance_delay_ms: u64,
-    /// For how long a preferred leader is in sync before it asks to lead; `None` for as long as a broker waits by itself.
+    /// How long a preferred leader must be in sync before it asks to lead; `None` for the broker's default.
     pub patience: Option<Duration>,
 }
 
 /// How the disk of one machine is replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replaced {
-    /// First by what it was before, then by an empty one.
+    /// Whether the disk is first restored from an old copy, before it is replaced by an empty one.
     pub set_back: bool,
 }
 
@@ -133,7 +133,8 @@ impl ClusterOptions {
             frame_bytes: size(dice, &[1, 1_000, 1 << 20]),
             frame_messages: size(dice, &[1, 3, 4_096]),
             backoff_min: Duration::from_millis(dice.pick(&[1, 10, 50])),
-            // A queue takes more than replicas leave in it (`ROOM_BOUND`), or a session would end as often as it begins.
+            // The queue must hold more than replicas may put in it (`ROOM_BOUND`). Otherwise every session would
+            // overflow and end.
             queue_bytes: size(dice, &[4 << 20, 256 << 20]),
             ..PeerSettings::default()
         };
@@ -165,7 +166,7 @@ impl ClusterOptions {
     }
 }
 
-/// The timers of the consensus, drawn apart from the session timeout, which the sessions share.
+/// Draws the consensus timers. The session timeout is drawn separately, with the session settings.
 fn timing(dice: &mut Dice) -> Settings {
     let millis = |dice: &mut Dice, choices: &[u64]| Duration::from_millis(dice.pick(choices));
     Settings {
@@ -180,13 +181,15 @@ fn timing(dice: &mut Dice) -> Settings {
 }
 
 impl Options {
-    /// Some clusters have a slow network between their brokers. Drawn last: what else a seed stands for is as it was before.
+    /// Limits the bandwidth between brokers in some runs.
     pub(super) fn slow_a_network(&mut self, dice: &mut Dice) {
         self.cluster.bandwidth = dice.pick(&[0, 0, 0, 0, 0, 0, 20_000_000, 2_000_000, 200_000]);
     }
 
-    /// The disk of one machine is replaced: nothing is to depend on it alone. Until the members have changed, one voter of each
-    /// partition is gone for good, so no other may come to need the consent of all (rule R13).
+    /// Enables the replacement of one disk, and ensures that no record depends on that disk alone.
+    ///
+    /// Partitions lack a voter until their membership changes, so a unanimous election (rule R13) cannot succeed.
+    /// Therefore no other replica may lose acknowledged records.
     pub(super) fn replace_a_disk(&mut self, dice: &mut Dice) {
         self.cluster.replaced = Some(Replaced { set_back: dice.chance(40) });
         self.faults.replace_ms = dice.pick(&[300, 1_000]);
@@ -197,8 +200,8 @@ impl Options {
         }
     }
 
-    /// Partitions move in some runs, or in this one, and in some runs preferred leaders soon come back. Drawn last: runs without either
-    /// are what they would be without these lines.
+    /// Enables reassignments in some runs, and always for [`Profile::Moving`]. In some runs, it also lets preferred
+    /// leaders take over sooner.
     pub(super) fn draw_moves(&mut self, dice: &mut Dice, profile: Profile) {
         let moves = dice.chance(30) || matches!(profile, Profile::Moving(_));
         let mean = dice.pick(&[50, 200, 1_000]);
@@ -210,11 +213,10 @@ impl Options {
         self.cluster.patience = dice.chance(25).then_some(patience);
     }
 
-    /// What acknowledges, what follows when too many replicas may have lost records, who reads where, and whether topics that come and go
-    /// are written. Drawn last, as moves are.
+    /// Draws `ack.policy`, `unclean.recovery.strategy`, the racks, and whether clients use recreated topics.
     pub(super) fn draw_policies(&mut self, dice: &mut Dice) {
         let (quorum, manual) = (dice.chance(25), dice.chance(25));
-        // Nobody plays the operator here: `manual` must find a clean majority when all is healed.
+        // No operator is simulated, so `manual` is used only if a clean majority will exist after the faults.
         let loses = self.cluster.replaced.is_some() || self.cluster.rotting.is_some() || self.faults.flush_ms > 0;
         for topic in &mut self.topics {
             topic.quorum = quorum && dice.chance(50);
@@ -224,7 +226,7 @@ impl Options {
         self.cluster.churned_clients = dice.chance(50);
     }
 
-    /// In some clusters elections wait for each other, as those of thousands of partitions do elsewhere. Drawn last, as moves are.
+    /// Limits concurrent elections in some runs, so that they queue up as in a cluster with thousands of partitions.
     pub(super) fn queue_elections(&mut self, dice: &mut Dice) {
         if dice.chance(40) {
             self.cluster.sessions.slice = usize::try_from(dice.pick(&[1, 2, 8])).unwrap_or(1);
@@ -232,7 +234,7 @@ impl Options {
         }
     }
 
-    /// Bounds that short runs do not reach are smaller in some of them. Drawn last, as moves are.
+    /// In some runs, lowers the limits that a short run would not reach otherwise.
     pub(super) fn lower_bounds(&mut self, dice: &mut Dice) {
         if !dice.chance(40) {
             return;
@@ -250,32 +252,33 @@ impl Options {
         self.cluster.rebalance_delay_ms = dice.pick(&[0, 20, 200]);
     }
 
-    /// The fewest replicas that a partition is moved to: what a disk that is replaced or rots has lost must be on two others.
+    /// The minimum number of replicas after a reassignment. Records on a replaced or corrupt disk need two other
+    /// copies.
     #[must_use]
     pub const fn moved_replicas_min(&self) -> u64 {
         if self.cluster.replaced.is_some() || self.cluster.rotting.is_some() { 3 } else { 1 }
     }
 
-    /// Whether nothing but a fault makes a leader give up its epoch.
+    /// Whether leaders have no reason to change: the run has no faults, reassignments or early preferred leader
+    /// elections.
     #[must_use]
     pub const fn leaders_stay(&self) -> bool {
         self.faults.is_calm() && self.cluster.moves_ms == 0 && self.cluster.patience.is_none()
     }
 
-    /// Whether the partitions of a topic that lives through the run have one replica all the time.
+    /// Whether a permanent topic has a single replica per partition for the whole run.
     #[must_use]
     pub fn is_alone(&self, topic: &str) -> bool {
         self.replicas_of(topic) == 1 && self.cluster.moves_ms == 0
     }
 
-    /// The fewest replicas of a partition.
+    /// The minimum replication factor of a new topic.
     #[must_use]
     pub const fn replicas_min(&self) -> u64 {
         if self.cluster.replaced.is_some() { 3 } else { 1 }
     }
 }
 
-/// The name of a rack.
 pub(crate) fn rack_name(rack: u64) -> String {
     format!("rack-{rack}")
 }

@@ -1,4 +1,5 @@
-//! The administrator: makes the topics of the run, then creates, deletes and re-creates others, and moves partitions.
+//! The simulated administrator. It creates the permanent topics, then creates, deletes and recreates other topics, and
+//! reassigns partitions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,10 +25,10 @@ const CREATE: i16 = 5;
 const DELETE: i16 = 4;
 const METADATA: i16 = 9;
 
-/// What is under way.
+/// The request in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Doing {
-    /// A topic that the run needs.
+    /// Creates a permanent topic.
     Found(String),
     Create(String),
     Delete(String),
@@ -36,20 +37,20 @@ enum Doing {
     ListMoves,
 }
 
-/// The administrator.
+/// A client that creates and deletes topics and reassigns partitions.
 #[derive(Debug)]
 pub struct Admin {
     raw: Raw,
-    /// Topics of the run that are not acknowledged yet.
+    /// The permanent topics whose creation is not acknowledged yet.
     to_found: Vec<TopicOptions>,
-    /// Number of brokers that hold replicas, and the fewest replicas of a partition.
+    /// Number of brokers that hold replicas.
     brokers: u64,
     replicas_min: u64,
     doing: Option<Doing>,
-    /// Topics that come and go, and whether each is there; one whose state is not known is left alone.
+    /// Whether each temporary topic exists. A topic whose state is unknown is removed from this map and not used again.
     churned: BTreeMap<String, bool>,
     names: u64,
-    /// Names that they take: few where clients wait for the next topic of a name.
+    /// The maximum number of temporary topic names. It is small if clients wait for a name to be reused.
     names_max: u64,
     next: Instant,
     every: u64,
@@ -58,7 +59,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Makes the topics of the run and then others.
+    /// Creates the administrator.
     #[must_use]
     pub fn new(options: &Options, mut dice: Dice) -> Self {
         let every = dice.pick(&[20_000, 200_000, 1_000_000]);
@@ -78,7 +79,7 @@ impl Admin {
         }
     }
 
-    /// Whether the topics of the run are there.
+    /// Whether all permanent topics have been created.
     #[must_use]
     pub fn has_founded(&self) -> bool {
         self.to_found.is_empty()
@@ -132,7 +133,7 @@ impl Admin {
         true
     }
 
-    /// Moves something, or asks what is under way.
+    /// Starts or lists reassignments, if either is due. Returns whether it made a request.
     fn begin_move(&mut self, cx: &Context<'_>) -> bool {
         if cx.calm && self.moves.asks(cx.now.instant) {
             self.raw.ask(cx.now, moves::LIST, &Moves::list());
@@ -182,7 +183,7 @@ impl Admin {
                 }
                 _ => drop(self.churned.remove(&name)),
             },
-            // Whatever came of it: what is named in the end is where the partitions have to be.
+            // The result does not matter: the final check compares the replicas with the final metadata.
             Doing::Move => {}
             Doing::ListMoves => body.into_iter().for_each(|body| self.moves.listed(cx.calm, body)),
             Doing::Look => {
@@ -196,9 +197,9 @@ impl Admin {
     }
 }
 
-/// Compares what a Metadata response lists with what was acknowledged.
+/// Compares the topics in a Metadata response with the acknowledged creations and deletions.
 fn look(cx: &mut Context<'_>, response: &MetadataResponse) {
-    // One of several brokers may be cut off, and shows what it knows.
+    // In a cluster, an isolated broker may return stale metadata.
     if cx.options.is_cluster() {
         return;
     }

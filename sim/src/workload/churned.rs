@@ -1,4 +1,5 @@
-//! A producer and a consumer of a topic that comes and goes: they know it by its name, and go on with the next topic of that name.
+//! A producer and a consumer of a topic that is repeatedly deleted and recreated. They address it by name, so they
+//! continue with each new topic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,12 +17,12 @@ use crate::invariant::recreated::Reading;
 use crate::observed::{Part, Value};
 use crate::options::Options;
 
-/// The names of the topics that are written and read while they come and go.
+/// The names of the recreated topics that clients write and read.
 pub const CHURNED: [&str; 2] = ["churn-1", "churn-2"];
-/// Batches that are not acknowledged; beyond it the producer waits.
+/// The producer waits when this many batches are unacknowledged.
 const OUTSTANDING: usize = 50;
 
-/// A producer to partition 0 of a topic that comes and goes.
+/// A producer to partition 0 of a topic that is deleted and recreated.
 #[derive(Debug)]
 pub struct ChurnedProducer {
     config: ProducerConfig,
@@ -30,7 +31,7 @@ pub struct ChurnedProducer {
     batches: BTreeMap<BatchId, Vec<(i32, Value)>>,
     gap: u64,
     next: Instant,
-    /// A record was acknowledged after the faults.
+    /// Whether a record was acknowledged after the faults ended.
     settled: bool,
     remade: bool,
     last_error: Option<ClientError>,
@@ -41,7 +42,7 @@ impl ChurnedProducer {
     /// A producer to `topic`.
     ///
     /// # Errors
-    /// The drawn configuration contradicts itself.
+    /// The randomly drawn client configuration is invalid.
     pub fn new(topic: &'static str, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
         let mut config = ProducerConfig::new(super::BOOTSTRAP);
         config.client = client_config(&mut dice, &format!("producer-{topic}"), options);
@@ -83,7 +84,8 @@ impl ChurnedProducer {
         self.last_error = result.err();
     }
 
-    /// Sends one record; `false` when the core does not take it: there may be no such topic now.
+    /// Sends one record. Returns `false` if the core does not accept it, for example because the topic does not exist
+    /// now.
     fn send(&mut self, cx: &mut Context<'_>) -> bool {
         let value = cx.history.new_value();
         let record = ProducerRecord::to(self.topic).partition(0).value(encode(value, 0));
@@ -105,7 +107,7 @@ impl ChurnedProducer {
         false
     }
 
-    /// Starts anew: what is not acknowledged stays unknown.
+    /// Replaces the producer core. The outcome of unacknowledged records stays unknown.
     fn remake(&mut self, now: Now) {
         self.core.close(now);
         self.batches.clear();
@@ -148,7 +150,7 @@ impl Client for ChurnedProducer {
     }
 }
 
-/// A consumer of partition 0 of a topic that comes and goes, from its beginning.
+/// A consumer that reads partition 0 of a deleted and recreated topic from the beginning.
 #[derive(Debug)]
 pub struct ChurnedConsumer {
     core: ConsumerCore,
@@ -161,7 +163,7 @@ impl ChurnedConsumer {
     /// A consumer of `topic`.
     ///
     /// # Errors
-    /// The drawn configuration contradicts itself.
+    /// The randomly drawn client configuration is invalid.
     pub fn new(now: Now, topic: &'static str, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
         let config = consumer_config(&format!("consumer-{topic}"), options, &mut dice);
         let mut core = ConsumerCore::new(config, Random::new(dice.number()))?;
@@ -204,9 +206,10 @@ impl Client for ChurnedConsumer {
                 Ok(Polled::Nothing) => return busy,
                 Err(error) => {
                     if let ClientError::Truncated { .. } = &error {
-                        // Epochs are compared by the topic's name: those of the next topic say nothing of an offset in the last.
+                        // Epochs are looked up by topic name, so the new topic's epochs were compared with an offset in
+                        // the deleted topic. Start over.
                         self.reading.clear();
-                        // The partition is assigned all the time.
+                        // The seek cannot fail, because the partition is always assigned.
                         let _assigned = self.core.seek_to(&self.partition, OffsetSpec::Earliest);
                     }
                     self.last_error = Some(error);

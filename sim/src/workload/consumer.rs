@@ -1,4 +1,4 @@
-//! A consumer of all partitions of a topic, by assignment, from the beginning.
+//! A consumer without a group that reads all partitions of a topic from the beginning.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use crate::invariant::reads::Position;
 use crate::observed::Part;
 use crate::options::{Options, TopicOptions, rack_name};
 
-/// A consumer.
+/// A consumer with manually assigned partitions.
 #[derive(Debug)]
 pub struct Consumer {
     config: ConsumerConfig,
     core: ConsumerCore,
     partitions: Vec<TopicPartition>,
     positions: BTreeMap<Part, Position>,
-    /// When it starts over from the beginning; never for one that reads on.
+    /// When the consumer next restarts from the beginning. A steady consumer never restarts.
     restart: Instant,
     restart_every: Option<Duration>,
     remade: bool,
@@ -31,10 +31,10 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// A consumer of `topic`; one that is not `steady` starts over now and then.
+    /// Creates a consumer of `topic`. Unless it is `steady`, it periodically restarts from the beginning.
     ///
     /// # Errors
-    /// The drawn configuration contradicts itself.
+    /// The randomly drawn client configuration is invalid.
     pub fn new(
         now: Now,
         name: &str,
@@ -127,7 +127,7 @@ impl Client for Consumer {
     }
 }
 
-/// The settings of a consumer, drawn.
+/// Draws the settings of a consumer.
 pub(super) fn consumer_config(name: &str, options: &Options, dice: &mut Dice) -> ConsumerConfig {
     let mut config = ConsumerConfig::new(super::BOOTSTRAP);
     config.client = client_config(dice, name, options);
@@ -137,7 +137,7 @@ pub(super) fn consumer_config(name: &str, options: &Options, dice: &mut Dice) ->
     config.fetch_max_wait = Duration::from_millis(dice.pick(&[10, 50, 250, 250]));
     config.fetch_max_bytes = i32::try_from(options.fetch_bytes).unwrap_or(1_000);
     config.max_partition_fetch_bytes = dice.pick(&[1, 300, 1 << 20]);
-    // A fetch that may not return what it waits for always waits to the end.
+    // A fetch whose minimum size exceeds its maximum size would always wait until its timeout.
     let roomy = config.max_partition_fetch_bytes.min(config.fetch_max_bytes) > 1_000;
     config.fetch_min_bytes = if roomy && dice.chance(50) { 1_000 } else { 1 };
     if options.cluster.racks > 0 && dice.chance(70) {
@@ -146,7 +146,7 @@ pub(super) fn consumer_config(name: &str, options: &Options, dice: &mut Dice) ->
     config
 }
 
-/// Takes in records that a poll has returned.
+/// Checks the records that a poll has returned, and adds them to the history.
 pub(super) fn read(cx: &mut Context<'_>, positions: &mut BTreeMap<Part, Position>, records: &[ConsumerRecord]) {
     for record in records {
         let part = Part::new(&record.topic, record.partition);
@@ -167,7 +167,7 @@ pub(super) fn read(cx: &mut Context<'_>, positions: &mut BTreeMap<Part, Position
     }
 }
 
-/// Takes in an error that a poll has returned.
+/// Checks whether an error from a poll is allowed. After a truncation, seeks to the start of the log.
 pub(super) fn failed(
     cx: &mut Context<'_>,
     core: &mut ConsumerCore,
@@ -182,7 +182,7 @@ pub(super) fn failed(
                 cx.history.violated("reads", format!("a consumer of {part} is told of a truncation: {error}"));
             }
             positions.remove(&part);
-            // The partition was assigned a moment ago.
+            // The seek cannot fail, because the poll has just reported this partition.
             let _gone = core.seek_to(&TopicPartition::new(&**topic, *partition), OffsetSpec::Earliest);
         }
         ClientError::Corrupt { topic, partition, .. } => {

@@ -1,13 +1,13 @@
-//! The group that the members of a run are in, and the epochs of its coordinators.
+//! The consumer group of a run, and the epochs of its coordinators.
 
 use millrace_types::{Instant, LeaderEpoch};
 
 use super::Context;
 
-/// The group of all members.
+/// The id of the only consumer group.
 pub const GROUP: &str = "readers";
 
-/// The partition of `__consumer_offsets` that holds [`GROUP`]: by the hash of Java's strings, as in Kafka.
+/// The partition of `__consumer_offsets` that stores [`GROUP`]. Like Kafka, this uses Java's string hash.
 #[must_use]
 pub fn group_partition(partitions: u64) -> i32 {
     let hash = GROUP.bytes().fold(0_i32, |hash, byte| hash.wrapping_mul(31).wrapping_add(i32::from(byte)));
@@ -15,14 +15,14 @@ pub fn group_partition(partitions: u64) -> i32 {
 }
 
 impl Context<'_> {
-    /// The epoch of the coordinator whose answer to a question of `asked` this is, or an earlier one.
+    /// A lower bound for the coordinator epoch of the current response, whose request was sent at `asked`.
     #[must_use]
     pub fn epoch_since(&self, asked: Instant) -> LeaderEpoch {
         let known = self.coordinated.partition_point(|(since, _)| *since <= asked).saturating_sub(1);
         self.coordinated.get(known).map_or(0, |(_, epoch)| *epoch)
     }
 
-    /// The epoch of the coordinator whose answer this is, or a later one.
+    /// An upper bound for the coordinator epoch of the current response.
     #[must_use]
     pub fn epoch_by_now(&self) -> LeaderEpoch {
         self.coordinated.last().map_or(0, |(_, epoch)| *epoch)

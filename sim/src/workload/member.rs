@@ -1,4 +1,4 @@
-//! A member of a consumer group that commits what it has read.
+//! A consumer group member that commits its offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,13 +21,13 @@ pub struct Member {
     core: ConsumerCore,
     group: String,
     positions: BTreeMap<Part, Position>,
-    /// The commit under way: what it is of each partition.
+    /// The commit in progress: each partition with the commit's number in the history.
     committing: Option<Vec<(Part, usize)>>,
-    /// Offsets of the latest commit, so that the same is not asked for again.
+    /// The offsets of the latest commit, kept to avoid committing them again.
     committed: BTreeMap<Part, Offset>,
     next: Instant,
     every: u64,
-    /// A commit was acknowledged after the faults.
+    /// Whether a commit was acknowledged after the faults ended.
     settled: bool,
     remade: bool,
     last_error: Option<ClientError>,
@@ -38,7 +38,7 @@ impl Member {
     /// A member of `group` that reads `topic`.
     ///
     /// # Errors
-    /// The drawn configuration contradicts itself.
+    /// The randomly drawn client configuration is invalid.
     pub fn new(
         now: Now,
         group: &str,
@@ -155,7 +155,7 @@ impl Client for Member {
     }
 
     fn missing(&mut self, ends: &BTreeMap<Part, Offset>) -> Option<String> {
-        // A partition whose end has rotted away tells nobody where it ends, so there may be no position to commit.
+        // A partition with a corrupt tail does not report its end offset, so there may be no position to commit.
         let is_whole = |partition: &millrace_client::TopicPartition| ends.contains_key(&part(partition));
         let idle = !self.core.assignment().iter().any(is_whole);
         let done = self.committing.is_none() && (self.settled || idle);

@@ -1,4 +1,4 @@
-//! The clients of a run: the client library's own cores, hosted by the event queue, and what they ask for.
+//! The simulated clients and their workloads. They use the real cores of the client library, driven by the event queue.
 
 mod admin;
 mod churned;
@@ -38,17 +38,17 @@ pub const BOOTSTRAP: &str = "b1:9092";
 
 /// The network side of a client.
 pub trait Wire {
-    /// The connection is made.
+    /// Called when the connection is established.
     fn opened(&mut self, now: Now, connection: ConnectionId);
-    /// A frame arrived, without its length.
+    /// Called when a frame arrives. `frame` has no length prefix.
     fn frame(&mut self, now: Now, connection: ConnectionId, frame: Bytes);
-    /// The connection ended or could not be made.
+    /// Called when the connection ends or cannot be established.
     fn closed(&mut self, now: Now, connection: ConnectionId);
-    /// Does what is due.
+    /// Runs the work and timers that are due.
     fn advance(&mut self, now: Now);
-    /// When it has to be called again.
+    /// When `advance` must be called next.
     fn deadline(&self, now: Now) -> Instant;
-    /// The next thing to do on the network.
+    /// Returns the next network operation to carry out.
     fn output(&mut self) -> Option<NetOutput>;
 }
 
@@ -79,38 +79,38 @@ impl<M: Machine> Wire for M {
     }
 }
 
-/// What a client works with.
+/// The state of the run that a client can use during its turn.
 #[derive(Debug)]
 pub struct Context<'a> {
-    /// The present.
+    /// The current time.
     pub now: Now,
-    /// What happened so far.
+    /// The client operations so far.
     pub history: &'a mut History,
     /// The run's options.
     pub options: &'a Options,
-    /// The faults are over: what is under way is brought to its end.
+    /// Whether the faults have ended, so that clients should finish their work.
     pub calm: bool,
-    /// The epochs in which the broker whose answer this is has coordinated the group, and since when; the latest last.
+    /// The epochs in which the responding broker has coordinated the group, with their start times, oldest first.
     pub coordinated: &'a [(Instant, LeaderEpoch)],
 }
 
-/// A client and what it does.
+/// A simulated client with its workload.
 pub trait Client {
     /// Its network side.
     fn wire(&mut self) -> &mut dyn Wire;
-    /// Takes in what its core tells and asks for more; whether it did anything.
+    /// Handles the core's events and makes new requests. Returns whether it did anything.
     fn work(&mut self, cx: &mut Context<'_>) -> bool;
-    /// When it wants to be called, whatever its network side needs.
+    /// When `work` should be called next, independently of the network deadline.
     fn wake(&self) -> Instant;
-    /// Whether it has done all it must, with these high watermarks; otherwise what is missing.
+    /// Describes the client's unfinished work, given the high watermarks `ends`. Returns `None` if the client is done.
     fn missing(&mut self, ends: &BTreeMap<Part, Offset>) -> Option<String>;
-    /// The client was remade since the last call: its former connections are gone.
+    /// Whether the client has replaced its core since the last call, so that its old connections must be closed.
     fn take_remade(&mut self) -> bool {
         false
     }
 }
 
-/// The settings of a client, drawn.
+/// Draws the settings of a client.
 pub(crate) fn client_config(dice: &mut Dice, name: &str, options: &Options) -> ClientConfig {
     let addresses: Vec<String> = (1..=options.cluster.brokers).map(|broker| format!("b{broker}:9092")).collect();
     let mut config = ClientConfig::new(&addresses.join(","));
@@ -126,7 +126,7 @@ pub(crate) fn client_config(dice: &mut Dice, name: &str, options: &Options) -> C
     config
 }
 
-/// The bytes of a value: its number, then padding.
+/// Encodes a record value as its number followed by padding.
 pub(crate) fn encode(value: Value, padding: u64) -> Bytes {
     let mut bytes = value.to_be_bytes().to_vec();
     let padding = usize::try_from(padding).unwrap_or(0);
@@ -134,7 +134,7 @@ pub(crate) fn encode(value: Value, padding: u64) -> Bytes {
     bytes.into()
 }
 
-/// The number of a value, if its bytes are whole.
+/// Decodes a record value. Returns `None` if the bytes are corrupt.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Value> {
     let (number, padding) = bytes.split_first_chunk::<8>()?;
     let value = Value::from_be_bytes(*number);

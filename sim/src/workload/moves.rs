@@ -1,4 +1,5 @@
-//! Moves of partitions that the administrator asks for: to other brokers, to more or fewer of them, and back in the middle.
+//! The administrator's reassignment requests. They move partitions to other brokers, change the number of replicas, or
+//! cancel a reassignment in progress.
 
 use std::time::Duration;
 
@@ -15,11 +16,11 @@ use millrace_types::Instant;
 use crate::dice::Dice;
 use crate::options::Options;
 
-/// Version in which what is under way is asked for.
+/// The version of `ListPartitionReassignments` requests.
 pub(super) const LIST: i16 = 0;
-/// How long a request may wait for its effect.
+/// The timeout of reassignment requests.
 const TIMEOUT_MS: i32 = 2_000;
-/// How soon it is asked again whether anything is under way, once the faults are over.
+/// The interval at which the administrator polls for unfinished reassignments after the faults end.
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// A topic that may move.
@@ -27,7 +28,7 @@ const AGAIN: Duration = Duration::from_millis(200);
 struct Topic {
     name: String,
     partitions: u64,
-    /// Replicas that its partitions have had at first.
+    /// The initial replication factor.
     replicas: u64,
 }
 
@@ -40,9 +41,9 @@ pub(super) struct Moves {
     /// The brokers that hold replicas.
     brokers: Vec<i32>,
     fewest: u64,
-    /// The topics that live through the run.
+    /// The topics that exist for the whole run.
     topics: Vec<Topic>,
-    /// The faults are over, and nothing was under way then.
+    /// Whether a response after the faults has listed no reassignment in progress.
     settled: bool,
 }
 
@@ -70,17 +71,17 @@ impl Moves {
         }
     }
 
-    /// When something is to be asked for next.
+    /// When the next request is due.
     pub(super) const fn next(&self) -> Instant {
         if self.every == 0 { Instant::NEVER } else { self.next }
     }
 
-    /// Whether the faults are over and nothing is under way any more.
+    /// Whether the faults have ended and all reassignments have finished.
     pub(super) const fn are_settled(&self) -> bool {
         self.settled
     }
 
-    /// What to move, if it is time; `others` are topics that come and go.
+    /// Draws a reassignment request and its version, if one is due. `others` are the temporary topics that exist now.
     pub(super) fn draw(
         &mut self,
         now: Instant,
@@ -123,7 +124,7 @@ impl Moves {
         self.topics.get(chosen).cloned().unwrap_or_else(other)
     }
 
-    /// A partition with its target, or one whose move is called off.
+    /// Draws new replicas for a partition, or the cancellation of its reassignment.
     fn draw_partition(&self, dice: &mut Dice, topic: &Topic, partition: u64) -> ReassignablePartition {
         let index = i32::try_from(partition).unwrap_or(0);
         let wanted = ReassignablePartition::default().with_partition_index(index);
@@ -142,7 +143,7 @@ impl Moves {
         wanted.with_replicas(Some(replicas))
     }
 
-    /// Whether it is to be asked for what is under way: again and again once the faults are over.
+    /// Whether it is time to poll for unfinished reassignments. If so, schedules the next poll.
     pub(super) fn asks(&mut self, now: Instant) -> bool {
         let asks = !self.settled && self.next <= now;
         if asks {
@@ -155,7 +156,7 @@ impl Moves {
         ListPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(None)
     }
 
-    /// Takes in the answer to that.
+    /// Handles a `ListPartitionReassignments` response.
     pub(super) fn listed(&mut self, calm: bool, mut body: Bytes) {
         let response = ListPartitionReassignmentsResponse::decode(&mut body, LIST);
         self.settled |= calm && response.is_ok_and(|response| response.error_code == 0 && response.topics.is_empty());

@@ -1,4 +1,4 @@
-//! Asks what a group has committed: again and again while the faults last, and once in the end.
+//! Fetches a group's committed offsets: repeatedly during the faults, and once at the end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::invariant::commits;
 use crate::observed::{Part, Tick};
 use crate::options::{Options, TopicOptions};
 
-/// The question and its answer.
+/// A client that fetches and checks a group's committed offsets.
 #[derive(Debug)]
 pub struct CommittedOffsets {
     core: ConsumerCore,
@@ -23,20 +23,20 @@ pub struct CommittedOffsets {
     answered: bool,
     last_error: Option<ClientError>,
     asking: bool,
-    /// When it was asked; what was acknowledged later may be found or not.
+    /// When the request was sent. The response may or may not include commits acknowledged after that.
     asked: Tick,
     asked_at: Instant,
-    /// The longest pause before the next question, in milliseconds; `None` for a single question.
+    /// The longest pause between requests, in milliseconds; `None` for a single request.
     pause: Option<u64>,
     next: Instant,
     dice: Dice,
 }
 
 impl CommittedOffsets {
-    /// Asks what `group` has committed for `topic`, once.
+    /// Creates a client that fetches the committed offsets of `group` for `topic` once.
     ///
     /// # Errors
-    /// The drawn configuration contradicts itself.
+    /// The randomly drawn client configuration is invalid.
     pub fn new(group: &str, topic: &TopicOptions, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
         let mut config = ConsumerConfig::new(super::BOOTSTRAP);
         config.client = client_config(&mut dice, "offsets", options);
@@ -61,7 +61,7 @@ impl CommittedOffsets {
         })
     }
 
-    /// Asks it again and again: a commit that was acknowledged and lost is soon overwritten by the next.
+    /// Creates a client that fetches the offsets repeatedly, because the next commit would soon hide a lost one.
     ///
     /// # Errors
     /// As [`Self::new`].

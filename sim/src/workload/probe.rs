@@ -1,4 +1,4 @@
-//! Asks for latest offsets all the time, and deletes records of the topic that is trimmed.
+//! A client that keeps requesting latest offsets, and deletes records of the topic `trimmed`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use crate::invariant::latest::{self, Question};
 use crate::observed::Part;
 use crate::options::Options;
 
-/// What was asked.
+/// A request in progress.
 #[derive(Debug)]
 enum Asked {
     Latest(Part, Question),
     Delete(Part, Offset),
 }
 
-/// The asker.
+/// A client that requests latest offsets and deletes records.
 #[derive(Debug)]
 pub struct Probe {
     core: AdminCore,
@@ -32,10 +32,10 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Asks about the topics of the run.
+    /// Creates a probe for the permanent topics.
     ///
     /// # Errors
-    /// The drawn configuration contradicts itself.
+    /// The randomly drawn client configuration is invalid.
     pub fn new(options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
         let config = client_config(&mut dice, "probe", options);
         let core = AdminCore::new(config, Random::new(dice.number()))?;

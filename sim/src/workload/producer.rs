@@ -1,4 +1,4 @@
-//! A producer: unique values, one after the other, to the partitions of one topic.
+//! A producer that sends unique values to the partitions of one topic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::dice::Dice;
 use crate::observed::{Part, Value};
 use crate::options::{Options, TopicOptions};
 
-/// Batches that are not acknowledged; beyond it the producer waits.
+/// The producer waits when this many batches are unacknowledged.
 const OUTSTANDING: usize = 200;
 
 /// A producer.
@@ -23,14 +23,14 @@ pub struct Producer {
     core: ProducerCore,
     topic: TopicOptions,
     idempotent: bool,
-    /// What is acknowledged to it must stay.
+    /// Whether acknowledged records must survive: true with `acks=all` or a single broker.
     binding: bool,
     batches: BTreeMap<BatchId, Vec<(i32, Part, Value)>>,
     left: u64,
     gap: u64,
     padding: u64,
     next: Instant,
-    /// Partitions that have yet to acknowledge a record after the faults, once these are over.
+    /// The partitions that must still acknowledge a record after the faults. `None` until the faults end.
     owed: Option<Vec<i32>>,
     remade: bool,
     dice: Dice,
@@ -40,7 +40,7 @@ impl Producer {
     /// A producer to `topic`.
     ///
     /// # Errors
-    /// The drawn configuration contradicts itself.
+    /// The randomly drawn client configuration is invalid.
     pub fn new(
         name: &str,
         topic: &TopicOptions,
@@ -81,7 +81,7 @@ impl Producer {
         let ProducerEvent::Batch(batch, result) = event else { return };
         for (position, part, value) in self.batches.remove(&batch).unwrap_or_default() {
             match &result {
-                // What its leader alone has acknowledged another leader need not have.
+                // With `acks=1`, the next leader may lack an acknowledged record.
                 Ok(_) if !self.binding => self.settled(part.partition),
                 Ok(written) if written.base_offset >= 0 => {
                     cx.history.acked(&part, value, written.base_offset + i64::from(position));
@@ -114,7 +114,7 @@ impl Producer {
         i32::try_from(self.dice.below(u64::try_from(self.topic.partitions).unwrap_or(1))).ok()
     }
 
-    /// Sends one record; `false` when the core does not take it yet.
+    /// Sends one record. Returns `false` if the core does not accept it yet.
     fn send(&mut self, cx: &mut Context<'_>, partition: i32) -> bool {
         let part = Part::new(self.topic.name, partition);
         let value = cx.history.new_value();
@@ -135,7 +135,7 @@ impl Producer {
         }
     }
 
-    /// Starts anew: what is not acknowledged stays unknown.
+    /// Replaces the producer core. The outcome of unacknowledged records stays unknown.
     fn remake(&mut self, now: Now) {
         self.core.close(now);
         self.batches.clear();

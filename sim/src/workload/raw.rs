@@ -1,4 +1,4 @@
-//! A client of one connection and one request at a time, for requests that the client library's cores do not offer.
+//! A minimal client for requests that the client library's cores do not offer.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use super::Wire;
 
 /// How long a request may take, connecting included.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause before a connection is made again.
+/// The delay before reconnecting.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// What became of the request.
+/// The outcome of a request.
 #[derive(Debug)]
 pub(super) enum Reply {
     /// The body of the response.
     Body(Bytes),
-    /// It may have had its effect or not.
+    /// The request may or may not have taken effect.
     Unknown,
 }
 
@@ -32,7 +32,7 @@ enum Link {
     Up(ConnectionId),
 }
 
-/// The request under way.
+/// The request in progress.
 #[derive(Debug)]
 struct Pending {
     key: ApiKey,
@@ -42,12 +42,12 @@ struct Pending {
     deadline: Instant,
 }
 
-/// One connection, one request.
+/// A client with one connection and one request at a time.
 #[derive(Debug)]
 pub(super) struct Raw {
     link: Link,
     connections: u64,
-    /// Number of brokers; each connection is to the next one.
+    /// Number of brokers. Each new connection goes to the next broker in turn.
     brokers: usize,
     correlation: i32,
     pending: Option<Pending>,
@@ -73,7 +73,7 @@ impl Raw {
         self.pending.is_none() && self.reply.is_none()
     }
 
-    /// Begins a request of a version with flexible headers.
+    /// Starts a request. `version` must be a version with flexible headers.
     pub(super) fn ask<R: Request>(&mut self, now: Now, version: i16, request: &R) {
         let Ok(key) = ApiKey::try_from(R::KEY) else { return };
         self.correlation += 1;
@@ -98,7 +98,7 @@ impl Raw {
         self.pending = Some(Pending { key, version, correlation, frame, deadline });
     }
 
-    /// What became of the request, once.
+    /// Takes the outcome of the request, if it has finished.
     pub(super) fn reply(&mut self) -> Option<Reply> {
         self.reply.take()
     }
@@ -106,7 +106,7 @@ impl Raw {
     fn give_up(&mut self, now: Now) {
         if let Some(pending) = self.pending.take() {
             if pending.frame.is_some() {
-                // It was never sent; it is sent when there is a connection.
+                // The request was never sent, so keep it for the next connection.
                 self.pending = Some(pending);
             } else {
                 self.reply = Some(Reply::Unknown);

@@ -1,4 +1,4 @@
-//! The clients and their turns.
+//! Creates the clients and schedules their turns.
 
 use millrace_client::core::NetOutput;
 use millrace_types::Instant;
@@ -11,10 +11,10 @@ use crate::workload::{
     Probe, Producer,
 };
 
-/// Rounds of one turn: a client that does not come to rest is called again soon.
+/// The maximum number of rounds in a client's turn. A client that is still busy then gets another turn soon.
 const ROUNDS: usize = 1_000;
 
-/// When a client that wants something looks again whether it can be done.
+/// The delay before a blocked client tries again.
 const LOOK_AGAIN: std::time::Duration = std::time::Duration::from_millis(5);
 
 /// A client and when it wakes up.
@@ -43,7 +43,7 @@ impl World {
         self.seat(Box::new(admin));
     }
 
-    /// Seats the clients that work while the faults last.
+    /// Adds the clients that run during the faults.
     pub(super) fn seat_workers(&mut self) {
         let topics = self.options.topics.clone();
         let [idempotent, plain, consumers, members] = self.options.clients;
@@ -83,7 +83,7 @@ impl World {
         }
     }
 
-    /// Seats the clients that look at the outcome.
+    /// Adds the clients that read the final records and committed offsets.
     pub(super) fn seat_readers(&mut self) {
         for topic in self.options.topics.clone() {
             let dice = self.dice.split();
@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    /// Tells a client something, then lets it work until it waits.
+    /// Calls `deliver` on a client, then runs the client until it is idle.
     pub(super) fn with_client(&mut self, seat: usize, tell: impl FnOnce(&mut dyn Client)) {
         let Some(mut client) = self.seats.get_mut(seat).and_then(|known| known.client.take()) else { return };
         tell(client.as_mut());
@@ -139,7 +139,7 @@ impl World {
             }
         }
         let deadline = client.wire().deadline(self.now);
-        // A client that cannot do yet what it wants to looks again soon, or when it hears something.
+        // A blocked client retries after a short delay, or on its next network event.
         let soon = self.now.instant.after(LOOK_AGAIN);
         let wake = match client.wake() {
             wake if wake <= self.now.instant => soon,

@@ -1,4 +1,4 @@
-//! Starts and ends of a broker's process, and what must have survived.
+//! Starts and crashes broker processes, and checks which data has survived.
 
 use millrace_storage::CrashKind;
 
@@ -9,7 +9,7 @@ use crate::broker::{self, Happening, Net, Notice};
 use crate::invariant::watermark::{self, Watermarks};
 
 impl World {
-    /// The process ends, with the machine or alone; a new one starts later.
+    /// Ends the process and schedules a restart. If `power` is set, the machine loses power too.
     pub(super) fn crash(&mut self, at: usize, power: bool) {
         let machine = &mut self.brokers[at];
         let number = machine.number();
@@ -23,15 +23,15 @@ impl World {
         machine.power_armed = false;
         machine.off = power;
         machine.boot += u64::from(power);
-        // After a failed flush the next start cuts what was acknowledged from the page cache, and the checkers take the
-        // loss in when it does: an acknowledgement that is still under way then would come too late for them.
+        // After a failed flush, the next start truncates records acknowledged from the page cache, and the checkers
+        // record the loss then. Drop acknowledgements in flight, because they could arrive after that.
         let silent = power || !machine.unflushable.is_empty();
         self.trace.line(self.micros(), format_args!("crash of {number} power={power}"));
         self.cut_off(at, number, power);
         let links: Vec<u64> = self.links.keys().copied().filter(|link| home(*link) == at).collect();
         for link in links {
             if silent {
-                // What the machine had sent is lost with it; the clients find out in their own time.
+                // Responses in flight are lost. Each client notices the lost connection after a random delay.
                 let late = self.net_dice.pick(&[0, 5_000, 400_000]);
                 let late = self.net_dice.below(late + 1);
                 if let Some(known) = self.links.remove(&link) {
@@ -49,7 +49,7 @@ impl World {
         self.after(pause, Happening::Start(at));
     }
 
-    /// Starts the broker.
+    /// Starts the broker on machine `at`, unless it is running.
     pub(super) fn start(&mut self, at: usize) {
         if self.brokers[at].process.is_some() {
             return;
@@ -107,7 +107,7 @@ impl World {
         }
     }
 
-    /// Takes in what the process reports.
+    /// Passes a notice from the process to the checkers.
     pub(super) fn notice(&mut self, at: usize, notice: &Notice) {
         match notice {
             Notice::Opened { partition, end, suffix_lost, damaged } => {
@@ -115,7 +115,7 @@ impl World {
                 let boot = machine.boot;
                 let before = machine.opened_in.insert(*partition, boot);
                 let unflushable = machine.unflushable.remove(partition);
-                // A log that was opened before and not looked at since has lost what it lost then.
+                // If the log was not checked since it was last opened, a loss that was allowed then is still allowed.
                 let not_seen = machine.reopened.get(partition) == Some(&true);
                 let may_lose = unflushable || not_seen || before != Some(boot);
                 machine.reopened.insert(*partition, may_lose);
@@ -125,7 +125,7 @@ impl World {
                 if *damaged && !rotten && self.history.parts.get(&part).is_some_and(|part| !part.damaged) {
                     self.history.violated("rot", format!("{part} is said to be damaged, and nobody damaged it"));
                 }
-                // What one of several replicas has lost is not lost yet.
+                // With several replicas, the others may still have the records that this one lost.
                 if before.is_some() && self.options.is_alone(&part.topic) {
                     self.history.came_back(&part, *end, may_lose, *suffix_lost);
                 }
@@ -161,7 +161,7 @@ impl World {
             Notice::FlushFailed { partition } => {
                 self.brokers[at].unflushable.insert(*partition);
             }
-            // Of several replicas the leader alone may acknowledge, to who asks for no more.
+            // In a cluster, an `acks=1` record can be acknowledged before the high watermark passes it.
             Notice::Acknowledged { .. } if self.options.copies() > 1 => {}
             Notice::Acknowledged { partition, offset, high_watermark } => {
                 self.history.check(watermark::covers(*partition, *offset, *high_watermark));

@@ -1,4 +1,4 @@
-//! The faults, each coming back after a drawn time while the safety phase lasts.
+//! Injects the faults. During the safety phase, each kind of fault repeats at random intervals.
 
 use millrace_raft::ReplicaKey;
 use millrace_replica::ReplicaEvent;
@@ -10,12 +10,12 @@ use crate::broker::{Event, Happening};
 /// Number of kinds of faults.
 const KINDS: usize = 14;
 
-/// Longest distance of a wall-clock jump in milliseconds, either way.
+/// The largest wall-clock jump in either direction, in milliseconds.
 const JUMP: u64 = 600_000;
 
 /// Shortest and longest time for which a disk is full, in microseconds.
 const FULL: (u64, u64) = (10_000, 1_000_000);
-/// The same where brokers are to notice: a leader hands over after two seconds.
+/// Like [`FULL`], but long enough for the broker to react: a leader hands over after two seconds.
 const FULL_LONG: (u64, u64) = (3_000_000, 20_000_000);
 
 impl World {
@@ -40,13 +40,13 @@ impl World {
         means.get(kind).copied().unwrap_or(0)
     }
 
-    /// A machine, drawn.
+    /// Draws the index of a machine.
     pub(super) fn any_machine(&mut self) -> usize {
         let count = self.brokers.len() as u64;
         if count == 1 { 0 } else { usize::try_from(self.fault_dice.below(count)).unwrap_or(0) }
     }
 
-    /// The safety phase begins: the clients come, and the faults.
+    /// Begins the safety phase: starts the clients and schedules the faults.
     pub(super) fn begin_safety(&mut self) {
         self.phase = Phase::Safety;
         self.seat_workers();
@@ -96,7 +96,7 @@ impl World {
         self.plan_fault(kind);
     }
 
-    /// The broker is asked to end; one that has not come up ends at once.
+    /// Asks the broker to stop cleanly. A broker that is not ready yet is killed instead.
     fn stop(&mut self, at: usize) {
         let machine = &self.brokers[at];
         if machine.process.is_none() || machine.paused.is_some() {
@@ -108,7 +108,7 @@ impl World {
         self.with_process(at, crate::broker::Process::stop);
     }
 
-    /// The power goes off after so many more changing calls on the disk.
+    /// Makes the power fail after `changes` more operations that modify the disk.
     pub(super) fn arm_power(&mut self, at: usize, changes: u64) {
         let machine = &mut self.brokers[at];
         machine.power_armed = true;
@@ -127,7 +127,7 @@ impl World {
         self.after(within, Happening::Crash { process: number, power: true });
     }
 
-    /// Some machines, or all, lose power within a moment.
+    /// Makes several or all machines lose power at almost the same time.
     fn black_out(&mut self) {
         let all = self.fault_dice.chance(50);
         for at in 0..self.brokers.len() {
@@ -147,7 +147,7 @@ impl World {
         machine.tainted = true;
     }
 
-    /// What the disk of a machine is doing, or is asked to do, takes a while.
+    /// Delays the machine's current and new disk operations for 1 to 10 seconds.
     fn hang_the_disk(&mut self, at: usize) {
         let length = self.fault_dice.between(1_000_000, 10_000_000);
         self.brokers[at].disk_hangs_until = self.micros() + length;
@@ -166,7 +166,7 @@ impl World {
         self.after(length, Happening::DiskFreed(at));
     }
 
-    /// The wall clock of a machine jumps; a single machine has that of its clients.
+    /// Makes a machine's wall clock jump. With a single broker, the clients share that clock.
     fn jump_a_clock(&mut self, at: usize) {
         let jump = i64::try_from(self.fault_dice.below(2 * JUMP)).unwrap_or(0) - i64::try_from(JUMP).unwrap_or(0);
         self.brokers[at].clock.ahead += jump;
@@ -175,7 +175,7 @@ impl World {
         }
     }
 
-    /// Whoever leads a partition on this machine is asked to hand over.
+    /// Asks a random leader on this machine to transfer its leadership to a random voter.
     fn transfer(&mut self, at: usize) {
         let Some(process) = &self.brokers[at].process else { return };
         let led: Vec<_> =
@@ -201,7 +201,7 @@ impl World {
         }
     }
 
-    /// The faults are over.
+    /// Ends all faults and begins the healing phase.
     pub(super) fn calm(&mut self) {
         self.trace.line(self.micros(), format_args!("calm"));
         self.phase = Phase::Healing;

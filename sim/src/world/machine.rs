@@ -11,7 +11,7 @@ use crate::ghost::Mirror;
 use crate::invariant::watermark::Watermarks;
 use crate::queue::Micros;
 
-/// Starts of a process that another broker may miss: fewer than the last 32 that a hello tells.
+/// How many starts of a broker another broker may miss. It must be below 32, the number of starts that a hello lists.
 const STARTS_UNHEARD: u64 = 4;
 
 /// One machine and the broker on it.
@@ -19,40 +19,40 @@ pub(super) struct Machine {
     pub(super) broker: BrokerId,
     pub(super) clock: Clock,
     pub(super) disk: SimDisk,
-    /// Nothing that the disk is to do is done before.
+    /// No disk operation completes before this time.
     pub(super) disk_hangs_until: Micros,
-    /// The disk of this process has or had a fault waiting for it.
+    /// Whether a disk fault was injected for the current process. The fault may not have triggered yet.
     pub(super) tainted: bool,
-    /// The disk of a process before had, in this run of the machine: what failed to be written back is told to whoever
-    /// flushes the file next.
+    /// Whether an earlier process had a disk fault since the machine booted. The kernel reports a failed write-back to
+    /// the next process that flushes the file.
     pub(super) haunted: bool,
-    /// The power goes off in one of the next changing calls.
+    /// Whether the power will fail during one of the next operations that modify the disk.
     pub(super) power_armed: bool,
-    /// Partitions of which something has rotted on it that others hold.
+    /// The replicated partitions whose log was corrupted on this machine.
     pub(super) rotten: BTreeSet<TopicPartition>,
-    /// What its replicas are called on its disk of now, since its process first ran on that.
+    /// The key of this machine's replicas. `None` until a process has started on the current disk.
     pub(super) key: Option<ReplicaKey>,
-    /// There is no power: nobody answers a dial.
+    /// Whether the machine is powered off, so that connection attempts get no answer.
     pub(super) off: bool,
     pub(super) process: Option<Box<Process>>,
-    /// While the process is paused: what waits for it.
+    /// The events that wait for a paused process. `None` if the process is not paused.
     pub(super) paused: Option<Vec<Happening>>,
-    /// Number of the machine's run.
+    /// The number of the machine's current boot.
     pub(super) boot: u64,
-    /// The machine's run in which a partition's log was last opened.
+    /// The boot in which each partition's log was last opened.
     pub(super) opened_in: BTreeMap<TopicPartition, u64>,
-    /// Partitions of which a flush has failed since their logs were last opened.
+    /// The partitions with a failed flush since their log was last opened.
     pub(super) unflushable: BTreeSet<TopicPartition>,
     pub(super) channels: BTreeMap<(Who, Who), Micros>,
     pub(super) notices: Vec<Notice>,
     pub(super) watermarks: Watermarks,
-    /// The epochs in which it has coordinated the group, and since when.
+    /// The epochs in which this broker has coordinated the consumer group, with their start times.
     pub(super) coordinated: Vec<(Instant, LeaderEpoch)>,
     /// The logs of its replicas, as they were when last seen.
     pub(super) mirrors: BTreeMap<TopicPartition, Mirror>,
-    /// Logs that were opened and not looked at since, and whether what the page cache held may be gone.
+    /// The logs that were opened but not checked yet, and whether each may have lost unflushed records.
     pub(super) reopened: BTreeMap<TopicPartition, bool>,
-    /// Starts of its process since each other broker has heard it.
+    /// For each other broker, how many starts of this broker it has missed since their last contact.
     pub(super) unheard: BTreeMap<BrokerId, u64>,
 }
 
@@ -84,12 +84,13 @@ impl Machine {
         }
     }
 
-    /// Whether it may be made to start again: who has not heard of too many starts takes it for another.
+    /// Whether a fault may restart this broker. Other brokers no longer recognize it if they miss too many of its
+    /// starts.
     pub(super) fn may_fall(&self) -> bool {
         self.unheard.values().all(|starts| *starts < STARTS_UNHEARD)
     }
 
-    /// What it had of a partition is gone: what it has of it next begins with nothing.
+    /// Forgets a removed replica, so that a later replica of the partition starts without state.
     pub(super) fn forget(&mut self, partition: TopicPartition) {
         self.mirrors.remove(&partition);
         self.reopened.remove(&partition);
@@ -104,12 +105,12 @@ impl Machine {
         self.process.as_deref().map_or(0, Process::number)
     }
 
-    /// Whether the power has gone off within a call on the disk.
+    /// Whether the power has failed during a disk operation.
     pub(super) fn power_went_off(&self) -> bool {
         self.power_armed && self.disk.list(std::path::Path::new("")).is_err()
     }
 
-    /// Takes in what its replicas have begun to cut in a step that nobody looks at, as the power went off within it.
+    /// Records the truncations that began in a step that lost power. The checkers do not run after such a step.
     pub(super) fn note_cuts(&mut self) {
         let Some(process) = self.process.as_deref() else { return };
         for (partition, mirror) in
@@ -129,7 +130,7 @@ impl Machine {
         self.disk.space().is_ok_and(|space| space.total < 1 << 40)
     }
 
-    /// Whether it serves and knows what it has to.
+    /// Whether the broker is running and can serve clients.
     pub(super) fn is_ready(&self) -> bool {
         self.process.as_deref().is_some_and(Process::is_ready)
     }

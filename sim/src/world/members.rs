@@ -1,4 +1,4 @@
-//! Who is a member of the partitions, and what of those who are none.
+//! Checks partition membership, witnesses, and the removal of replicas.
 
 use std::path::Path;
 
@@ -16,19 +16,20 @@ use crate::invariant::reassigned::{self, Held};
 use crate::invariant::{configurations, deleted, target, witness};
 
 impl World {
-    /// Looks at what a replica or a witness knows of its members.
+    /// Checks the configuration of a replica or witness.
     pub(super) fn watch_members(&mut self, at: usize, partition: TopicPartition) {
         let Some(process) = &self.brokers[at].process else { return };
         let (key, Some(raft)) = (process.key(), process.consensus(partition)) else { return };
         let ghost = self.ghosts.entry(partition).or_default();
-        // What was on a disk that was set back is gone, and nobody hears who speaks for it.
+        // Ignore a replica on a disk that was restored from an old copy: its state is lost, and other brokers reject
+        // it.
         if !self.gone.contains(&key) && ghost.holds(key, raft.configuration()) {
             let meet = configurations::check(ghost, &self.gone);
             self.judge("configurations", partition, meet);
         }
     }
 
-    /// Looks at the witness of a partition and at those that are in sync, where it has one.
+    /// Checks a partition's witness, if it has one, against the in-sync replicas.
     pub(super) fn watch_witness(&mut self, partition: TopicPartition) {
         if self.options.cluster.witnesses.is_empty() && !self.options.cluster.witness_any {
             return;
@@ -45,7 +46,7 @@ impl World {
         if let Some(leader) = leader {
             let running = |key| self.running(key, partition);
             let whole = |(machine, _): &(&Machine, &Raft)| !machine.rotten.contains(&partition);
-            // Nor does a disk that was set back hold what was on it, and its votes are refused.
+            // Skip replicas on a disk restored from an old copy: they have lost records, and their votes are rejected.
             let kept = |key: &ReplicaKey| !self.gone.contains(key);
             let in_sync = leader.in_sync_full().into_iter().filter(kept).filter_map(running).filter(whole);
             let in_sync: Vec<_> = in_sync.map(|(_, raft)| (raft.me().key, raft.status())).collect();
@@ -56,14 +57,14 @@ impl World {
         }
     }
 
-    /// A replica or a witness that runs.
+    /// Returns the machine and consensus state of a replica or witness, if it is running.
     fn running(&self, key: ReplicaKey, partition: TopicPartition) -> Option<(&Machine, &Raft)> {
         let machine = self.brokers.iter().find(|machine| machine.key == Some(key))?;
         Some((machine, machine.process.as_deref()?.consensus(partition)?))
     }
 
-    /// The data of a replica goes, since it has `retired` or since its topic is deleted. What it has held, and has said that it
-    /// holds, counts no more, should it come back.
+    /// Checks the removal of a replica that has retired or whose topic was deleted. Its log and acknowledgements no
+    /// longer count if the replica is added again.
     pub(super) fn removed(&mut self, at: usize, partition: TopicPartition, retired: Option<Part>) {
         let machine = &mut self.brokers[at];
         machine.forget(partition);
@@ -78,8 +79,8 @@ impl World {
         }
     }
 
-    /// A replica whose members are not who the metadata say that they shall be, on the directories that the machines have; a
-    /// reassignment that has not ended, or what it has left behind.
+    /// Describes the first difference between the brokers and the metadata: an unregistered data directory, a
+    /// configuration that is not the target, an unfinished reassignment, or leftover data.
     pub(super) fn unmoved(&self) -> Option<String> {
         self.brokers.iter().find_map(|machine| {
             let process = machine.process.as_deref()?;
@@ -93,7 +94,7 @@ impl World {
     }
 }
 
-/// A replica of the topic in this process whose members are not who they shall be.
+/// Describes a replica of `topic` in this process whose configuration is not the target.
 fn unmoved(process: &Process, topic: &Topic) -> Option<String> {
     let image = process.image();
     let broker = process.broker();
@@ -107,7 +108,7 @@ fn unmoved(process: &Process, topic: &Topic) -> Option<String> {
     })
 }
 
-/// What the machine has of partitions.
+/// Lists the partitions that the machine has in memory and on disk.
 fn held(machine: &Machine, process: &Process) -> Held {
     let (replicas, witnesses) = process.hosted();
     let entries = machine.disk.list(Path::new(TOPICS_DIR)).unwrap_or_default();

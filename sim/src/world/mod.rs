@@ -1,4 +1,4 @@
-//! A run: brokers on their machines, their clients and the network between them, from the first event to the verdict.
+//! One simulation run, with its machines, brokers, clients and networks, from the first event to the final checks.
 
 mod clients;
 mod crash;
@@ -41,29 +41,29 @@ use network::Link;
 use replace::Replacement;
 use wire::Wires;
 
-/// Moment of the first event.
+/// The time of the first event.
 const BEGIN: Micros = 1_000_000;
-/// Virtual time in which everything must heal once the faults are over.
+/// The virtual time that the cluster has to recover after the faults end.
 const HEAL: Micros = 180_000_000;
-/// The most events of a run: a run that does not come to its end is a violation.
+/// A run with more events than this is a liveness violation.
 const MAX_EVENTS: u64 = 2_000_000;
 
-/// How far a run has come.
+/// The phase of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// The topics are made, without faults.
+    /// The topics are created, without faults.
     Founding,
-    /// Work, with faults.
+    /// The clients work while faults are injected.
     Safety,
-    /// The faults are over: everything under way comes to its end.
+    /// The faults have ended, and all work in progress must finish.
     Healing,
-    /// Fresh clients look at the outcome.
+    /// New clients read the final records and committed offsets.
     Asking,
-    /// The verdict is given.
+    /// The final checks have run.
     Done,
 }
 
-/// A run.
+/// The whole state of a run.
 struct World {
     options: Options,
     now: Now,
@@ -77,35 +77,35 @@ struct World {
     net_dice: Dice,
     cluster: Cluster,
     brokers: Vec<Machine>,
-    /// What the disks of machines are made with.
+    /// The fault plan for new simulated disks.
     plan: FaultPlan,
     replacement: Replacement,
-    /// The replicas whose disks were replaced: what they had promised is gone.
+    /// The replicas whose disks were replaced, and whose hard state is therefore lost.
     gone: BTreeSet<ReplicaKey>,
-    /// The connections between brokers, and the ways that are cut.
+    /// The connections between brokers, and the blocked routes.
     wires: Wires,
     starts: u64,
-    /// The names of partitions, for when no process runs.
+    /// The partitions' names, kept here so that they are available while no broker runs.
     names: BTreeMap<TopicPartition, Part>,
     seats: Vec<Seat>,
     links: BTreeMap<u64, Link>,
-    /// The place of the broker whose frame a client is given.
+    /// The index of the broker whose response is being delivered to a client.
     hears: Option<usize>,
     next_link: u64,
     history: History,
     epochs: Epochs,
     ghosts: Ghosts,
     chains: Chains,
-    /// Replicas whose data is gone since they have moved away.
+    /// The number of replicas that were deleted after a reassignment.
     retired: u64,
-    /// Since when partitions are without a leader, after the faults.
+    /// The time since which each partition has had no leader. Tracked only after the faults end.
     leaderless: BTreeMap<Part, Micros>,
     phase: Phase,
     deadline: Micros,
     events: u64,
 }
 
-/// Runs `seed` to its verdict; with `print` its trace goes to the standard output.
+/// Runs `seed` to the end. With `print`, the trace goes to standard output.
 #[must_use]
 pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
     let mut world = World::new(seed, (profile, kinds), print);

@@ -1,4 +1,5 @@
-//! The network of the clients: links with a delay, in order within each link, that can end on either side at any time.
+//! The network between clients and brokers. A connection delivers frames in order after a delay, and can end on either
+//! side at any time.
 
 use bytes::Bytes;
 use millrace_client::core::ConnectionId;
@@ -8,10 +9,10 @@ use crate::broker::{Happening, Net, Sent};
 use crate::queue::Micros;
 use crate::trace::hash_on;
 
-/// Above these bits of a link's number stands the place of its broker.
+/// A link's number contains the index of its broker, shifted left by this many bits.
 const HOME_SHIFT: u32 = 48;
 
-/// The place of the broker that a link leads to.
+/// Returns the index of the broker that `link` connects to.
 pub(super) fn home(link: u64) -> usize {
     usize::try_from(link >> HOME_SHIFT).unwrap_or(0)
 }
@@ -19,17 +20,17 @@ pub(super) fn home(link: u64) -> usize {
 /// One connection of a client.
 #[derive(Debug)]
 pub(super) struct Link {
-    /// Its client.
+    /// The index of the client.
     pub(super) seat: usize,
-    /// The client's name for it.
+    /// The client's id for this connection.
     pub(super) connection: ConnectionId,
-    /// When the last thing sent arrives, each way.
+    /// The arrival time of the last message to the broker (`up`) and to the client (`down`).
     up: Micros,
     down: Micros,
 }
 
 impl World {
-    /// A client connects to the broker of this address.
+    /// Connects a client to the broker at `host`.
     pub(super) fn connect(&mut self, seat: usize, connection: ConnectionId, host: &str) {
         let at = self.brokers.iter().position(|machine| crate::broker::host(machine.broker) == host);
         let link = self.new_link(at.unwrap_or(0));
@@ -37,20 +38,20 @@ impl World {
         self.send_up(link, if at.is_some() { Net::Connect(link) } else { Net::Lost(link) });
     }
 
-    /// The number of a link to the broker at this place.
+    /// Allocates the number of a new link to the broker with index `at`.
     pub(super) const fn new_link(&mut self, at: usize) -> u64 {
         self.next_link += 1;
         (at as u64) << HOME_SHIFT | self.next_link
     }
 
-    /// The client sends a frame, its length included.
+    /// Sends a client's frame. `frame` includes the length prefix.
     pub(super) fn write(&mut self, seat: usize, connection: ConnectionId, frame: &Bytes) {
         if let Some(link) = self.link_of(seat, connection) {
             self.send_up(link, Net::Up(link, frame.slice(4..)));
         }
     }
 
-    /// The client hangs up.
+    /// Closes a connection from the client's side.
     pub(super) fn hang_up(&mut self, seat: usize, connection: ConnectionId) {
         if let Some(link) = self.link_of(seat, connection) {
             self.send_up(link, Net::HungUp(link));
@@ -58,7 +59,7 @@ impl World {
         }
     }
 
-    /// Every connection of a client ends.
+    /// Closes all connections of a client.
     pub(super) fn hang_up_all(&mut self, seat: usize) {
         let links: Vec<u64> = self.links.iter().filter(|(_, link)| link.seat == seat).map(|(id, _)| *id).collect();
         for link in links {
@@ -67,7 +68,7 @@ impl World {
         }
     }
 
-    /// The network cuts a link; each side learns of it in its own time.
+    /// Resets a connection. Each side notices after its own random delay.
     pub(super) fn reset(&mut self, link: u64) {
         let slow = self.net_dice.pick(&[0, 1_000, 300_000]);
         let late = self.net_dice.below(slow + 1);
@@ -100,7 +101,7 @@ impl World {
         self.queue.push(link.down, Happening::Net(net));
     }
 
-    /// What a process has for the network leaves.
+    /// Sends the network output of a process.
     pub(super) fn deliver(&mut self, at: usize, process: u64, sent: Vec<Sent>) {
         for one in sent {
             match one {

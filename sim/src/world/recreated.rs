@@ -1,4 +1,4 @@
-//! What topics that come and go hold, by their ids: while they are led, and in the end.
+//! Tracks the records of deleted and recreated topics by topic id, and checks them at the end of the run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::observed::Part;
 use crate::workload::CHURNED;
 
 impl World {
-    /// Takes in what is committed by the word of one replica since the last look, if its topic comes and goes.
+    /// Adds a replica's newly committed records to the history, if its topic is a temporary one.
     pub(super) fn watch_recreated(&mut self, at: usize, view: &PartitionView) {
         let partition = view.partition;
         let known = self.history.recreated.end(partition);
@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    /// Partition 0 of those topics of them that are there, and its leader, if it has one.
+    /// Returns partition 0 of each recreated topic that exists now, with its leader's view if it has a leader.
     fn recreated(&self) -> BTreeMap<Part, (TopicPartition, Option<Arc<PartitionView>>)> {
         let Some(process) = self.brokers[0].process.as_deref().filter(|_| self.options.cluster.churned_clients) else {
             return BTreeMap::new();
@@ -47,7 +47,8 @@ impl World {
             .collect()
     }
 
-    /// Their high watermarks; `Err` names one that nobody leads, or whose leader does not know yet what is committed.
+    /// Returns the high watermarks of the recreated topics. Fails if a partition has no leader, or the leader does not
+    /// know its high watermark yet.
     pub(super) fn recreated_ends(&self) -> Result<BTreeMap<Part, Offset>, String> {
         let end = |(part, (_, leader)): (Part, (_, Option<Arc<PartitionView>>))| match leader {
             Some(view) if view.tells_latest() => Ok((part, view.log.high_watermark())),
@@ -57,7 +58,7 @@ impl World {
         self.recreated().into_iter().map(end).collect()
     }
 
-    /// Compares all that they have held with what clients were told.
+    /// Compares the logs of all deleted and recreated topics with the clients' results.
     pub(super) fn check_recreated(&mut self) {
         let mut there = BTreeMap::new();
         for (part, (partition, leader)) in self.recreated() {

@@ -1,8 +1,11 @@
-//! Disks that are replaced: wiped, or set back to what they were. The broker comes back under its old id.
+//! Disk replacement: a disk is wiped or restored from an old copy, and the broker restarts with its old id.
 //!
-//! One with a new directory is another replica: no voter, no acceptor, nobody that was promised anything (rule R20). One that
-//! was set back has forgotten promises, so nobody hears it, until its operator wipes it. A rollback to a moment since which
-//! no start of the process was heard is not told from a crash by anybody, and no fault for the simulator to make.
+//! With a new data directory, the broker's replicas have a new identity. They are not voters, the broker is not an
+//! acceptor, and no earlier vote applies to them (rule R20). A restored disk has lost hard state, so other brokers
+//! reject the broker until the operator wipes the disk.
+//!
+//! Other brokers detect a restore only if they have seen a start that is newer than the copy. Any other restore looks
+//! like a crash, so the simulator does not inject it.
 
 use millrace_storage::{CrashKind, SimDisk};
 use millrace_types::BrokerId;
@@ -10,7 +13,7 @@ use millrace_types::BrokerId;
 use super::{Phase, World};
 use crate::ghost::Mirror;
 
-/// How far the replacement of the one disk has come that a run may replace.
+/// The progress of the disk replacement. A run replaces at most one disk.
 #[derive(Debug, Default)]
 pub(super) enum Replacement {
     /// Nothing has happened.
@@ -18,14 +21,15 @@ pub(super) enum Replacement {
     None,
     /// The disk was copied when this broker was about to start.
     Copied(BrokerId, SimDisk),
-    /// The broker runs on the copy, and is refused.
+    /// The broker runs on the old copy, and other brokers reject it.
     SetBack(BrokerId),
-    /// The broker runs on a disk that was empty.
+    /// The broker runs on a wiped disk.
     Wiped,
 }
 
 impl World {
-    /// The disk of the machine at `at` is copied before a start, perhaps; the copy knows nothing of that start.
+    /// Copies the disk of machine `at` if this run will restore one. Called before a start, so the copy lacks that
+    /// start.
     pub(super) fn copy_disk(&mut self, at: usize) {
         let wanted = self.options.cluster.replaced.is_some_and(|replaced| replaced.set_back);
         if wanted && self.phase == Phase::Safety && matches!(self.replacement, Replacement::None) {
@@ -34,7 +38,7 @@ impl World {
         }
     }
 
-    /// The disk of a machine is replaced, or the next step of that is taken.
+    /// Begins the disk replacement, or advances it to its next step.
     pub(super) fn replace_disk(&mut self, at: usize) {
         let Some(replaced) = self.options.cluster.replaced else { return };
         let replacement = std::mem::take(&mut self.replacement);
@@ -52,14 +56,14 @@ impl World {
         };
     }
 
-    /// A disk that was set back is wiped at last.
+    /// Wipes the disk if the broker still runs on an old copy.
     pub(super) fn end_replacement(&mut self) {
         if matches!(self.replacement, Replacement::SetBack(_)) {
             self.replace_disk(0);
         }
     }
 
-    /// Whether every other broker has heard the process that runs there.
+    /// Whether every other broker has had contact with the current process of machine `at`.
     fn is_heard_by_all(&self, at: usize) -> bool {
         self.brokers[at].process.is_some() && self.brokers[at].unheard.values().all(|starts| *starts == 0)
     }
@@ -75,11 +79,11 @@ impl World {
         Replacement::SetBack(self.brokers[at].broker)
     }
 
-    /// The machine loses power, and comes back with another disk.
+    /// Powers the machine off and replaces its disk.
     fn swap(&mut self, at: usize, disk: SimDisk) {
         let broker = self.brokers[at].broker;
         self.trace.line(self.micros(), format_args!("the disk of {broker} is replaced"));
-        // Where no process runs one is about to start.
+        // If no process is running, a start is already scheduled.
         if self.brokers[at].process.is_some() {
             self.crash(at, true);
         }

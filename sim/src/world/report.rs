@@ -1,4 +1,4 @@
-//! What a run came to.
+//! The result of a run.
 
 use std::ops::AddAssign;
 
@@ -6,24 +6,24 @@ use super::{BEGIN, World};
 use crate::observed::Violation;
 use crate::queue::Micros;
 
-/// What happened, in numbers.
+/// The counters of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
-    /// Events that happened.
+    /// Events processed.
     pub events: u64,
     /// Acknowledged sends and commits.
     pub acks: u64,
-    /// Records that consumers were given.
+    /// Records that consumers received.
     pub reads: u64,
     /// Starts of brokers.
     pub starts: u64,
     /// Power losses.
     pub power_losses: u64,
-    /// Epochs that had a leader, where there are several replicas.
+    /// Epochs that had a leader. Counted only in runs with several brokers.
     pub elections: u64,
-    /// Batches that a majority held.
+    /// Batches committed by a majority.
     pub commits: u64,
-    /// Replicas that have moved away.
+    /// Replicas deleted after a reassignment.
     pub moves: u64,
 }
 
@@ -40,23 +40,23 @@ impl AddAssign for Counts {
     }
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Report {
     /// The seed.
     pub seed: u64,
-    /// What happened, in numbers.
+    /// The run's counters.
     pub counts: Counts,
-    /// Virtual microseconds.
+    /// The run's duration in virtual microseconds.
     pub time: Micros,
     /// Hash of the trace.
     pub trace: u64,
-    /// What was broken, if anything.
+    /// The first violation, if any.
     pub violation: Option<Violation>,
 }
 
 impl Report {
-    /// Of a run that ended without one.
+    /// Creates the report for a run that panicked before it could produce one.
     #[must_use]
     pub fn broken(seed: u64, violation: Violation) -> Self {
         Self { seed, violation: Some(violation), ..Self::default() }
@@ -64,7 +64,6 @@ impl Report {
 }
 
 impl World {
-    /// What has come of the run so far.
     pub(super) fn report(&self, seed: u64) -> Report {
         Report {
             seed,

@@ -1,6 +1,10 @@
-//! Rot while no process runs: beyond the end of a log, where it must not matter, or among what was flushed, where it must be
-//! reported. Where several replicas hold a partition one of them may rot in sealed segments, which are scrubbed: a flipped bit, a
-//! range of zeros, or an end that is gone. Then nothing may be lost, and it must be repaired.
+//! Corrupts log files while the broker is down.
+//!
+//! On a single broker, a bit flips. After the last batch, that must have no effect. In flushed records, the broker must
+//! report it.
+//!
+//! In a cluster, a sealed segment of one replica gets a flipped bit, a range of zeros or a truncated end. The scrub
+//! must find the corruption, and the replica must be repaired without losing a record.
 
 use std::path::{Path, PathBuf};
 
@@ -21,14 +25,14 @@ struct Extent {
 }
 
 impl World {
-    /// Flips a bit, perhaps.
+    /// Corrupts a log file on machine `at`, with the probability that the options set.
     pub(super) fn rot(&mut self, at: usize) {
         let percent = self.options.faults.rot_percent;
         if self.phase != Phase::Safety || !self.fault_dice.chance(percent) {
             return;
         }
         if self.options.is_cluster() {
-            // Few of a disk's files are such as may rot.
+            // Try several times, because few of a disk's files are eligible.
             let _none_found = (0..20).find(|_| self.rot_one_of_several(at));
             return;
         }
@@ -40,7 +44,7 @@ impl World {
         let position = if deep {
             self.fault_dice.below(extent.flushed)
         } else if last && extent.used < extent.len {
-            // Beyond the batches nothing is written, so a bit there is no more than the torn end of something.
+            // No data follows the last batch, so a flipped bit there looks like a torn write.
             extent.used + self.fault_dice.below(extent.len - extent.used)
         } else {
             return;
@@ -51,7 +55,8 @@ impl World {
         }
     }
 
-    /// Spoils a sealed segment on the one machine that rots, of a partition that loses nothing by it; whether one was found.
+    /// Draws a segment and corrupts it if it is eligible: sealed, on the designated machine, and safely stored on other
+    /// replicas. Returns whether it was eligible.
     fn rot_one_of_several(&mut self, at: usize) -> bool {
         let Some((partition, path, first, last)) = self.draw_log_file(at) else { return false };
         let Some(part) = self.names.get(&partition).cloned() else { return false };
@@ -61,7 +66,7 @@ impl World {
         }
         let extent = self.extent(at, partition, &path, first);
         let Some(extent) = extent.filter(|extent| extent.flushed > 0) else { return false };
-        // What is not flushed yet is another matter: a crash may have taken it.
+        // Skip segments with unflushed batches, which a crash alone can lose.
         if extent.flushed < extent.used {
             return false;
         }
@@ -86,7 +91,7 @@ impl World {
         true
     }
 
-    /// What has rotted and is not repaired yet.
+    /// Describes a corrupt replica that has not been repaired yet.
     pub(super) fn rotten(&self) -> Option<String> {
         self.brokers.iter().find_map(|machine| {
             machine.rotten.iter().find_map(|partition| {
@@ -103,7 +108,7 @@ impl World {
         }
     }
 
-    /// A log file of a partition: its path, base offset, and whether it is the last one.
+    /// Draws a segment file. Returns its partition, path and base offset, and whether it is the active segment.
     fn draw_log_file(&mut self, at: usize) -> Option<(TopicPartition, PathBuf, i64, bool)> {
         let disk = self.brokers[at].disk.clone();
         let dirs = disk.list(Path::new(TOPICS_DIR)).ok()?;

@@ -1,4 +1,4 @@
-//! The beginning of a run: everything drawn from its seed, and the first things to happen.
+//! Builds a run from its seed and schedules the first events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::options::{ClusterOptions, Kinds, Options, Profile, rack_name};
 use crate::queue::Queue;
 use crate::trace::Trace;
 
-/// How long a preferred leader waits by itself (`leader.imbalance.check.interval.seconds`).
+/// The default time that a preferred leader waits before it asks to lead (`leader.imbalance.check.interval.seconds`).
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl World {
@@ -93,7 +93,6 @@ impl World {
     }
 }
 
-/// A broker's configuration.
 pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     let values = [
         ("node.id", broker.to_string()),

@@ -1,4 +1,4 @@
-//! One thing happens: the broker, a client or the network takes its turn, and what came of it is looked at.
+//! Dispatches one event to a broker, a client or the network, and checks the result.
 
 use millrace_cluster::sessions::PeersEvent;
 use millrace_replica::ReplicaEvent;
@@ -9,7 +9,7 @@ use crate::broker::{Clock, Event, Happening, Net, Port, Process, Who, Wire};
 use crate::observed::Part;
 use crate::queue::Micros;
 
-/// Microseconds after which it is looked again whether a disk still hangs.
+/// The interval between checks whether a disk still hangs, in microseconds.
 const HELD: u64 = 100_000;
 
 impl World {
@@ -25,7 +25,7 @@ impl World {
         self.queue.push(self.micros() + delay, happening);
     }
 
-    /// The machine on which the process of this number runs.
+    /// Returns the index of the machine that runs `process`.
     pub(super) fn machine_of(&self, process: u64) -> Option<usize> {
         self.brokers.iter().position(|machine| machine.number() == process && process > 0)
     }
@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    /// Keeps what a paused process has to wait with; comes back with everything else.
+    /// Queues the event if its process is paused. Otherwise returns it.
     fn hold_back(&mut self, happening: Happening) -> Option<Happening> {
         let at = match &happening {
             Happening::Broker(process, _) | Happening::Wire(Wire::Dialed { process, .. }) => self.machine_of(*process),
@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    /// Puts off what a disk that hangs would have done by now; comes back with everything else.
+    /// Postpones the event if it completes an operation on a hung disk. Otherwise returns it.
     fn hold_up(&mut self, happening: Happening) -> Option<Happening> {
         let Happening::Broker(process, Event::Flushed | Event::Committed | Event::JobDone | Event::Journaled) =
             &happening
@@ -93,12 +93,12 @@ impl World {
         if until <= self.micros() {
             return Some(happening);
         }
-        // By steps of one length, which keep the order, since a hang may end early: with the faults.
+        // Poll, because the hang ends early when the faults end. A fixed interval keeps the completions in order.
         self.queue.push(self.micros() + HELD, happening);
         None
     }
 
-    /// The process stands still for so long.
+    /// Pauses the process for `length` microseconds.
     pub(super) fn pause(&mut self, at: usize, length: u64) {
         let machine = &mut self.brokers[at];
         let process = machine.number();
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// The process goes on: what has come meanwhile is there, then the timers are due.
+    /// Resumes a paused process. It handles the queued events first, and then its expired timers.
     pub(super) fn resume(&mut self, process: u64) {
         let Some(at) = self.machine_of(process) else { return };
         let Some(waiting) = self.brokers[at].paused.take() else { return };
@@ -123,7 +123,7 @@ impl World {
         timers.into_iter().for_each(|happening| self.happen(happening));
     }
 
-    /// Lets `act` work on the running process, then its storage threads, and looks at what came of it.
+    /// Calls `act` on the running process and runs its storage threads. Then handles its notices and network output.
     pub(super) fn with_process<T>(
         &mut self,
         at: usize,
@@ -152,7 +152,7 @@ impl World {
         machine.process = Some(process);
         if machine.power_went_off() {
             machine.note_cuts();
-            // Nothing that followed from a call that failed for want of power has left the machine.
+            // Drop this step's output: a machine without power could not have sent it.
             self.crash(at, true);
             return None;
         }
@@ -168,7 +168,7 @@ impl World {
             Event::Replica(partition, _) | Event::Timer(Who::Replica(partition), _) => Some(*partition),
             _ => None,
         };
-        // Members are in force when they are durable, or found by a start.
+        // A configuration takes effect when it becomes durable, or when a start loads it.
         let members = matches!(&event, Event::Replica(_, ReplicaEvent::Start | ReplicaEvent::WriteDone { .. }));
         self.with_process(at, |process, port| process.handle(port, event));
         if let Some(partition) = changed {
@@ -179,7 +179,7 @@ impl World {
         }
     }
 
-    /// The partition as clients name it, if it is one of those that live through the run.
+    /// Returns the partition's name, if it belongs to a permanent topic.
     pub(super) fn part(&self, at: usize, partition: TopicPartition) -> Option<Part> {
         let image = self.brokers[at].process.as_deref()?.image();
         let topic = image.topic_by_id(partition.topic)?;

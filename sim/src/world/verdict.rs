@@ -1,4 +1,4 @@
-//! When a run is through its phases, and the checks at its end.
+//! Advances a run through its phases, and runs the final checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use crate::invariant::{FinalLog, metadata};
 use crate::observed::Part;
 use crate::workload::decode;
 
-/// How often the world looks after its phases.
+/// The interval between checks whether the current phase is over, in microseconds.
 const LOOK: u64 = 20_000;
-/// Bytes of the largest uncompressed batch that a reader takes.
+/// The largest uncompressed batch that the checkers read, in bytes.
 const BATCH_MAX: usize = 16 << 20;
-/// Cold ranges of one log, far above what a run can have.
+/// The maximum number of cold ranges to load while reading one log. No correct run comes close.
 const WARMED_MAX: usize = 100_000;
 
 impl World {
-    /// Looks whether the phase is over, and heals what needs a restart.
+    /// Advances to the next phase if the current one is over, and restarts brokers after disk failures.
     pub(super) fn look(&mut self) {
         let late = self.micros() > self.deadline && self.phase != Phase::Safety;
         let through = match self.phase {
@@ -50,7 +50,7 @@ impl World {
             let missing = self.missing();
             self.trace.line(self.micros(), format_args!("missing {missing:?}"));
         }
-        // An operator restarts a broker that has lost a disk operation: nothing else brings it back.
+        // Act as the operator: after a failed disk operation, only a restart makes the broker work again.
         for at in 0..self.brokers.len() {
             let hurt = self.brokers[at].process.as_deref().is_some_and(crate::broker::Process::is_hurt);
             if hurt && !self.damaged_only(at) && self.fault_dice.chance(10) {
@@ -62,7 +62,7 @@ impl World {
         }
     }
 
-    /// Whether what is hurt is hurt by rot, which no restart heals.
+    /// Whether all failures on this broker come from injected corruption, which a restart cannot fix.
     fn damaged_only(&self, at: usize) -> bool {
         let Some(process) = &self.brokers[at].process else { return true };
         let healthy = |view: &&Arc<PartitionView>| view.readable_end() == i64::MAX;
@@ -83,7 +83,7 @@ impl World {
         ready && self.history.churned.len() >= topics.len()
     }
 
-    /// The view of whoever leads each partition of the topics that live through the run, in its latest epoch.
+    /// Returns the read view of the newest leader of each partition of the permanent topics.
     pub(super) fn leaders(&self) -> BTreeMap<Part, Arc<PartitionView>> {
         let mut leaders: BTreeMap<Part, Arc<PartitionView>> = BTreeMap::new();
         for (at, machine) in self.brokers.iter().enumerate() {
@@ -97,7 +97,7 @@ impl World {
         leaders
     }
 
-    /// The high watermarks of the topics that live through the run.
+    /// The high watermarks of the permanent topics.
     fn ends(&self) -> BTreeMap<Part, Offset> {
         let whole = |part: &Part| self.history.parts.get(part).is_some_and(|known| !known.damaged);
         let leaders = self.leaders().into_iter().filter(|(part, _)| whole(part));
@@ -120,14 +120,14 @@ impl World {
         missing.or_else(|| self.rotten()).or_else(|| self.unmoved()).or_else(|| self.leaderless())
     }
 
-    /// A partition that is being handed over, or should have a leader for another reason.
+    /// Describes an intact partition that has no leader, for example during a leadership transfer.
     fn leaderless(&self) -> Option<String> {
         let leaders = self.leaders();
         let mut whole = self.history.parts.iter().filter(|(_, known)| !known.damaged).map(|(part, _)| part);
         whole.find(|part| !leaders.contains_key(*part)).map(|part| format!("{part} has no leader"))
     }
 
-    /// What brokers have applied of the metadata is one history.
+    /// Checks that brokers at the same metadata epoch have applied the same entries.
     fn check_chains(&mut self) {
         for machine in &self.brokers {
             let Some(process) = &machine.process else { continue };
@@ -137,7 +137,7 @@ impl World {
         }
     }
 
-    /// Every broker has applied the same metadata.
+    /// Whether all running brokers have applied the same metadata.
     fn agrees(&self) -> bool {
         let mut images = self.brokers.iter().filter_map(|machine| Some(machine.process.as_deref()?.image()));
         let Some(first) = images.next() else { return true };
@@ -194,7 +194,7 @@ pub(super) fn read_from(view: &PartitionView, start: Offset) -> Result<FinalLog,
     while next < end {
         let slice = view.log.read(next, end, 1 << 20, true).map_err(|error| error.to_string())?;
         if let Some(job) = slice.cold {
-            // A cold range has to be read in first; that it stays cold would end the run.
+            // Load the cold range into memory and retry. The run fails if the range stays cold.
             job.run();
             warmed += 1;
             if warmed > WARMED_MAX {

@@ -16,7 +16,7 @@ use crate::invariant::{calm, completeness, election, forgiven, kept, markers, ma
 use crate::observed::{Part, Violation};
 use crate::workload::group_partition;
 
-/// A partition with a live majority has a leader so soon after the faults, or after it had one.
+/// After the faults end, a partition with a live majority may lack a leader for at most this many microseconds.
 const LEADER_WITHIN: u64 = 5_000_000;
 
 impl World {
@@ -25,7 +25,7 @@ impl World {
         self.history.check(result.map_err(violated));
     }
 
-    /// Looks at the replica of `partition` on the machine at `at`.
+    /// Checks the replica of `partition` on machine `at`.
     pub(super) fn watch(&mut self, at: usize, partition: TopicPartition) {
         self.watch_view(at, partition);
         let view = self.brokers[at].process.as_deref().and_then(|process| process.view(partition));
@@ -38,7 +38,7 @@ impl World {
         }
     }
 
-    /// Takes in the epoch in which the machine at `at` coordinates the group.
+    /// Records the epoch in which machine `at` coordinates the consumer group.
     fn watch_coordinator(&mut self, at: usize, partition: TopicPartition, epoch: LeaderEpoch) {
         let now = self.now.instant;
         let machine = &mut self.brokers[at];
@@ -52,14 +52,14 @@ impl World {
         }
     }
 
-    /// What everybody is shown.
+    /// Checks the high watermark and leader epoch in the replica's read view.
     fn watch_view(&mut self, at: usize, partition: TopicPartition) {
         let Some(process) = &self.brokers[at].process else { return };
         let (number, broker) = (process.number(), process.broker());
         let Some(view) = process.view(partition).cloned() else { return };
         let votes_alone = process.consensus(partition).is_some_and(|raft| raft.configuration().voters.len() == 1);
         let follows = self.options.copies() > 1 && view.leader_epoch().is_none();
-        // A follower takes back what it cuts.
+        // A follower's high watermark can fall when it truncates its log.
         if !follows {
             let result = self.brokers[at].watermarks.check(partition, view.log.high_watermark());
             self.history.check(result);
@@ -75,14 +75,14 @@ impl World {
             part.limited |= !intact && alone;
             part.damaged
         });
-        // A damaged log is read in the epoch of the start before: it has no leader.
+        // A corrupt log elects no leader. It serves reads in the epoch of the previous start.
         if let Some(epoch) = epoch.filter(|_| !damaged) {
             let result = self.epochs.check(partition, epoch, broker, number);
             self.history.check(result);
         }
     }
 
-    /// What the replica holds, and what it knows of the others.
+    /// Checks the replica's log and consensus state.
     fn watch_replica(&mut self, at: usize, partition: TopicPartition) {
         let durable = self.is_durable(partition);
         let machine = &mut self.brokers[at];
@@ -93,7 +93,7 @@ impl World {
         let mirror = machine.mirrors.entry(partition).or_default();
         let is_rotten = machine.rotten.contains(&partition);
         if is_rotten {
-            // What is in it now may be spoilt, and may be repaired at the next step.
+            // Read the whole log again, because any step can repair its corrupt batches.
             reopened = Some(true);
         }
         let before = reopened.map(|lossy| (lossy, mirror.reopen()));
@@ -110,7 +110,7 @@ impl World {
         let begins = matching::check_epochs(ghost, raft);
         let marked = if has_started { markers::check(raft, view.log.log_end()) } else { Ok(()) };
         let state = raft.check().map_err(|broken| format!("{} does not hold: {status:?}", broken.0));
-        // What a failed disk cannot give any more was in the log all the same.
+        // Skip the log checks if a failed or corrupt disk cannot return the batches that were in the log.
         let spoilt = is_rotten && (followed.is_err() || !is_known);
         let intact = view.readable_end() == Offset::MAX && !spoilt;
         if intact {
@@ -124,13 +124,13 @@ impl World {
             self.watch_leader(at, partition, &view);
         }
         if status.role == RoleKind::Resigned && intact {
-            // It may have acknowledged something in the very step in which it resigned.
+            // The leader may have acknowledged records in the same step in which it resigned.
             let copied = self.copied(at, partition, &status);
             self.judge("copies", partition, copied);
         }
     }
 
-    /// Whether acknowledged means flushed.
+    /// Whether records are flushed before they are acknowledged.
     pub(super) fn is_durable(&self, partition: TopicPartition) -> bool {
         let part = self.names.get(&partition);
         part.and_then(|part| self.history.parts.get(part)).is_none_or(|known| known.durable)
@@ -149,7 +149,7 @@ impl World {
         let ghost = self.ghosts.entry(partition).or_default();
         let mut found = vec![("election", elected.map(drop))];
         if is_new && status.unanimous && !durable {
-            // Every voter has elected it, as too few had kept all: what they all have lost is lost.
+            // Too few voters were clean, so the election was unanimous. Records that all voters have lost are given up.
             let end = forgiven::end(ghost, mirror).min(status.epoch_start.unwrap_or(mirror.end));
             let kept = |key: &ReplicaKey| !self.gone.contains(key);
             let log = |key| log_of(&self.brokers, key, partition);
@@ -181,7 +181,7 @@ impl World {
         }
     }
 
-    /// Whether what the leader at `at` shows as committed has enough copies.
+    /// Checks that the records below the high watermark of the leader on machine `at` have enough copies.
     fn copied(&mut self, at: usize, partition: TopicPartition, status: &Status) -> Result<(), String> {
         let machine = &self.brokers[at];
         let raft = machine.process.as_deref().and_then(|process| process.consensus(partition));
@@ -204,7 +204,7 @@ impl World {
         topic.map_or(1, |topic| usize::try_from(topic.min_in_sync).unwrap_or(1))
     }
 
-    /// After the faults every partition soon has a leader, and is not without one for long when it is handed over.
+    /// Checks that no partition lacks a leader for long after the faults end, even during a leadership transfer.
     pub(super) fn check_leaders(&mut self) {
         if !self.options.is_cluster() || self.phase != Phase::Healing {
             return;
@@ -215,7 +215,8 @@ impl World {
         for part in whole.filter(|part| !leaders.contains_key(*part)) {
             self.leaderless.entry(part.clone()).or_insert(now);
         }
-        // A damaged replica leaves leading to others for as long; it may be the only one that enough of them would elect.
+        // A corrupt replica waits for `LEADER_WITHIN` so that another one can lead. It may be the only electable
+        // replica, so allow twice the time.
         let within = if self.options.cluster.rotting.is_some() { 2 * LEADER_WITHIN } else { LEADER_WITHIN };
         let missing = self.leaderless.iter().find(|(_, since)| now >= **since + within);
         if let Some(part) = missing.map(|(part, _)| part.clone()) {
@@ -224,7 +225,7 @@ impl World {
         }
     }
 
-    /// The replicas of a partition that do not hold what its leader holds; a dump of them for people.
+    /// Describes a partition whose replicas have not all caught up with the leader.
     pub(super) fn apart(&self) -> Option<String> {
         let leaders = self.leaders();
         let whole = |part: &Part| self.history.parts.get(part).is_some_and(|known| !known.damaged);
@@ -240,7 +241,7 @@ impl World {
         leaders.iter().filter(|(part, _)| whole(part)).find_map(|(part, leader)| behind(part, leader))
     }
 
-    /// The state of the replicas of a partition, for people.
+    /// Formats the state of a partition's replicas for a violation message.
     pub(super) fn replicas_of(&self, part: &Part) -> String {
         let name = self.names.iter().find(|(_, name)| *name == part).map(|(partition, _)| *partition);
         let Some(partition) = name else { return "not known".to_owned() };
@@ -251,7 +252,7 @@ impl World {
     }
 }
 
-/// What a replica holds that runs and whose disk has not rotted.
+/// Returns the log of a replica, if the replica is running and not corrupt.
 fn log_of(machines: &[Machine], key: ReplicaKey, partition: TopicPartition) -> Option<(ReplicaKey, &Mirror)> {
     let machine = machines.iter().find(|machine| machine.key == Some(key))?;
     let is_well = machine.process.as_deref()?.consensus(partition).is_some() && !machine.rotten.contains(&partition);

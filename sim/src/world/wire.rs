@@ -1,5 +1,5 @@
-//! The network between brokers: connections with a delay, in order within each and each direction, that end on either side,
-//! and ways between machines that are cut for a while, in one direction or both.
+//! The network between brokers. A connection delivers frames in order after a delay, and can end on either side. Routes
+//! between machines can be blocked for a while, in one direction or both.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,34 +18,34 @@ use crate::trace::hash_on;
 struct End {
     at: usize,
     process: u64,
-    /// The process has it open.
+    /// Whether the process has this end open.
     open: bool,
-    /// The process was given a frame behind the one that made the connection.
+    /// Whether this end has received a frame, not counting the hello that opened the connection.
     spoken_to: bool,
-    /// When the last thing sent to this end arrives.
+    /// The arrival time of the last message to this end.
     last: Micros,
-    /// When the last byte for this end has left the other.
+    /// The time at which the other end finishes transmitting its last byte.
     sent: Micros,
-    /// What waits for the way to this end to be open again.
+    /// The messages that wait until the route to this end is unblocked.
     held: VecDeque<Wire>,
 }
 
-/// A connection between two brokers: the end that has dialed, then the one that has accepted.
+/// A connection between two brokers. `ends[0]` has dialed, and `ends[1]` has accepted.
 #[derive(Debug)]
 pub(super) struct Cable {
     ends: [End; 2],
-    /// The end that has accepted has had its first frame.
+    /// Whether the accepting end has received its first frame.
     greeted: bool,
-    /// The network has forgotten it: what is sent is lost.
+    /// Whether the connection was reset, so that all frames on it are lost.
     dead: bool,
 }
 
-/// The connections between brokers, and the ways that are cut.
+/// The connections between brokers, and the blocked routes.
 #[derive(Debug, Default)]
 pub(super) struct Wires {
     cables: BTreeMap<LinkId, Cable>,
     next: LinkId,
-    /// Ways from machine to machine that are cut, with the number of the cut.
+    /// The blocked routes as (from, to) machine indexes, each with the number of the outage that blocks it.
     cut: BTreeMap<(usize, usize), u64>,
     cuts: u64,
 }
@@ -60,14 +60,14 @@ impl Wires {
         self.cut.contains_key(&(from, to))
     }
 
-    /// Which end of a connection a process has open: whether the one that has accepted.
+    /// Returns which end of `link` the process has open: `true` for the accepting end, `false` for the dialing end.
     fn side(&self, link: LinkId, process: u64) -> Option<bool> {
         let cable = self.cables.get(&link)?;
         let own = |end: &End| end.process == process && end.open;
         cable.ends.iter().position(own).map(|side| side == 1)
     }
 
-    /// Forgets connections that nobody has open.
+    /// Removes connections that are closed at both ends.
     fn sweep(&mut self) {
         self.cables.retain(|_, cable| cable.ends.iter().any(|end| end.open));
     }
@@ -83,8 +83,8 @@ impl World {
         self.brokers.iter().position(|machine| machine.broker == broker)
     }
 
-    /// Puts bytes on the way to an end of a connection, behind those before; how long until the last one has left. What takes long
-    /// arrives bit by bit, and the end is told so.
+    /// Queues `bytes` for transmission at the connection's bandwidth. Returns the time until the last byte is sent.
+    /// During a long transmission, the receiver gets progress events.
     fn transmit(&mut self, link: LinkId, accepted: bool, bytes: usize) -> Micros {
         let (now, bandwidth) = (self.micros(), self.options.cluster.bandwidth);
         let Some(cable) = self.wires.cables.get_mut(&link).filter(|_| bandwidth > 0) else { return 0 };
@@ -103,7 +103,7 @@ impl World {
         leaves - now
     }
 
-    /// Sends something to the end of a connection, behind what is on its way; on a way that is cut it waits.
+    /// Sends a message to one end of a connection, in order. If the route is blocked, the message waits.
     fn send_wire(&mut self, link: LinkId, accepted: bool, wire: Wire) {
         let sent = self.wires.cables.get(&link).map_or(0, |cable| cable.ends[usize::from(accepted)].sent);
         let earliest = sent.max(self.micros()) + self.wire_delay();
@@ -118,7 +118,7 @@ impl World {
         self.queue.push(end.last, Happening::Wire(wire));
     }
 
-    /// What a process has for the other brokers leaves.
+    /// Sends the output of a process to other brokers.
     pub(super) fn send_wired(&mut self, at: usize, process: u64, sent: Sent) {
         match sent {
             Sent::Dial { broker, shard, attempt } => self.dial(at, process, (broker, shard, attempt)),
@@ -160,7 +160,7 @@ impl World {
     }
 
     fn dial_fails(&mut self, process: u64, (broker, shard, attempt): (BrokerId, u8, u64), refused: bool) {
-        // Who gets no answer finds out late, or never.
+        // If the other machine does not answer, the dialing broker gets a late error or none.
         if !refused && self.net_dice.chance(50) {
             return;
         }
@@ -169,14 +169,14 @@ impl World {
         self.after(delay, Happening::Wire(Wire::Dialed { process, event: Box::new(event) }));
     }
 
-    /// A frame of the sessions leaves, and they are told when it has.
+    /// Sends a frame for the sessions core, and notifies the core when the frame is written.
     fn write_wire(&mut self, link: LinkId, side: bool, frame: Bytes) {
         let bytes = frame.len() + 4;
         let Some(cable) = self.wires.cables.get(&link) else { return };
         let (own, to) = (cable.ends[usize::from(side)].at, cable.ends[usize::from(!side)].at);
         let on_the_way = self.put_on_wire(link, side, frame);
         let written = Wire::Written { link, accepted: side, bytes };
-        // A socket takes what leaves for a way that is cut, until it is full; then it waits for the way.
+        // On a blocked route, writes complete until the socket buffer is full. Then they wait for the route.
         if !self.wires.is_cut(own, to) || self.options.cluster.sockets_take {
             let delay = self.net_dice.below(200) + on_the_way;
             self.after(delay, Happening::Wire(written));
@@ -185,14 +185,14 @@ impl World {
         }
     }
 
-    /// A frame leaves; how long until it has.
+    /// Sends a frame. Returns the time until its last byte is sent.
     fn put_on_wire(&mut self, link: LinkId, side: bool, frame: Bytes) -> Micros {
         let Some(cable) = self.wires.cables.get(&link) else { return 0 };
         let (own, other) = (cable.ends[usize::from(side)].at, &cable.ends[usize::from(!side)]);
         let (to, other_open, is_dead) = (other.at, other.open, cable.dead);
         let on_the_way = self.transmit(link, !side, frame.len() + 4);
         if is_dead || !other_open {
-            // The other machine knows nothing of this connection, and says so if it can.
+            // The other machine does not know this connection. It answers with a reset if it is reachable.
             if !self.brokers[to].off && !self.wires.is_cut(own, to) && !self.wires.is_cut(to, own) {
                 let delay = self.wire_delay();
                 self.after(2 * delay, Happening::Wire(Wire::End { link, accepted: side }));
@@ -223,7 +223,7 @@ impl World {
         }
     }
 
-    /// A dial has arrived.
+    /// Handles a connection attempt that has reached its target machine.
     fn dialed(&mut self, link: LinkId, from: (u64, BrokerId), (broker, shard, attempt): (BrokerId, u8, u64)) {
         let (Some(at), Some(dialer)) = (self.place_of(broker), self.place_of(from.1)) else { return };
         let machine = &self.brokers[at];
@@ -239,7 +239,7 @@ impl World {
         let event = Box::new(PeersEvent::Peer { broker, event });
         self.send_wire(link, false, Wire::Dialed { process: from.0, event });
         if self.machine_of(from.0).is_none() {
-            // Nobody waits for it any more.
+            // The dialing process has ended in the meantime.
             self.close_end(link, false);
             self.send_wire(link, true, Wire::End { link, accepted: true });
         }
@@ -276,12 +276,13 @@ impl World {
         self.with_process(at, |process, port| process.tell_peers(port, event));
     }
 
-    /// Bytes have come.
+    /// Notifies one end that bytes have arrived.
     fn progress(&mut self, link: LinkId, accepted: bool) {
         self.tell_end(link, accepted, |connection, at| PeerEvent::Progress { connection, at }, false);
     }
 
-    /// Something happens to an open end of a connection, at a moment of the machine's clock.
+    /// Delivers an event to one end of a connection, if that end is open. `event` gets the time of that machine's
+    /// clock.
     fn tell_end(
         &mut self,
         link: LinkId,
@@ -315,12 +316,12 @@ impl World {
         }
         let clock = self.brokers[end.at].clock;
         let next = clock.moment(clock.now(self.micros()).instant.after(every));
-        // It is not of the sessions, hence not in what they are told to have left.
+        // The host sends keepalives itself, so the sessions core gets no `Written` event for them.
         self.put_on_wire(link, accepted, keepalive_frame(tick).slice(4..));
         self.queue.push(next, Happening::Wire(Wire::Keepalive { link, accepted, tick: tick + 1, every }));
     }
 
-    /// The connections of a process that has ended: a machine that goes on tells the other ends, one without power does not.
+    /// Closes the connections of a process that has ended. The other ends are notified unless the machine lost power.
     pub(super) fn cut_off(&mut self, at: usize, process: u64, power: bool) {
         let ours = |cable: &Cable| cable.ends.iter().any(|end| end.at == at && end.process == process && end.open);
         let links: Vec<LinkId> =
@@ -335,7 +336,7 @@ impl World {
         self.wires.sweep();
     }
 
-    /// The network forgets a connection; each end learns of it in its own time, or by itself.
+    /// Resets a random connection. Each end is notified after a random delay, or must detect the reset itself.
     pub(super) fn reset_a_wire(&mut self) {
         let count = self.wires.cables.len() as u64;
         let chosen = usize::try_from(self.fault_dice.below(count)).unwrap_or(0);
@@ -351,17 +352,17 @@ impl World {
         }
     }
 
-    /// Cuts ways between machines for a while.
+    /// Blocks routes between machines for a while.
     pub(super) fn cut_ways(&mut self, at: usize) {
         let (count, kind) = (self.brokers.len(), self.fault_dice.below(5));
         let other = self.any_machine();
         let group: Vec<bool> = (0..count).map(|_| self.fault_dice.chance(50)).collect();
         let is_cut = |from: usize, to: usize| match kind {
-            // Nothing to a machine, nothing from it, or neither.
+            // Block all traffic to one machine, from it, or both.
             0 => to == at,
             1 => from == at,
             2 => from == at || to == at,
-            // One way between two, or all ways between two groups.
+            // Block one direction between two machines, or all traffic between two groups.
             3 => (from, to) == (at, other),
             _ => group[from] != group[to],
         };
@@ -378,13 +379,12 @@ impl World {
         self.after(length, Happening::Mended(cut));
     }
 
-    /// The ways of this cut are open again.
+    /// Unblocks the routes of this outage.
     pub(super) fn mend(&mut self, cut: u64) {
         self.wires.cut.retain(|_, number| *number != cut);
         self.release_held();
     }
 
-    /// All ways are open.
     pub(super) fn mend_all(&mut self) {
         self.wires.cut.clear();
         self.release_held();
