@@ -8,8 +8,8 @@
 //!
 //! 1. Pass every record of the partition's log to `replay`, then call [`GroupShard::loaded`] once.
 //! 2. After each `handle` and `on_timer`, append the records of the outcome in their order. Send its replies only when
-//!    these records and those of all earlier outcomes are committed: a reply may contain what an uncommitted record has
-//!    changed.
+//!    these records and those of all earlier outcomes are committed: a reply may reflect the changes of an uncommitted
+//!    record.
 //! 3. When an append fails, drop the shard, answer the waiting requests with an error, and begin again at 1.
 //! 4. Call `on_timer` at [`GroupShard::next_deadline`]. Earlier calls are harmless.
 

@@ -19,7 +19,7 @@ pub struct Ballot {
     pub by: Proposer,
 }
 
-/// What an acceptor has promised and accepted in one slot, the one after its last entry.
+/// The ballots that an acceptor has promised and accepted in one slot, the one after its last entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cell {
     /// The slot.

@@ -3,7 +3,7 @@
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use serde::{Deserialize, Serialize};
 
-/// What may be placed on a broker.
+/// The role of a broker: the kind of partition members that may be placed on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum BrokerRole {
@@ -28,8 +28,7 @@ pub struct Broker {
     pub directory: DirectoryId,
     /// Number of its process start, counted for each data directory.
     pub incarnation: Incarnation,
-    /// What may be placed on it. A broker that registers with another role keeps the replicas and witnesses that it
-    /// has.
+    /// Its role. A broker that registers with another role keeps the replicas and witnesses that it has.
     #[serde(default, skip_serializing_if = "is_data")]
     pub role: BrokerRole,
 }

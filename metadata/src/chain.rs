@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 /// `H_e = SHA-256(H_{e-1} || entry_e)`, with 32 zero bytes as `H_0`.
 ///
-/// Different hashes at the same epoch prove that the brokers have different states. They stop then.
+/// Different hashes at the same epoch prove that the brokers have different states. The brokers then stop.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct ChainHash([u8; 32]);
 

@@ -234,7 +234,7 @@ impl Entry {
         Ok(serde_json::to_vec(&envelopes)?)
     }
 
-    /// The proposal that the entry was; `None` if its broker has decided it alone.
+    /// The identity of the entry's proposal; `None` if its broker has decided it alone.
     #[must_use]
     pub fn proposal(&self) -> Option<Proposal> {
         self.changes.iter().find_map(|change| match change {
@@ -298,8 +298,8 @@ impl Change {
             _ if self.mentions_witness() => WITH_WITNESS,
             _ => VERSION,
         };
-        // Earlier releases may ignore these: proposals if their broker decides alone, numbers of starts if they do not
-        // use them, and the configuration of groups, since it has no effect on the groups that they serve.
+        // Earlier releases may ignore three kinds of changes: proposals, if their broker decides alone; start numbers,
+        // if they do not use them; and group configuration, which has no effect on the groups that they serve.
         let required = !matches!(self, Self::Proposed(_) | Self::BrokerStarts(_) | Self::SetGroupConfig { .. });
         Ok(Envelope { kind: kind.to_owned(), version, min_reader: version, required, body })
     }

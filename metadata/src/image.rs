@@ -119,7 +119,7 @@ impl Image {
         &self.acceptors
     }
 
-    /// The proposal that the last entry was; `None` for an entry that its broker has decided alone.
+    /// The identity of the last entry's proposal; `None` for an entry that its broker has decided alone.
     #[must_use]
     pub const fn proposal(&self) -> Option<Proposal> {
         self.proposal

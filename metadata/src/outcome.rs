@@ -1,4 +1,4 @@
-//! The results of a command: for each item what was done, or Kafka's error.
+//! The results of a command: for each item its outcome, or Kafka's error.
 
 use std::collections::BTreeMap;
 

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Reassignment {
-    /// The metadata epoch that has set the target. It tells a report about this target from one about an earlier
-    /// target.
+    /// The metadata epoch that has set the target. It distinguishes a report about this target from one about an
+    /// earlier target.
     pub epoch: u64,
     /// The target brokers of the replicas, the preferred leader first. There is at least one, and none twice.
     pub replicas: Vec<BrokerId>,

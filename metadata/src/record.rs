@@ -5,7 +5,7 @@
 //! | entry | `{"entry": {"epoch", "hash", "changes"}}` |
 //! | snapshot, which replaces all records before it | `{"snapshot": {"format", "epoch", "hash", "parts"}}`, then its parts |
 //! | part of a snapshot | `{"part": {"number", "changes"}}`; the changes of all parts build the image |
-//! | cell: what an acceptor has promised and accepted in the next slot | `{"cell": {"slot", "promised", "accepted"}}`; void after the entry of its slot |
+//! | cell: the ballots that an acceptor has promised and accepted in the next slot | `{"cell": {"slot", "promised", "accepted"}}`; void after the entry of its slot |
 //!
 //! Replaying a journal applies its entries with [`crate::apply_encoded`], as the running log does.
 
@@ -38,7 +38,7 @@ pub enum ReplayError {
     Malformed {
         /// The position of the record, from 0.
         number: usize,
-        /// What is wrong.
+        /// The cause.
         source: serde_json::Error,
     },
     /// A later release has written the snapshot.
@@ -52,7 +52,7 @@ pub enum ReplayError {
     Order {
         /// The position of the record, from 0.
         number: usize,
-        /// What is wrong with its position.
+        /// Why the record is out of order.
         reason: String,
     },
     /// The hash chain does not match: the entries differ from those that were written.
@@ -86,7 +86,7 @@ pub enum ReplayError {
     Entry {
         /// The position of the record, from 0.
         number: usize,
-        /// What is wrong.
+        /// The cause.
         source: EntryError,
     },
     /// An entry cannot be applied to the state before it.
@@ -94,7 +94,7 @@ pub enum ReplayError {
     Apply {
         /// The position of the record, from 0.
         number: usize,
-        /// What is wrong.
+        /// The cause.
         source: ApplyError,
     },
 }
@@ -106,7 +106,7 @@ pub struct Restored {
     pub image: Image,
     /// The entries after the snapshot, as they were written, each with the hash chain after it.
     pub tail: Vec<(Value, ChainHash)>,
-    /// What this acceptor has promised and accepted for the open slot.
+    /// The ballots that this acceptor has promised and accepted for the open slot.
     pub cell: Option<Cell>,
     /// Number and bytes of the records after the snapshot.
     pub unsnapshotted: (usize, usize),

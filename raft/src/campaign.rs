@@ -61,13 +61,13 @@ impl Raft {
             && let Some(leader) = response.leader
             && let Role::Prospective(prospective) = &mut self.role
         {
-            prospective.told_of_leader(leader);
+            prospective.set_reported_leader(leader);
             self.follow(leader, out);
         }
         self.count_votes(now, out);
     }
 
-    /// Goes on when there are enough votes, and gives up when there cannot be.
+    /// Advances the election when there are enough votes, and gives it up when too many voters have denied.
     pub(crate) fn count_votes(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let Some(outcome) = self.role.votes().map(|votes| votes.outcome(now, &self.state)) else { return };
         let (is_prospective, leader) = match &self.role {
@@ -82,9 +82,9 @@ impl Raft {
         }
     }
 
-    /// The leader has resigned. The first of its successors that is reachable asks for votes at once (KIP-595). The
-    /// others leave it the time of an election, since a thousand partitions may be handed over together, and its vote
-    /// may be slow to become durable.
+    /// The leader has resigned. Its first reachable successor asks for votes at once (KIP-595). The other successors
+    /// wait for an election timeout: a thousand partitions may be handed over together, so the first one's vote may be
+    /// slow to become durable.
     pub(crate) fn on_end_epoch(&mut self, now: Instant, from: ReplicaInstance, end: &EndEpoch, out: &mut Vec<Effect>) {
         let is_concerned = match &self.role {
             Role::Follower(follower) => follower.leader() == from.key,

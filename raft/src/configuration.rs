@@ -7,15 +7,15 @@ use crate::identity::ReplicaKey;
 use crate::quorum;
 
 /// Epochs reserved for each generation: generation g begins with epoch g times this. When an operator forces a
-/// generation, nobody can ask the lost voters how far their epochs went. No generation has this many elections.
+/// generation, the last epochs of the lost voters are unknown. No generation has this many elections.
 pub(crate) const EPOCHS_PER_GENERATION: LeaderEpoch = 1 << 20;
 
-/// What a voter stores.
+/// The role of a voter: with or without records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum VoterRole {
-    /// The log.
+    /// Stores the log.
     Data,
-    /// Epochs and offsets only. It votes for a candidate whose log is long enough, and never leads (rule R14).
+    /// Stores epochs and offsets only. It votes for a candidate whose log is long enough, and never leads (rule R14).
     Witness,
 }
 
@@ -24,7 +24,7 @@ pub enum VoterRole {
 pub struct Voter {
     /// The replica.
     pub key: ReplicaKey,
-    /// What it stores.
+    /// Whether the voter stores records.
     pub role: VoterRole,
 }
 
@@ -33,7 +33,7 @@ pub struct Voter {
 pub struct ConfigurationId {
     /// Raised only when an operator forces a configuration.
     pub generation: u32,
-    /// Epoch of the leader that made it, or took it over into its epoch.
+    /// Epoch of the leader that created the configuration, or reissued it after its election.
     pub epoch: LeaderEpoch,
     /// Grows with each change.
     pub version: u32,

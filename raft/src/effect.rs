@@ -1,4 +1,4 @@
-//! The output of the core: what its host has to do, and what it reports to the host.
+//! The output of the core: requests and reports to its host.
 
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -30,7 +30,7 @@ pub enum Record {
     Reset {
         /// The log start offset and log end offset.
         start: Offset,
-        /// The epoch before it.
+        /// The epoch of the last deleted record.
         below: Option<EpochStart>,
     },
     /// The configuration.
@@ -43,7 +43,7 @@ pub enum Record {
     WitnessEnd(Offset),
 }
 
-/// What the core asks of its host. Effects are carried out in the order given.
+/// A request of the core to its host. Effects are carried out in the order given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Append the records to the write-ahead log, after all earlier ones. [`crate::Event::WriteDone`] reports that they
@@ -89,7 +89,7 @@ pub enum Effect {
     Reset {
         /// The next log start offset.
         start: Offset,
-        /// The epoch before it.
+        /// The epoch of the last deleted record.
         below: Option<EpochStart>,
     },
     /// Delete records below this offset, as the leader has. [`crate::Event::LogStart`] reports that this is durable; a
@@ -118,7 +118,7 @@ pub enum Effect {
         /// The replica that was to lead.
         to: ReplicaKey,
     },
-    /// The replica holds again what it may have lost, or leads because every voter holds less. Its votes and
-    /// acknowledgements count.
+    /// The replica has fetched all records that it may have lost, or leads because no voter has a longer log. Its votes
+    /// and acknowledgements count again.
     Recovered,
 }

@@ -19,7 +19,8 @@ impl Raft {
     ) {
         let follows = matches!(&self.role, Role::Follower(follower) if follower.leader() == from.key);
         if request.pre && request.epoch == self.state.epoch() && follows {
-            // A leader that asks for pre-votes no longer leads this epoch, whatever others say of it.
+            // A leader that asks for pre-votes no longer leads this epoch, even if other replicas still report it as
+            // the leader.
             self.become_unattached(None);
         }
         let vote = self.check_candidate(from.key, request);
@@ -134,8 +135,8 @@ impl Raft {
         }
     }
 
-    /// A vote says whether the voter may have lost records that it had acknowledged. Enough of the others have to make
-    /// up for them (rule R11).
+    /// A vote states whether the voter may have lost records that it had acknowledged. The candidate then needs more
+    /// votes from other voters (rule R11).
     #[mutation(CleanVoteWhileRecovering => false)]
     fn votes_with_losses(&self) -> bool {
         self.state.is_recovering()

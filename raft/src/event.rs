@@ -54,7 +54,7 @@ pub enum Event {
     Timer,
     /// Send the fetch again: its session is new, or the response is overdue.
     Refetch,
-    /// Another broker reports who leads. This is only a hint.
+    /// Another broker reports the leader. This is only a hint.
     Hint {
         /// The leader.
         leader: ReplicaKey,
@@ -66,14 +66,14 @@ pub enum Event {
         /// The next leader, an in-sync data voter.
         to: ReplicaKey,
     },
-    /// Change the members by one replica. Only the leader does that, while [`crate::Raft::change_blocked`] returns
-    /// `None`.
+    /// Change the members by one replica. Only the leader does that, and only while [`crate::Raft::change_blocked`]
+    /// returns `None`.
     Change(Change),
     /// An operator forces a configuration of a greater generation, since a majority is lost for good.
     Force(Configuration),
     /// The topic's settings changed.
     Configure(Settings),
-    /// Whether another replica should lead: the disk hangs or is full, the log is damaged, or the broker is about to
+    /// Whether another replica should lead: the disk hangs or is full, the log is corrupt, or the broker is about to
     /// stop.
     Unfit(bool),
     /// A write or flush failed. The replica takes no part until the process restarts.

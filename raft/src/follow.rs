@@ -1,4 +1,4 @@
-//! The follower's side of replication: it appends, truncates its log, or begins it anew (rules R5 to R8).
+//! The follower's side of replication: it appends, truncates its log, or resets it (rules R5 to R8).
 
 use millrace_mutation::mutation;
 use millrace_types::Offset;
@@ -56,8 +56,8 @@ impl Raft {
         }
     }
 
-    /// A follower believes its leader at once that it does not lead. Sessions are between brokers, so they last, and
-    /// the partition could stay without a leader for ever (rules R5, R17).
+    /// A follower leaves its leader as soon as the leader answers "not leader". The session between their brokers stays
+    /// up, so otherwise the partition could stay without a leader for ever (rules R5, R17).
     #[mutation(DoubtRefusal)]
     fn leave_refusing_leader(&mut self, refusing: ReplicaKey, leader: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         let leader = leader.filter(|leader| *leader != refusing);
@@ -76,7 +76,7 @@ impl Raft {
         self.state.log.extend(end, &[]);
     }
 
-    /// The host could not append, since its disk is full. It says when to fetch again.
+    /// The host could not append, since its disk is full. The host triggers the next fetch.
     pub(crate) fn append_refused(&mut self) {
         if self.state.log.end_append().is_some()
             && let Role::Follower(follower) = &mut self.role
@@ -85,7 +85,7 @@ impl Raft {
         }
     }
 
-    /// Takes the epochs and the news of a response whose records are appended. The log ends at `end`.
+    /// Applies the epochs and offsets of a response whose records are appended. The log ends at `end`.
     fn take_response(&mut self, end: Offset, response: FetchResponse, out: &mut Vec<Effect>) {
         let FetchBody::Records { markers, .. } = &response.body else { return };
         self.state.extend_log(end, markers, out);
@@ -93,7 +93,7 @@ impl Raft {
         if response.epoch != self.state.epoch() {
             return;
         }
-        follower.take_news(&response, &mut self.state.log, out);
+        follower.apply_response(&response, &mut self.state.log, out);
         if let Some(configuration) = response.configuration {
             self.adopt(configuration, out);
         }
@@ -101,22 +101,22 @@ impl Raft {
 }
 
 impl State {
-    /// Whether the response answers another request than the last (rule R5).
+    /// Whether the response answers an earlier request, not the latest one (rule R5).
     #[mutation(TakeStaleAnswer => false)]
     fn is_stale(&self, response: &FetchResponse) -> bool {
         response.position != self.log.position() || response.incarnation != self.me().incarnation
     }
 
-    /// Whether this is a witness, and the response is meant for the data replica that will replace it. With its news
-    /// the witness would be ahead of other replicas, should it stay one (rule R14).
+    /// Whether this is a witness, and the response is meant for the data replica that will replace it. If the witness
+    /// applied the response and then stayed a witness, it would be ahead of other replicas (rule R14).
     #[mutation(LearnAsWitness => false)]
     fn is_for_successor(&self, response: &FetchResponse) -> bool {
         let known = response.configuration.as_ref().unwrap_or_else(|| self.configuration());
         self.is_witness() && !known.is_witness(self.key())
     }
 
-    /// The log ends at `end`, and `markers` are the leader's epochs that begin there. New ones have to become durable,
-    /// and the end of a witness, which has no log.
+    /// The log ends at `end`, and `markers` are the leader's epochs that begin there. New markers are written to the
+    /// write-ahead log. A witness has no log, so it writes its end offset there too.
     fn extend_log(&mut self, end: Offset, markers: &[EpochStart], out: &mut Vec<Effect>) {
         let witness_end = Some(end).filter(|end| self.is_witness() && *end > self.log.end());
         let begun = self.log.extend(end, markers);
@@ -133,8 +133,8 @@ impl State {
         }
     }
 
-    /// Has the log truncated to `left`. The note of it is durable first, then the truncation, and then the next append
-    /// (rule R8).
+    /// Begins to truncate the log to `left`. The truncation's WAL record becomes durable first, then the truncation,
+    /// and only then the next append follows (rule R8).
     #[mutation(AppendBeforeCut => out.push(Effect::Truncate { to: left.offset, epoch: left.epoch }))]
     fn write_truncation(&mut self, left: Position, out: &mut Vec<Effect>) {
         self.log.begin_truncation();
@@ -142,14 +142,14 @@ impl State {
         self.writes.then(Continuation::Truncate);
     }
 
-    /// Has the log begin anew at `start`, since the leader has deleted what this replica lacks (rule R6).
+    /// Begins to reset the log to `start`, since the leader has deleted records that this replica lacks (rule R6).
     fn reset_log(&mut self, start: Offset, below: Option<EpochStart>, out: &mut Vec<Effect>) {
         self.log.reset(start, below);
         self.writes.write(vec![Record::Reset { start, below }], out);
         self.writes.then(Continuation::Truncate);
     }
 
-    /// The note of a truncation or reset is durable: the host carries it out. A witness has no log to truncate.
+    /// The WAL record of a truncation or reset is durable: the host carries it out. A witness has no log to truncate.
     pub(crate) fn truncation_written(&mut self, out: &mut Vec<Effect>) {
         if self.is_witness() {
             self.log.truncated(self.log.end());
@@ -158,8 +158,8 @@ impl State {
         }
     }
 
-    /// Whether records may be acknowledged from the page cache is written down before the first of them is, and again
-    /// when the topic flushes.
+    /// Updates the volatile flag in the write-ahead log. The flag is set before the first acknowledgement from the page
+    /// cache, and cleared when the topic requires flushes again.
     pub(crate) fn follow_flush_mode(&mut self, out: &mut Vec<Effect>) {
         if self.is_witness() {
             return;

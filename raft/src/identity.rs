@@ -1,4 +1,4 @@
-//! The identity of a replica: its broker, its data directory, and the process start that speaks for it.
+//! The identity of a replica: its broker, its data directory, and the incarnation of its process.
 
 use std::fmt;
 
@@ -14,8 +14,8 @@ pub struct ReplicaKey {
     pub directory: DirectoryId,
 }
 
-/// A replica and the process start that speaks for it. Messages of an earlier start are void: it may have promised what
-/// a crash took away.
+/// A replica and the incarnation of its process. Messages of an earlier incarnation are ignored: they may acknowledge
+/// data that a crash has lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaInstance {
     /// The replica.

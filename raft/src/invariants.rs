@@ -1,10 +1,10 @@
-//! What must hold after each step, as formulas.
+//! The invariants that must hold after each step.
 
 use crate::raft::Raft;
 use crate::role::{Leader, Role};
 use crate::settings::AckPolicy;
 
-/// A formula that does not hold.
+/// A violated invariant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Violation(pub &'static str);
 

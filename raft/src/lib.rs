@@ -1,5 +1,5 @@
-//! The consensus of one partition: who leads, what is committed, and how far consumers may read. It is Raft, replicated
-//! by fetches.
+//! The consensus of one partition: which replica leads, which records are committed, and how far consumers may read. It
+//! is Raft, replicated by fetches.
 //!
 //! [`Raft`] is a deterministic state machine with one input, [`Raft::step`]: an event comes in, effects go out. It has
 //! no clock, thread, file, socket or random source, and no records: of the log it knows where it begins and ends, how
@@ -12,12 +12,12 @@
 //! carries out the effects **in the order in which they were pushed**, before the next event.
 //!
 //! 1. *Start.* Open the log, build [`Restored`] from its recovery and the write-ahead log, and deliver
-//!    [`Event::Start`]. Flush what recovery found beyond [`Restored::flushed`], and report it. The process's
-//!    incarnation is durable before it sends anything.
+//!    [`Event::Start`]. Flush the records that recovery found beyond [`Restored::flushed`], and report it. The
+//!    process's incarnation is durable before it sends anything.
 //! 2. *Write.* [`Effect::Write`] goes to the write-ahead log after all earlier writes of the partition. Writes become
 //!    durable in their order, and [`Event::WriteDone`] reports it. A failed write or flush is [`Event::Poisoned`] and
-//!    is never retried. The core knows what has to wait for a write: it asks for a message to be sent only when that
-//!    may leave.
+//!    is never retried. The core itself holds back messages that depend on a write, so the host can send each message
+//!    at once.
 //! 3. *Append, as leader.* Ask [`Raft::admission`], append at the end of the log with the epoch that it returns, and
 //!    deliver [`Event::Appended`]. Flush as the topic's settings say, many appends at a time, and report
 //!    [`Event::Flushed`].
@@ -25,10 +25,10 @@
 //!    asks for them to be appended at once, with [`Event::Appended`] or [`Event::AppendRefused`] as the next event.
 //!    After a refusal deliver [`Event::Refetch`] when the disk has room. Then flush, as in 3. Append no record of an
 //!    epoch before the write of that epoch's marker, and all writes before it, are durable: see rule R8.
-//! 5. *Truncate.* [`Effect::Truncate`] and [`Effect::Reset`] come when the write-ahead log has a note of them. Carry
+//! 5. *Truncate.* [`Effect::Truncate`] and [`Effect::Reset`] come when the write-ahead log has a record of them. Carry
 //!    them out durably, with the truncated part zeroed; then write durably that this is done; then deliver
 //!    [`Event::TruncationDone`]. The core asks for no append in between. Do not report an earlier flush afterwards, and
-//!    write no flushed offset of it after the note of the truncation.
+//!    write no flushed offset of it after the WAL record of the truncation.
 //! 6. *Send.* [`Effect::Send`] is a complete message. [`Effect::Serve`] needs records: read them from the response's
 //!    position up to its `upto`, as many as fit, and if there are fewer call [`FetchResponse::limit`] with their end.
 //!    Frames carry the sender's key and incarnation and the receiver's key. The messages of one session arrive in order
@@ -38,8 +38,8 @@
 //!    process is known to have ended. Sessions are between brokers, not between partitions. [`Event::Refetch`] sends a
 //!    fetch again whose answer was lost with its session.
 //! 8. *Timer.* Deliver [`Event::Timer`] at [`Raft::deadline`], and ask for the deadline after each step. It is
-//!    [`millrace_types::Instant::NEVER`] for every replica of a partition that is well and idle. An early timer does no
-//!    harm.
+//!    [`millrace_types::Instant::NEVER`] for every replica of a partition that is healthy and idle. An early timer does
+//!    no harm.
 //! 9. *Delete.* Raise the log start offset at most to the high watermark, and deliver [`Event::LogStart`].
 //!    [`Effect::RaiseLogStart`] asks a follower to do so, and it fetches again when that is done. Before records are
 //!    deleted, write the start of the newest epoch that begins below to the write-ahead log: recovery may have read it
@@ -59,13 +59,14 @@
 //! | --- | --- |
 //! | `receive.rs`, `liveness.rs` | checks that every message passes; sessions that begin and end |
 //! | `election.rs`, `campaign.rs` | answers to requests for votes; asking for votes |
-//! | `follow.rs` | what a follower does with the leader's answers |
-//! | `membership.rs` | configurations on their way into force |
+//! | `follow.rs` | a follower's handling of fetch responses |
+//! | `membership.rs` | adoption of new configurations |
 //! | `transitions.rs` | the changes of role |
-//! | `role/` | what only a replica in that role knows; a leader's part is the largest |
-//! | `state/` | what a replica knows in every role |
+//! | `role/` | the state of each role; a leader's part is the largest |
+//! | `state/` | the state that all roles share |
 //!
-//! State changes only in the file of its type. [`Raft::check`] lists what holds after every step; debug builds call it.
+//! State changes only in the file of its type. [`Raft::check`] lists the invariants that hold after every step; debug
+//! builds call it.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,5 @@
-//! Reacts to other replicas that become reachable or unreachable, start again, or are said to lead (rules R12, R16).
+//! Reacts to other replicas that become reachable or unreachable, restart, or are reported as the leader (rules R12,
+//! R16).
 
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant, LeaderEpoch};
@@ -10,8 +11,8 @@ use crate::role::{Leader, Role};
 use crate::state::Fence;
 
 impl Raft {
-    /// Returns whether the incarnation may speak. A later one than known voids what the earlier one has acknowledged
-    /// (rule R12).
+    /// Returns whether messages of the incarnation are accepted. A newer incarnation invalidates the acknowledgements
+    /// of the earlier one (rule R12).
     #[mutation(CountOldIncarnation => true)]
     pub(crate) fn observe_incarnation(&mut self, from: ReplicaInstance) -> bool {
         match self.state.sessions.observe(from) {
@@ -27,7 +28,7 @@ impl Raft {
         }
     }
 
-    /// The replica no longer leads: its process has started again, or its broker has another disk.
+    /// Stops treating a replica as the leader: its process has restarted, or its broker has another disk.
     fn leave_leader(&mut self, key: ReplicaKey) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader() == key => self.become_unattached(None),
@@ -75,7 +76,7 @@ impl Raft {
         self.reconsider_first_election(broker);
     }
 
-    /// Begins the wait for the first election anew, since the preferred leader has become reachable or unreachable.
+    /// Restarts the wait for the first election, since the preferred leader has become reachable or unreachable.
     fn reconsider_first_election(&mut self, broker: BrokerId) {
         if self.state.first_to_lead().is_some_and(|first| first.broker == broker)
             && let Role::Unattached(unattached) = &mut self.role
@@ -84,7 +85,7 @@ impl Raft {
         }
     }
 
-    /// Another broker reports who leads `epoch`.
+    /// Another broker reports the leader of `epoch`.
     pub(crate) fn hint(&mut self, leader: ReplicaKey, epoch: LeaderEpoch, out: &mut Vec<Effect>) {
         if !self.state.takes_part() || leader == self.state.key() || epoch < self.state.epoch() {
             return;

@@ -32,13 +32,13 @@ pub enum Message {
     BeginEpoch(BeginEpoch),
     /// A leader ends its leadership (KIP-595 EndQuorumEpoch).
     EndEpoch(EndEpoch),
-    /// Tells a leader that its epoch is over.
+    /// Informs a leader that its epoch is over.
     Fenced(Fenced),
-    /// A follower asks for the records after its position, and reports what it holds durably.
+    /// A follower asks for the records after its position, and reports its durable position.
     Fetch(FetchRequest),
     /// Answers a [`FetchRequest`].
     FetchResponse(FetchResponse),
-    /// A follower reports what it holds durably, apart from its fetches.
+    /// A follower reports its durable position between two fetches.
     Ack(Ack),
     /// Asks for committed records that are corrupt in the sender's log. Only hosts send and handle it.
     Repair(RepairRequest),
@@ -123,8 +123,8 @@ pub struct BeginEpoch {
     pub epoch: LeaderEpoch,
 }
 
-/// Answers a [`BeginEpoch`] of an epoch that is over. Its sender may have been removed from the partition, and would
-/// not learn it otherwise.
+/// Answers a [`BeginEpoch`] of an epoch that is over. The old leader may have been removed from the partition, and
+/// would not learn of the new epoch otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fenced {
     /// The present epoch.
@@ -142,18 +142,18 @@ pub struct EndEpoch {
     pub successors: Vec<ReplicaKey>,
 }
 
-/// Asks for the records after `position` (KIP-595 Fetch), and acknowledges apart from that position.
+/// Asks for the records after `position` (KIP-595 Fetch), and acknowledges the durable position, which may be lower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchRequest {
     /// The follower's epoch.
     pub epoch: LeaderEpoch,
     /// End of the follower's log.
     pub position: Position,
-    /// What the follower holds durably.
+    /// The follower's durable position.
     pub acknowledged: Acknowledged,
     /// Whether the follower may have lost records that it had acknowledged. Its acknowledgements do not count then.
     pub recovering: bool,
-    /// Whether another replica should lead, since the follower's disk hangs or its log is damaged. Leaders do not hand
+    /// Whether another replica should lead, since the follower's disk hangs or its log is corrupt. Leaders do not hand
     /// over to it (rule R18).
     pub unfit: bool,
     /// The follower's configuration, which is durable.
@@ -164,12 +164,12 @@ pub struct FetchRequest {
     pub log_start: Offset,
 }
 
-/// Reports what the follower holds durably.
+/// Reports the follower's durable position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ack {
     /// The follower's epoch.
     pub epoch: LeaderEpoch,
-    /// What it holds.
+    /// The follower's durable position.
     pub acknowledged: Acknowledged,
     /// As in [`FetchRequest`].
     pub recovering: bool,
@@ -192,8 +192,8 @@ pub struct FetchResponse {
     pub log_start: Offset,
     /// The offset up to which a majority holds the log, once that reaches the start of the leader's epoch (rule R12).
     pub commit: Option<Offset>,
-    /// Whether all voters elected the leader because too few were clean, and this start of the follower was one of them
-    /// (rule R13).
+    /// Whether all voters elected the leader because too few were clean, and this incarnation of the follower was one
+    /// of them (rule R13).
     pub unanimous: bool,
     /// The leader's configuration, if the follower's is older.
     pub configuration: Option<Configuration>,
@@ -224,7 +224,7 @@ pub enum FetchBody {
         /// The offset at which that epoch ends.
         end: Offset,
     },
-    /// The leader has deleted what the follower lacks. The follower's log begins anew at `start`, as after a Raft
+    /// The leader has deleted records that the follower lacks. The follower resets its log to `start`, as after a Raft
     /// snapshot.
     Reset {
         /// The leader's log start offset.
@@ -235,8 +235,8 @@ pub enum FetchBody {
 }
 
 impl FetchResponse {
-    /// The answer for a replica that does not exist here, or takes no part: it does not lead. Without an answer, a
-    /// follower that was misinformed would wait for ever, and tell others that this replica leads.
+    /// The "not leader" response of a replica that does not exist here or is inactive. Without it, a misinformed
+    /// follower would wait for ever, and report this replica to others as the leader.
     #[must_use]
     pub const fn refusing(request: &FetchRequest, from: ReplicaInstance) -> Self {
         Self {
@@ -259,8 +259,8 @@ impl FetchResponse {
         Self { body, ..self.without_log() }
     }
 
-    /// Removes what is said about the leader's log. A replica that is no member may have another log, and positions
-    /// were not compared (rule R15).
+    /// Removes all information about the leader's log. A replica that is not a member may have a different log, and
+    /// positions were not compared (rule R15).
     #[mutation(TellOutsiders => self)]
     fn without_log(self) -> Self {
         Self { high_watermark: 0, log_start: 0, commit: None, unanimous: false, ..self }

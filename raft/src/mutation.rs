@@ -1,6 +1,6 @@
 //! The ways to break a rule of replication on purpose. They prove that a test would notice.
 //!
-//! `#[mutation(NAME => value)]` above a function says where a rule stands, and what breaks it.
+//! `#[mutation(NAME => value)]` above a function marks the function as a rule, and gives the result that breaks it.
 
 /// A broken rule. The numbers are those of `docs/internals/replication.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub enum Mutation {
     TakeStaleAnswer,
     /// R6: the leader looks for divergence before it looks for deleted records.
     DivergeBeforeReset,
-    /// R6: a follower is told to truncate its log below its log start.
+    /// R6: the leader makes a follower truncate its log below its log start.
     CutBelowStart,
     /// R7: a truncation keeps the epochs above it.
     CutKeepsEpochs,
@@ -38,7 +38,7 @@ pub enum Mutation {
     AppendBeforeCut,
     /// R8: records are written before the markers up to their epoch are durable. This is a duty of hosts.
     AppendBeforeMarkers,
-    /// R8: a start does not write down what its recovery has dropped.
+    /// R8: a start does not record the truncation that its recovery has made.
     ForgetRecoveryCut,
     /// R9: the high watermark does not wait for the majority.
     PassMajority,
@@ -52,19 +52,19 @@ pub enum Mutation {
     NoProvisional,
     /// R10: a replica stays in sync although it has not acknowledged the new leader's epoch in time.
     KeepProvisional,
-    /// R10: a replica joins the in-sync replicas before it holds what is committed.
+    /// R10: a replica joins the in-sync replicas before it holds all committed records.
     JoinBehind,
     /// R10: a replica stays in sync after its session has ended.
     KeepSilent,
     /// R10: a replica stays in sync however long it is behind.
     KeepLagging,
-    /// R10: a replica that recovers stays in sync.
+    /// R10: a replica that is recovering stays in sync.
     KeepRecovering,
     /// R11: a replica that may have lost records votes like any other.
     CleanVoteWhileRecovering,
-    /// R11: the leader counts acknowledgements of such a replica.
+    /// R11: the leader counts acknowledgements of a recovering replica.
     CountRecovering,
-    /// R11: a start does not write down that the replica recovers.
+    /// R11: a start does not record that the replica is recovering.
     ForgetRecovering,
     /// R12: a replica has recovered when it has reached the leader's high watermark.
     RecoverToHighWatermark,
@@ -72,7 +72,7 @@ pub enum Mutation {
     CountOldIncarnation,
     /// R13: a majority elects a leader although too few of its voters are clean.
     UncleanMajority,
-    /// R13: voters still recover after a unanimous election.
+    /// R13: voters are still recovering after a unanimous election.
     UnanimousCuresNobody,
     /// R13: a unanimous election needs the witness, too.
     UnanimousAsksWitness,
@@ -80,11 +80,11 @@ pub enum Mutation {
     AskNoOperator,
     /// R13: a unanimous election also ends the recovery of later starts of its voters.
     UnanimousCuresLater,
-    /// R13: a leader stays although too many voters recover for its epoch to be committed.
+    /// R13: a leader stays although too many voters are recovering for its epoch to be committed.
     StayUncommittable,
-    /// R14: the witness is told of records before the in-sync replicas hold them.
+    /// R14: the witness learns of records before the in-sync replicas hold them.
     WitnessAtOnce,
-    /// R14: the witness is told of earlier epochs before the in-sync replicas hold the leader's epoch.
+    /// R14: the witness learns of earlier epochs before the in-sync replicas hold the leader's epoch.
     WitnessEarlierEpochs,
     /// R14: a replica joins the in-sync replicas although the witness is ahead of it.
     JoinBehindWitness,
@@ -92,7 +92,7 @@ pub enum Mutation {
     MeetLostEpochs,
     /// R15: a replica begins epochs of a forced generation without knowing its members.
     MeetForcedEpochs,
-    /// R15: a replica that is no member is told how far the log is committed.
+    /// R15: a replica that is not a member learns how far the log is committed.
     TellOutsiders,
     /// R15: votes are granted to candidates with an older configuration.
     VoteForOldConfiguration,
@@ -100,13 +100,13 @@ pub enum Mutation {
     ChangeBeforeConfiguration,
     /// R15: the members change before a majority is in the leader's epoch.
     ChangeBeforeEpoch,
-    /// R15: the members change before the present voters hold what is committed.
+    /// R15: the members change before the present voters hold all committed records.
     ChangeBeforeCommit,
     /// R15: a voter is removed although no majority of the remaining ones is reachable.
     LeaveSilentMajority,
-    /// R15: the members change while a live voter recovers.
+    /// R15: the members change while a live voter is recovering.
     ChangeWhileRecovering,
-    /// R15: a replica asks for votes although it is no voter in its own configuration.
+    /// R15: a replica asks for votes although it is not a voter in its own configuration.
     CampaignOutside,
     /// R15: acknowledgements count that a replica gave before it became a member.
     CountBeforeJoining,
@@ -116,7 +116,7 @@ pub enum Mutation {
     PromoteBehind,
     /// R15: a replica is in sync before it knows that it is a voter.
     JoinUnaware,
-    /// R15: a witness that a data replica will replace is taken for that replica.
+    /// R15: a witness that a data replica will replace is mistaken for that replica.
     LearnAsWitness,
     /// R16: a replica grants pre-votes although its leader is alive.
     PreVoteAgainstLeader,
@@ -124,7 +124,7 @@ pub enum Mutation {
     NoPatience,
     /// R16: all voters wait for the same time before they ask for votes themselves.
     WaitAlike,
-    /// R13: a majority does not wait for the other voters before it gives up what only they may hold.
+    /// R13: a majority does not wait for the other voters before it gives up records that only they may hold.
     GiveUpAtOnce,
     /// R16: the voters of a new partition do not wait for its preferred leader.
     HurryFirstElection,
@@ -136,7 +136,7 @@ pub enum Mutation {
     IgnoreLaterEpoch,
     /// R17: a replica that does not lead, or takes no part, leaves fetches unanswered.
     IgnoreFetch,
-    /// R17: a follower stays with a leader that says it does not lead.
+    /// R17: a follower stays with a leader that answers "not leader".
     DoubtRefusal,
     /// R17: a leader announces itself once and does not look for members that do not fetch.
     AnnounceOnce,
@@ -158,14 +158,14 @@ pub enum Mutation {
     DeletedByFew,
     /// R21: a deletion is answered before every in-sync replica has deleted.
     DeletedBeforeInSync,
-    /// R21: a leader does not delete what its followers have deleted.
+    /// R21: a leader does not delete the records that its followers have deleted.
     LeadUndeleted,
-    /// R21: a leader also deletes what followers with another log have deleted.
+    /// R21: a leader also deletes the records that followers with a diverged log have deleted.
     FollowOtherDeletions,
 }
 
 impl Mutation {
-    /// All of them.
+    /// All mutations.
     pub const ALL: &'static [Self] = &[
         Self::AdoptEpochBeforeLog,
         Self::VoteForAnyPosition,

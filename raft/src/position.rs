@@ -26,12 +26,12 @@ pub struct EpochStart {
     pub start: Offset,
 }
 
-/// The prefix of its log that a replica holds as durably as the topic asks (rule R4).
+/// The prefix of its log that a replica holds as durably as the topic requires (rule R4).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Acknowledged {
     /// The last epoch whose marker is durable, with all markers before it.
     pub epoch: LeaderEpoch,
-    /// Everything below is durable.
+    /// Everything below this offset is durable.
     pub offset: Offset,
 }
 
@@ -47,8 +47,8 @@ pub struct Span {
 }
 
 impl Acknowledged {
-    /// Whether the leader of `epoch` counts it. Only a durable prefix that reaches into that epoch is surely a prefix
-    /// of the leader's log (rule R4).
+    /// Whether the leader of `epoch` counts this acknowledgement. Only a durable prefix that reaches into that epoch is
+    /// surely a prefix of the leader's log (rule R4).
     #[mutation(CountEarlierEpoch => true)]
     pub(crate) fn counts_in(self, epoch: LeaderEpoch) -> bool {
         self.epoch == epoch

@@ -1,4 +1,4 @@
-//! The core: it takes an event, has the part handle it that is concerned, and returns effects.
+//! The core: it dispatches each event to its handler, and returns effects.
 
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch, Offset};
@@ -19,7 +19,7 @@ pub struct Raft {
     published: Published,
 }
 
-/// What the host was last told.
+/// The state that was last reported to the host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Published {
     high_watermark: Offset,
@@ -62,7 +62,7 @@ impl Raft {
             Event::Configure(settings) => self.state.configure(settings),
             Event::Unfit(is_unfit) => {
                 self.state.set_unfit(is_unfit);
-                // A fetch tells the leader.
+                // The next fetch reports the change to the leader.
                 self.refetch();
             }
             Event::Poisoned => self.state.poison(),
@@ -72,7 +72,7 @@ impl Raft {
         self.assert_invariants();
     }
 
-    /// All writes up to `token` are durable: does what has waited for them.
+    /// All writes up to `token` are durable: runs the steps that have waited for them.
     fn writes_durable(&mut self, now: Instant, token: u64, out: &mut Vec<Effect>) {
         for next in self.state.writes.done(token) {
             match next {
@@ -104,7 +104,7 @@ impl Raft {
         }
     }
 
-    /// Does what the state calls for, whatever event has led to it.
+    /// Does the work that is due in the current state. Runs after every event.
     fn settle(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !self.state.may_lead() {
             self.resign(now, End::Disk, None, out);
@@ -170,7 +170,7 @@ impl Raft {
         self.role = next;
     }
 
-    /// Has the write-ahead log say that the recovery is over. Until then the next start recovers again.
+    /// Records in the write-ahead log that the recovery is over. Until then the next start recovers again.
     fn write_recovered(&mut self, out: &mut Vec<Effect>) {
         let holds_log = match &self.role {
             Role::Follower(_) => true,
@@ -183,7 +183,7 @@ impl Raft {
         }
     }
 
-    /// Reports to the host what has changed.
+    /// Reports changes of the state to the host.
     fn publish(&mut self, out: &mut Vec<Effect>) {
         let (epoch, leader) = (self.state.epoch(), self.leader());
         let leadership = (epoch, leader, self.role.kind());

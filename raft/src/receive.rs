@@ -38,12 +38,12 @@ impl Raft {
                     leader.on_ack(ack.epoch, from, &ack);
                 }
             }
-            // These are between the hosts.
+            // The hosts handle repair messages themselves.
             Message::Repair(_) | Message::RepairResponse(_) => {}
         }
     }
 
-    /// A later epoch ends what the replica does in its own, a leadership too (rule R17).
+    /// A later epoch ends the replica's current role, even that of the leader (rule R17).
     #[mutation(IgnoreLaterEpoch => epoch > self.state.epoch() && self.role.as_leader().is_none())]
     pub(crate) fn is_ended_by(&self, epoch: LeaderEpoch) -> bool {
         epoch > self.state.epoch()
@@ -62,7 +62,7 @@ impl Raft {
         }
     }
 
-    /// Tells a leader that its epoch is over.
+    /// Informs a leader that its epoch is over.
     #[mutation(IgnoreBegin)]
     fn fence(&self, leader: ReplicaKey, out: &mut Vec<Effect>) {
         let fenced = Fenced { epoch: self.state.epoch(), leader: self.leader() };
@@ -87,8 +87,8 @@ impl Raft {
         }
     }
 
-    /// A replica that does not lead says so. Otherwise its followers would wait for ever, and deny others their votes
-    /// (rule R17).
+    /// A replica that does not lead answers "not leader". Otherwise its followers would wait for ever, and deny others
+    /// their votes (rule R17).
     #[mutation(IgnoreFetch)]
     fn refuse_fetch(&self, from: ReplicaInstance, request: &FetchRequest, out: &mut Vec<Effect>) {
         let response = match &self.role {

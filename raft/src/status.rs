@@ -1,4 +1,4 @@
-//! What a host asks the core without an event.
+//! Read-only queries of the core, for its host.
 
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
@@ -32,21 +32,21 @@ pub struct Status {
     pub leader: Option<ReplicaKey>,
     /// End of the log.
     pub position: Position,
-    /// What is held durably.
+    /// The durable position.
     pub acknowledged: Acknowledged,
     /// The high watermark.
     pub high_watermark: Offset,
     /// The log start offset.
     pub log_start: Offset,
-    /// Of a leader: what the majority holds in its epoch.
+    /// For a leader: the offset that a majority holds in its epoch.
     pub commit: Option<Offset>,
-    /// Of a leader: the offset at which its epoch begins.
+    /// For a leader: the offset at which its epoch begins.
     pub epoch_start: Option<Offset>,
-    /// Of a leader: the in-sync replicas, provisional ones included.
+    /// For a leader: the in-sync replicas, provisional ones included.
     pub in_sync: Vec<ReplicaKey>,
     /// Whether acknowledged records may be lost.
     pub recovering: bool,
-    /// Of a leader: whether all voters elected it since too few were clean, so that records may be lost for good.
+    /// For a leader: whether all voters elected it since too few were clean, so that records may be lost for good.
     pub unanimous: bool,
     /// Whether the log or the configuration is changing.
     pub is_busy: bool,
@@ -104,25 +104,25 @@ impl Raft {
         self.role.kind()
     }
 
-    /// Counts of what has happened.
+    /// The counters for metrics.
     #[must_use]
     pub const fn tally(&self) -> Tally {
         self.state.tally
     }
 
-    /// What is held as durably as the topic asks. A produce with acks=1 waits for no more.
+    /// The position up to which the log is as durable as the topic requires. A produce with acks=1 waits only for this.
     #[must_use]
     pub fn acknowledged(&self) -> Acknowledged {
         self.state.acknowledged()
     }
 
-    /// Whether the write-ahead log may say that records were acknowledged which only the page cache holds.
+    /// Whether the volatile flag may be set in the write-ahead log: acknowledged records may be only in the page cache.
     #[must_use]
     pub const fn is_volatile(&self) -> bool {
         self.state.log.may_be_volatile()
     }
 
-    /// Whether the replica answers and counts: the writes of its start are durable, and none has failed since.
+    /// Whether the replica takes part in the consensus: the writes of its start are durable, and none has failed since.
     #[must_use]
     pub const fn is_taking_part(&self) -> bool {
         self.state.takes_part()
@@ -134,8 +134,8 @@ impl Raft {
         self.state.configuration()
     }
 
-    /// Whether the newest configuration known here does not name this replica as what it is: a data voter or learner,
-    /// or a witness. What it has acknowledged no longer counts. The answer is no while a newer configuration is
+    /// Whether the newest configuration known here does not name this replica in its present role: a data voter or
+    /// learner, or a witness. Its acknowledgements no longer count then. Returns false while a newer configuration is
     /// becoming durable.
     #[must_use]
     pub fn is_outside(&self) -> bool {
@@ -177,7 +177,7 @@ impl Raft {
         self.role.as_leader().map_or_else(Vec::new, |leader| leader.in_sync().members().collect())
     }
 
-    /// As [`Raft::in_sync`], without the replicas that a new leader counts on trust.
+    /// As [`Raft::in_sync`], without the replicas that a new leader counts provisionally.
     #[must_use]
     pub fn in_sync_full(&self) -> Vec<ReplicaKey> {
         self.role.as_leader().map_or_else(Vec::new, |leader| leader.in_sync().full().collect())
@@ -204,22 +204,22 @@ impl Raft {
         Ok(self.state.epoch())
     }
 
-    /// The latest offset that a client may be told: a leader's high watermark, once the start of its epoch is committed
-    /// (rule R19). Until then clients ask again, coordinators do not load, and no client can delete.
+    /// The latest offset that may be reported to clients: a leader's high watermark, once the start of its epoch is
+    /// committed (rule R19). Until then clients ask again, coordinators do not load, and no client can delete.
     #[must_use]
     pub fn latest(&self) -> Option<Offset> {
         let leader = self.role.as_leader()?;
         leader.knows_latest(&self.state).then(|| self.high_watermark())
     }
 
-    /// Of a leader: the log start offset that all in-sync replicas and a majority of the voters hold durably. A
+    /// For a leader: the log start offset that all in-sync replicas and a majority of the voters hold durably. A
     /// deletion up to there is done.
     #[must_use]
     pub fn deleted_everywhere(&self) -> Option<Offset> {
         Some(self.role.as_leader()?.deleted_everywhere(&self.state))
     }
 
-    /// Of a leader: everything below is durable at all other data voters that have reported in this epoch; `None` if
+    /// For a leader: everything below is durable at all other data voters that have reported in this epoch; `None` if
     /// none has.
     #[must_use]
     pub fn held_by_all(&self) -> Option<Offset> {
@@ -235,14 +235,14 @@ impl Raft {
         }
     }
 
-    /// Whether the leader would give the learner a vote: it is reachable and holds what is committed.
+    /// Whether the leader would give the learner a vote: it is reachable and holds all committed records.
     #[must_use]
     pub fn has_caught_up(&self, learner: ReplicaKey) -> bool {
         let voter = Voter { key: learner, role: VoterRole::Data };
         self.role.as_leader().is_some_and(|leader| leader.has_caught_up(voter, &self.state))
     }
 
-    /// The fetch that a follower waits to have answered. A host sends it in full when its session is new.
+    /// The pending fetch of a follower. A host sends it in full when its session is new.
     #[must_use]
     pub fn fetch(&self) -> Option<(ReplicaKey, FetchRequest)> {
         let may_fetch = self.state.takes_part() && !self.state.is_busy() && self.state.log.is_start_durable();
@@ -252,7 +252,7 @@ impl Raft {
         }
     }
 
-    /// When the core needs [`crate::Event::Timer`]: never, while all is well and idle.
+    /// When the core needs [`crate::Event::Timer`]: never, while the partition is healthy and idle.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         match &self.role {

@@ -1,4 +1,4 @@
-//! Counts of what has happened to a replica's consensus, for metrics and for the log of its host.
+//! Event counters of a replica's consensus, for metrics and for the log of its host.
 
 use millrace_types::Offset;
 
@@ -70,7 +70,7 @@ pub struct Tally {
     pub unclean_recoveries: u64,
     /// How often replicas left the in-sync replicas while this one led.
     pub in_sync_shrinks: u64,
-    /// How often replicas joined them.
+    /// How often replicas joined the in-sync replicas.
     pub in_sync_expansions: u64,
     /// Epochs in which its leadership has ended.
     pub leaderships_ended: u64,

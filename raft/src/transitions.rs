@@ -39,7 +39,7 @@ impl Raft {
                 self.become_unattached(Some(leader));
                 self.follow(leader, out);
             }
-            // Nobody else leads the epoch that this replica leads, or has led.
+            // No other replica leads the epoch that this replica leads, or has led.
             Role::Follower(_) | Role::Prospective(_) | Role::Unattached(_) | Role::Leader(_) | Role::Resigned(_) => {}
         }
     }
@@ -82,8 +82,8 @@ impl Raft {
         self.state.writes.then(Continuation::SelfVote(epoch));
     }
 
-    /// Leads the epoch. It begins where the log ends, without a record (rule R2), and the members are taken over into
-    /// it (rule R15). `electors` are the voters of a unanimous election.
+    /// Becomes the leader. The epoch begins where the log ends, without a record (rule R2), and the configuration is
+    /// reissued in it (rule R15). `electors` are the voters of a unanimous election.
     pub(crate) fn become_leader(
         &mut self,
         now: Instant,
@@ -108,14 +108,14 @@ impl Raft {
         self.settle_role(now, out);
     }
 
-    /// Ends its leadership and says so (KIP-595 EndQuorumEpoch), with the replicas that should lead next. Does nothing
-    /// unless it leads.
+    /// Ends its leadership and announces that (KIP-595 EndQuorumEpoch), with the replicas that should lead next. Does
+    /// nothing unless it leads.
     pub(crate) fn resign(&mut self, now: Instant, why: End, successor: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         let (Role::Leader(leader), state) = (&self.role, &mut self.state) else { return };
         let successors = leader.next_leaders(successor, state);
         for to in state.configuration().members().filter(|key| *key != state.key()) {
             let end = EndEpoch { epoch: state.epoch(), successors: successors.clone() };
-            // This is sent also when the disk has failed, since it promises nothing.
+            // This is sent also when the disk has failed, since it depends on no durable state.
             out.push(Effect::Send { to, message: Message::EndEpoch(end) });
         }
         state.tally.leadership_ended(why);

@@ -18,7 +18,7 @@ const RULES: &[(&str, &str)] = &[
 
 /// The tests that have to notice the mutations: a package, its target, and arguments for the test runner.
 const FINDERS: &[(&str, &[&str], &[&str])] = &[
-    ("millrace-raft", &["--test", "cluster"], &["mutations::", "--include-ignored", "--skip", "tell"]),
+    ("millrace-raft", &["--test", "cluster"], &["mutations::", "--include-ignored", "--skip", "print_trace"]),
     ("millrace-metadata", &["--test", "cluster"], &["mutations::", "--include-ignored"]),
     ("millrace-metadata", &["--lib"], &[]),
     ("millrace-storage", &["--features", "mutations", "--test", "crash"], &["is_caught"]),

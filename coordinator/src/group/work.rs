@@ -1,4 +1,4 @@
-//! What a group needs from its shard during one call, and the limited resources that it uses.
+//! The context that a group needs from its shard during one call, and the limited resources that it uses.
 
 use std::sync::Arc;
 use std::time::Duration;

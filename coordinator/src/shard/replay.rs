@@ -19,7 +19,7 @@ pub enum ReplayError {
     Value {
         /// The key of the record.
         key: Key,
-        /// What is wrong with the value.
+        /// The defect of the value.
         #[source]
         source: FormatError,
     },

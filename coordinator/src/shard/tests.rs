@@ -73,8 +73,8 @@ impl Stage {
         stage
     }
 
-    fn step(&mut self, (kind, who, which, number): Step) {
-        let group: Arc<str> = ["a", "b", "c", "d"][usize::from(who) % 4].into();
+    fn step(&mut self, (kind, client, which, number): Step) {
+        let group: Arc<str> = ["a", "b", "c", "d"][usize::from(client) % 4].into();
         let ids: Vec<_> = self.known.iter().filter(|(known, _)| *known == group).map(|(_, id)| id.clone()).collect();
         let member_id = match ids.len() {
             0 => "".into(),

@@ -18,7 +18,7 @@ impl Log {
         self.begin_stage(Stage::Barrier { id: self.number, open: BTreeSet::new(), undecided: BTreeSet::new() });
     }
 
-    /// Answers the question of another broker's barrier.
+    /// Answers the query of another broker's barrier.
     pub(super) fn on_query(&mut self, from: Proposer, id: u64, slot: u64) {
         let applied = self.head.epoch();
         if slot != applied + 1 {
@@ -54,9 +54,9 @@ impl Log {
             self.note_reach(from, applied);
             self.back_off();
         } else if undecided {
-            // The accepted entry may be chosen. It is not if a majority has accepted nothing. Where no such majority is
-            // left, the proposer finishes the slot. It does not do so earlier: its ballot would disturb the proposer of
-            // that entry.
+            // The accepted entry may be chosen. It is not chosen if a majority has accepted nothing. When such a
+            // majority is no longer possible, the proposer finishes the slot. It does not do so earlier: its ballot
+            // would disturb the proposer of that entry.
             accepted.insert(from.broker);
             if voters - accepted.len() < quorum {
                 self.start_round();

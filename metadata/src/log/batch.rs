@@ -185,7 +185,7 @@ impl Log {
         Some(None)
     }
 
-    /// Plans a command with what only this broker knows: which brokers it can reach.
+    /// Plans a command with local knowledge: the brokers that this one can reach.
     fn plan_command(&mut self, image: &Image, command: Command) -> Planned {
         if let Command::RegisterBroker(broker) = &command
             && image.broker(broker.id).is_some_and(|known| self.is_replaced_alive(known, broker))
@@ -243,8 +243,8 @@ impl Log {
         }
     }
 
-    /// Sends results to where their commands came from. Without results, a broker that has forwarded commands learns
-    /// that nothing was done.
+    /// Sends results to the origin of their commands. Without results, a broker that has forwarded commands learns that
+    /// nothing was done.
     pub(super) fn answer(&mut self, origin: Origin, epoch: u64, mut results: Vec<CommandResult>) {
         match origin {
             Origin::Local(ticket) => {
@@ -267,7 +267,7 @@ impl Log {
     }
 
     /// Whether the process that forwarded commands can still get their answer. A later process of its broker numbers
-    /// its requests from the start again, and would take the answer for that to one of its own (M11).
+    /// its requests from the start again, and would match the answer to the wrong request (M11).
     #[mutation(AnswerLaterProcess => true)]
     fn awaits_forwarded(&self, process: Proposer) -> bool {
         self.sessions.has(process)

@@ -101,9 +101,9 @@ impl Log {
         true
     }
 
-    /// An acceptor misses entries before the open slot. It gets them, and then the question of the round again. If it
-    /// needs a snapshot, it fetches that itself. The question is not repeated at once then: the acceptor would answer
-    /// as before, and the two brokers would exchange these messages without a pause.
+    /// An acceptor misses entries before the open slot. It gets them, and then the request of the round again. If it
+    /// needs a snapshot, it fetches that itself. The request is not repeated at once then: the acceptor would answer as
+    /// before, and the two brokers would exchange these messages without a pause.
     pub(super) fn on_behind(&mut self, from: Proposer, applied: u64) {
         if applied < self.head.epoch() && self.serve_entries(from.broker, applied) {
             self.ask(from.broker);

@@ -64,7 +64,7 @@ pub struct Log {
     pub(super) last_ballot: Option<(u64, u64)>,
     pub(super) pending_answers: VecDeque<PendingAnswer>,
     pub(super) catch_up: CatchUp,
-    /// Number of the last proposal, question or request of this process.
+    /// Number of the last proposal, query or request of this process.
     pub(super) number: u64,
     /// Whether the registration of this process waits in the queue or for its decision.
     pub(super) registering: bool,
@@ -85,7 +85,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// Continues the log from what its journal holds.
+    /// Continues the log from the content of its journal.
     #[must_use]
     pub fn new(options: LogOptions, restored: Restored) -> Self {
         let LogOptions { cluster_id, broker, members, settings, seed } = options;
@@ -237,7 +237,7 @@ impl Log {
         }
     }
 
-    /// Delivers the loopback messages, and begins whatever the state allows after the event.
+    /// Delivers the loopback messages, and begins any work that the state allows after the event.
     fn make_progress(&mut self) {
         loop {
             while let Some(message) = self.loopback.pop_front() {

@@ -115,7 +115,7 @@ pub enum Halt {
     Entry {
         /// The entry's epoch.
         epoch: u64,
-        /// What is wrong with the entry.
+        /// The defect of the entry.
         reason: String,
     },
     /// The hash chain of another broker differs at an epoch that both have.

@@ -1,5 +1,5 @@
-//! Writes to the journal, and what waits for them. One write is in progress at a time; records collect for the next one
-//! meanwhile.
+//! Writes to the journal, and the messages and states that wait for them. One write is in progress at a time; records
+//! collect for the next one meanwhile.
 
 use std::collections::VecDeque;
 
@@ -174,14 +174,14 @@ impl Log {
         }
     }
 
-    /// The disk was full: returns to the durable state. No message had promised anything that was not written.
+    /// The disk was full: returns to the durable state. No sent message depends on the refused write.
     pub(super) fn on_refused(&mut self, token: u64) {
         if token != self.journal.token || self.journal.in_progress.take().is_none() {
             return;
         }
         self.journal.pending.clear();
         // An entry that this broker was about to decide alone is not decided. An entry that other acceptors have chosen
-        // is, and they will send it again.
+        // stays decided, and they will send it again.
         let failure = if self.is_sole() { storage_failed() } else { timed_out() };
         self.head = self.durable.clone();
         self.tail.truncate(self.durable.epoch());

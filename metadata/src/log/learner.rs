@@ -113,8 +113,8 @@ impl Log {
     }
 
     /// Compares the hash chain of another broker at an epoch that both have, and stops the log if it differs. Then
-    /// either `apply` gave two states for one entry, or two entries were chosen, and going on would spread the damage
-    /// (M14).
+    /// either `apply` gave two states for one entry, or two entries were chosen, and going on would spread the
+    /// inconsistency (M14).
     pub(super) fn check_hash(&mut self, from: Proposer, epoch: u64, other: ChainHash) {
         let own = if epoch == self.head.epoch() { Some(self.head.hash()) } else { self.tail.hash(epoch) };
         if let Some(own) = own.filter(|own| *own != other) {

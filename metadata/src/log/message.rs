@@ -78,7 +78,7 @@ pub enum Message {
         /// The hash chain at this epoch.
         hash: ChainHash,
     },
-    /// Proposer to acceptor: is the slot open? The question of a barrier.
+    /// Proposer to acceptor: is the slot open? The query of a barrier.
     Query {
         /// Number of the barrier.
         id: u64,
@@ -112,7 +112,7 @@ pub enum Message {
         /// The part.
         bytes: Value,
     },
-    /// Asks the receiver to commit commands, since its ballot is in the way of the sender's.
+    /// Asks the receiver to commit commands, since its higher ballot blocks the sender's.
     Forward {
         /// Number of the request. It grows within a process.
         id: u64,

@@ -1,4 +1,4 @@
-//! What a mutation needs to know and the log itself does not. Only tests compile it.
+//! Helpers that only mutations need. Only tests compile them.
 
 use crate::entry::{Change, Entry};
 use crate::identity::Acceptor;

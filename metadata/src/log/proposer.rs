@@ -17,26 +17,26 @@ use super::message::Message;
 /// The promises of a round by acceptor: the process that has promised, and the entry that it has accepted last.
 type Promises = BTreeMap<BrokerId, (Proposer, Option<(Ballot, Value)>)>;
 
-/// What the proposer waits for.
+/// The stage of the proposer's round.
 #[derive(Debug, Default)]
 pub(super) enum Stage {
-    /// A batch.
+    /// Waits for a batch.
     #[default]
     Idle,
-    /// Promises.
+    /// Waits for promises.
     Preparing { ballot: Ballot, promises: Promises },
-    /// Acceptances.
+    /// Waits for acceptances.
     Accepting { ballot: Ballot, value: Value, accepted: BTreeSet<BrokerId> },
-    /// A barrier: a majority that has accepted nothing in the slot (M9). `undecided` are acceptors that have accepted
-    /// something.
+    /// Waits for a barrier: a majority that has accepted nothing in the slot (M9). `undecided` are acceptors that have
+    /// accepted something.
     Barrier { id: u64, open: BTreeSet<BrokerId>, undecided: BTreeSet<BrokerId> },
-    /// Another proposer, which commits the batch (M11).
+    /// Waits for another proposer, which commits the batch (M11).
     Forwarded { to: Proposer, id: u64, until: Instant },
-    /// The end of a delay that lets another proposer finish.
+    /// Waits for the end of a delay that lets another proposer finish.
     BackingOff { until: Instant },
 }
 
-/// What this broker has tried in the open slot.
+/// This broker's attempt to decide the open slot.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     pub(super) stage: Stage,
@@ -46,12 +46,13 @@ pub(super) struct Round {
     pub(super) highest: u64,
     /// How often the proposer has backed off.
     pub(super) backoffs: u32,
-    /// When the question of the stage is sent again, and how often it was.
+    /// When the request of the stage is resent, and the number of resends so far.
     pub(super) resend: Option<(Instant, u32)>,
 }
 
 impl Log {
-    /// Proposes the entry of the batch. Without one, the round finishes the slot with what others have accepted.
+    /// Proposes the entry of the batch. Without one, the round finishes the slot with the entry that other acceptors
+    /// have accepted.
     pub(super) fn start_round(&mut self) {
         let value = self.batch.as_ref().and_then(|batch| batch.value.clone());
         let slot = self.head.epoch() + 1;
@@ -91,7 +92,7 @@ impl Log {
         self.begin_stage(Stage::Accepting { ballot, value, accepted: BTreeSet::new() });
     }
 
-    /// Begins a stage and sends its question to every acceptor.
+    /// Begins a stage and sends its request to every acceptor.
     pub(super) fn begin_stage(&mut self, stage: Stage) {
         self.round.stage = stage;
         self.round.nacks.clear();
@@ -101,7 +102,7 @@ impl Log {
         }
     }
 
-    /// Sends the question of the stage to `voter`, unless it has answered.
+    /// Sends the request of the stage to `voter`, unless it has answered.
     pub(super) fn ask(&mut self, voter: BrokerId) {
         let slot = self.head.epoch() + 1;
         let question = match &self.round.stage {
@@ -119,8 +120,8 @@ impl Log {
         self.send(voter, question);
     }
 
-    /// Sends the question again to the acceptors that have not answered. If a higher ballot is in the way, the proposer
-    /// steps back instead.
+    /// Sends the request again to the acceptors that have not answered. If a higher ballot blocks the round, the
+    /// proposer backs off instead.
     pub(super) fn ask_again(&mut self) {
         if !self.round.nacks.is_empty() {
             self.step_back();

@@ -5,8 +5,8 @@ use std::time::Duration;
 /// Timeouts and limits of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// The shortest delay after another proposer's ballot was in the way. The limit of the random delay doubles each
-    /// time.
+    /// The shortest delay after another proposer's ballot has blocked a round. The limit of the random delay doubles
+    /// each time.
     pub backoff_min: Duration,
     /// The longest such delay.
     pub backoff_max: Duration,

@@ -54,7 +54,7 @@ impl Tail {
         Some(self.get(epoch)?.1)
     }
 
-    /// The proposal that the entry of `epoch` was; the outer `None` when the entry is not kept.
+    /// The identity of the proposal that was chosen for `epoch`; the outer `None` when the entry is not kept.
     pub(super) fn proposal(&self, epoch: u64) -> Option<Option<Proposal>> {
         let (value, _) = self.get(epoch)?;
         Some(Entry::decode(value).ok().and_then(|entry| entry.proposal()))

@@ -78,7 +78,7 @@ fn find<'a>(image: &'a Image, wanted: &ReassignPartition) -> Outcome<(&'a Topic,
 }
 
 /// The witness beside the replicas: the present one, if it can stay. A broker that may hold records of the partition
-/// cannot become the witness, since it would first have to forget the promises that it made with them.
+/// cannot become the witness, since it would first have to forget its acknowledgements of these records.
 fn witness(witnesses: &Witnesses<'_>, known: &Assignment, replicas: &[BrokerId], partition: i32) -> Option<BrokerId> {
     let mut taken = replicas.to_vec();
     taken.extend(known.involved().filter(|id| known.has_replica(*id)));

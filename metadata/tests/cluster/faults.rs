@@ -70,8 +70,8 @@ impl World {
 
     pub(crate) fn fault(&mut self) {
         let host = self.dice.below(self.hosts.len());
-        if self.dice.chance(self.plan.cuts) {
-            self.cut(host);
+        if self.dice.chance(self.plan.blocks) {
+            self.block_links(host);
         }
         if self.dice.chance(self.plan.crashes) {
             self.crash(host);
@@ -81,8 +81,8 @@ impl World {
         }
     }
 
-    /// Cuts links between a broker and some others, in one direction or in both.
-    fn cut(&mut self, host: usize) {
+    /// Blocks links between a broker and some others, in one direction or in both.
+    fn block_links(&mut self, host: usize) {
         let both = self.dice.chance(500);
         for other in 0..self.hosts.len() {
             if other == host || !self.dice.chance(500) {
@@ -91,10 +91,10 @@ impl World {
             let heal = self.dice.between(1_000, 600_000);
             let links = if both { vec![(host, other), (other, host)] } else { vec![(host, other)] };
             for link in links {
-                self.cuts.entry(link).or_insert(self.now);
+                self.blocked.entry(link).or_insert(self.now);
                 self.heal_later(link, heal);
             }
-            self.trace(|| format!("cut {} -> {}, both ways: {both}", host + 1, other + 1));
+            self.trace(|| format!("block {} -> {}, both ways: {both}", host + 1, other + 1));
         }
     }
 
@@ -137,7 +137,7 @@ impl World {
     /// Ends all faults and starts every broker.
     pub(crate) fn end_faults(&mut self) {
         self.trace(|| "faults end".to_owned());
-        self.cuts.clear();
+        self.blocked.clear();
         for host in 0..self.hosts.len() {
             self.start(host);
         }

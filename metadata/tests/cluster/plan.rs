@@ -59,7 +59,7 @@ pub(crate) struct Plan {
     pub(crate) duplicates: u64,
     pub(crate) commands_every: u64,
     pub(crate) fault_every: u64,
-    pub(crate) cuts: u64,
+    pub(crate) blocks: u64,
     pub(crate) crashes: u64,
     pub(crate) wipes: u64,
     pub(crate) refusals: u64,
@@ -73,28 +73,28 @@ impl Plan {
         let mut plan = Self::base(seed, profile, &mut dice);
         match profile {
             Profile::Calm => {
-                (plan.cuts, plan.crashes, plan.refusals, plan.loss) = (0, 0, 0, 0);
+                (plan.blocks, plan.crashes, plan.refusals, plan.loss) = (0, 0, 0, 0);
                 plan.faults_until = 1_000_000;
             }
             Profile::Mixed => {}
             Profile::Duel => {
-                (plan.cuts, plan.crashes, plan.loss) = (300, 50, dice.pick(&[0, 50, 200]));
+                (plan.blocks, plan.crashes, plan.loss) = (300, 50, dice.pick(&[0, 50, 200]));
                 plan.commands_every = 5_000;
             }
             Profile::Crashes => {
-                (plan.cuts, plan.crashes) = (200, 700);
+                (plan.blocks, plan.crashes) = (200, 700);
                 (plan.fault_every, plan.disk.1) = (40_000, dice.pick(&[5_000, 40_000]));
             }
-            Profile::Wipe => (plan.cuts, plan.crashes, plan.wipes) = (200, 200, 400),
+            Profile::Wipe => (plan.blocks, plan.crashes, plan.wipes) = (200, 200, 400),
             Profile::Founding => {
-                (plan.cuts, plan.crashes, plan.wipes, plan.fault_every) = (500, 400, 300, 30_000);
+                (plan.blocks, plan.crashes, plan.wipes, plan.fault_every) = (500, 400, 300, 30_000);
                 plan.faults_until = 1_500_000;
             }
             Profile::Acceptors => {
-                (plan.cuts, plan.crashes, plan.acceptors, plan.brokers) = (300, 300, 300, 5);
+                (plan.blocks, plan.crashes, plan.acceptors, plan.brokers) = (300, 300, 300, 5);
             }
             Profile::Pair => (plan.brokers, plan.crashes) = (2, 400),
-            Profile::Alone => (plan.brokers, plan.crashes, plan.cuts) = (1, 500, 0),
+            Profile::Alone => (plan.brokers, plan.crashes, plan.blocks) = (1, 500, 0),
         }
         plan
     }
@@ -138,7 +138,7 @@ impl Plan {
             duplicates: dice.pick(&[0, 10, 50]),
             commands_every: dice.pick(&[5_000, 20_000, 60_000]),
             fault_every: 80_000,
-            cuts: 400,
+            blocks: 400,
             crashes: 250,
             wipes: 0,
             refusals: dice.pick(&[0, 0, 20]),

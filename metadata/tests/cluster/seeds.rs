@@ -92,7 +92,7 @@ fn seeds_reach_every_interesting_case() {
 /// Prints the trace of one seed: `MILLRACE_PROFILE=Wipe MILLRACE_SEEDS=7`, optionally with `MILLRACE_MUTATION`.
 #[test]
 #[ignore = "a tool"]
-fn tell() {
+fn print_trace() {
     let Some(name) = crate::setting("MILLRACE_PROFILE") else { return };
     let profile = Profile::ALL.into_iter().find(|profile| format!("{profile:?}") == name).expect("a profile");
     let wanted = crate::setting("MILLRACE_MUTATION");

@@ -25,7 +25,7 @@ impl World {
 
     fn lose(&mut self, links: &[(usize, usize)]) {
         for (from, to) in links {
-            self.cuts.insert((from - 1, to - 1), self.now);
+            self.blocked.insert((from - 1, to - 1), self.now);
         }
     }
 
@@ -55,7 +55,7 @@ pub(crate) fn owner_restarts() -> Result<(), String> {
     world.hosts[3].writing = None;
     world.crash(3);
     world.pass(20_000);
-    world.cuts.clear();
+    world.blocked.clear();
     world.lose(&[(3, 1), (3, 2), (3, 4), (1, 3), (2, 3), (4, 3)]);
     world.start(3);
     world.pass(2_000_000);
@@ -74,7 +74,7 @@ pub(crate) fn owner_is_wiped() -> Result<(), String> {
     world.lose(&[(3, 1)]);
     world.pass(20_000);
     world.wipe(2);
-    world.cuts.clear();
+    world.blocked.clear();
     world.start(2);
     world.pass(2_000_000);
     world.end()

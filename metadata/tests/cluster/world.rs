@@ -43,8 +43,8 @@ pub(crate) struct World {
     queue: BTreeMap<(u64, u64), What>,
     sequence: u64,
     pub(crate) hosts: Vec<Host>,
-    /// Links that lose all messages, with the time at which each was cut.
-    pub(crate) cuts: BTreeMap<(usize, usize), u64>,
+    /// Links that lose all messages, with the time at which each was blocked.
+    pub(crate) blocked: BTreeMap<(usize, usize), u64>,
     pub(crate) history: History,
     pub(crate) violation: Option<Violated>,
     pub(crate) trace: Vec<String>,
@@ -63,7 +63,7 @@ impl World {
             now: 0,
             queue: BTreeMap::new(),
             sequence: 0,
-            cuts: BTreeMap::new(),
+            blocked: BTreeMap::new(),
             history: History::new(),
             violation: None,
             trace: Vec::new(),
@@ -186,7 +186,7 @@ impl World {
             }
             What::Start { host } => self.start(host),
             What::Heal { from, to } => {
-                self.cuts.remove(&(from, to));
+                self.blocked.remove(&(from, to));
             }
         }
     }
@@ -217,12 +217,12 @@ impl World {
                 let id = self.hosts[other].id;
                 let known = self.hosts[host].sessions.get(&id).copied();
                 let silent =
-                    |link| self.cuts.get(&link).is_some_and(|since| self.now - since >= self.plan.session_timeout);
-                let cut = self.cuts.contains_key(&(host, other)) || self.cuts.contains_key(&(other, host));
+                    |link| self.blocked.get(&link).is_some_and(|since| self.now - since >= self.plan.session_timeout);
+                let is_blocked = self.blocked.contains_key(&(host, other)) || self.blocked.contains_key(&(other, host));
                 let lost = known.is_some() && (peer != known || silent((host, other)) || silent((other, host)));
                 if lost && self.dice.chance(500) {
                     self.down(host, id);
-                } else if let (None, Some(peer), false) = (known, peer, cut)
+                } else if let (None, Some(peer), false) = (known, peer, is_blocked)
                     && self.dice.chance(500)
                 {
                     self.hosts[host].sessions.insert(id, peer);
@@ -290,7 +290,7 @@ impl World {
     fn send(&mut self, from: usize, to: usize, message: &Message) {
         self.note(message);
         let faults = self.has_faults();
-        if self.cuts.contains_key(&(from, to)) || faults && self.dice.chance(self.plan.loss) {
+        if self.blocked.contains_key(&(from, to)) || faults && self.dice.chance(self.plan.loss) {
             return;
         }
         let copies = if faults && self.dice.chance(self.plan.duplicates) { 2 } else { 1 };

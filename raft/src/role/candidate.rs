@@ -1,4 +1,4 @@
-//! Has begun an epoch and asks for its votes (Raft 5.2).
+//! The candidate role: the replica has begun an epoch and asks for votes (Raft 5.2).
 
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch};
@@ -7,11 +7,11 @@ use super::Votes;
 use crate::configuration::EPOCHS_PER_GENERATION;
 use crate::state::State;
 
-/// What a candidate knows.
+/// The state of a candidate.
 #[derive(Debug, Clone)]
 pub(crate) struct Candidate {
     votes: Votes,
-    /// When it gives up.
+    /// The deadline of the election.
     until: Instant,
 }
 
@@ -50,16 +50,16 @@ fn first_epoch(generation: u32) -> LeaderEpoch {
 }
 
 impl State {
-    /// The epoch that a candidate begins: the next one, and in a forced generation none that the lost voters can have
-    /// begun. Otherwise two logs would have different records in one epoch, and nobody would notice (rule R15).
+    /// The epoch that a candidate begins: normally the next one. A forced generation skips all epochs that the lost
+    /// voters can have begun. Otherwise two logs could have different records in one epoch, undetected (rule R15).
     #[mutation(MeetLostEpochs => self.epoch().saturating_add(1))]
     pub(crate) fn next_epoch(&self) -> LeaderEpoch {
         self.epoch().saturating_add(1).max(first_epoch(self.configuration().id.generation))
     }
 
     /// Whether the next epoch belongs to this replica's generation. A replica that has seen an epoch of a forced
-    /// generation, and does not know its members, might begin an epoch that they begin as well. It waits until it is
-    /// told of them (rule R15).
+    /// generation, and does not know its members, might begin an epoch that they begin as well. So the replica waits
+    /// until it receives their configuration (rule R15).
     #[mutation(MeetForcedEpochs => true)]
     pub(crate) fn has_epochs_left(&self) -> bool {
         let next_generation = self.configuration().id.generation.saturating_add(1);

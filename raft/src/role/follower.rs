@@ -1,4 +1,4 @@
-//! Fetches from the leader, and reports what is durable.
+//! The follower role: the replica fetches from the leader, and reports its durable position.
 
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
@@ -10,20 +10,20 @@ use crate::message::{Ack, FetchRequest, FetchResponse, Message};
 use crate::position::Acknowledged;
 use crate::state::{Log, State};
 
-/// What a follower knows.
+/// The state of a follower.
 #[derive(Debug, Clone)]
 pub(crate) struct Follower {
     /// The leader, which is reachable.
     leader: ReplicaKey,
-    /// Whether the leader has a fetch of this replica, or the host will say when to fetch again.
+    /// Whether a fetch is pending at the leader, or the follower waits for the host to trigger the next one.
     is_waiting: bool,
-    /// Whether the host had no room for the last records. It says when to fetch again.
+    /// Whether the host had no room for the last records. The host then triggers the next fetch.
     is_full: bool,
-    /// What the leader was last told: the durable prefix, and whether this replica recovers.
+    /// The last report to the leader: the durable prefix, and whether this replica is recovering.
     reported: Option<(Acknowledged, bool)>,
-    /// A recovering replica holds everything again when it is durable up to here (rule R12).
+    /// The recovery of this replica ends when its log is durable up to this offset (rule R12).
     recover_to: Option<Offset>,
-    /// Whether this start of the replica took part in a unanimous election of the leader (rule R13).
+    /// Whether this incarnation of the replica took part in a unanimous election of the leader (rule R13).
     is_elector: bool,
 }
 
@@ -36,12 +36,12 @@ impl Follower {
         self.leader
     }
 
-    /// The leader has no fetch of this replica. The next one is sent, unless the host says when.
+    /// The pending fetch is lost. The follower sends the next one, unless its disk is full: then the host triggers it.
     pub(crate) const fn fetch_lost(&mut self) {
         self.is_waiting = self.is_full;
     }
 
-    /// The session with the leader is new, and the fetch was lost with the last one.
+    /// The session with the leader is new, and the fetch was lost with the previous session.
     pub(crate) const fn session_renewed(&mut self) {
         self.is_waiting = false;
     }
@@ -61,8 +61,8 @@ impl Follower {
         self.is_waiting = state.is_being_replaced();
     }
 
-    /// Takes what a response says beside its records.
-    pub(crate) fn take_news(&mut self, response: &FetchResponse, log: &mut Log, out: &mut Vec<Effect>) {
+    /// Applies the high watermark, the log start offset and the recovery target of a response.
+    pub(crate) fn apply_response(&mut self, response: &FetchResponse, log: &mut Log, out: &mut Vec<Effect>) {
         self.is_elector |= response.unanimous;
         self.recover_to = self.recover_to.or_else(|| recovery_target(response));
         log.raise_high_watermark(response.high_watermark);
@@ -71,7 +71,7 @@ impl Follower {
         }
     }
 
-    /// Sends the next fetch when none is under way. Reports apart from that what has become durable.
+    /// Sends the next fetch if none is pending. Otherwise acknowledges newly durable records in a separate message.
     pub(crate) fn settle(&mut self, state: &mut State, out: &mut Vec<Effect>) {
         self.end_recovery(state, out);
         if state.is_busy() || !state.takes_part() {
@@ -96,29 +96,29 @@ impl Follower {
         }
         let held = state.acknowledged();
         let has_caught_up = self.recover_to.is_some_and(|to| held.offset >= to);
-        if has_caught_up || self.is_cured_by_election(held, state.epoch()) {
+        if has_caught_up || self.has_recovered_by_election(held, state.epoch()) {
             state.recovery.end();
             out.push(Effect::Recovered);
         }
     }
 
-    /// A replica that took part in a unanimous election is whole when it holds the marker of that epoch: what it had
-    /// lost, every voter has given up (rule R13).
+    /// A replica that voted in a unanimous election has recovered when it holds the marker of that epoch: all voters
+    /// have given up the lost records (rule R13).
     #[mutation(UnanimousCuresNobody => false)]
-    fn is_cured_by_election(&self, held: Acknowledged, epoch: LeaderEpoch) -> bool {
+    fn has_recovered_by_election(&self, held: Acknowledged, epoch: LeaderEpoch) -> bool {
         self.is_elector && held.epoch == epoch
     }
 }
 
-/// How far a recovering replica has to get: to what its leader knew to be committed when it answered this incarnation.
-/// The high watermark would not do, since a new leader's may be older than what was acknowledged (rule R12).
+/// The offset that a recovering replica has to reach: the commit offset in the leader's response to this incarnation.
+/// The high watermark is not enough, since that of a new leader may be below acknowledged records (rule R12).
 #[mutation(RecoverToHighWatermark => Some(response.high_watermark))]
 fn recovery_target(response: &FetchResponse) -> Option<Offset> {
     response.commit
 }
 
-/// The fetch that asks for what the replica lacks. One that is being replaced does not name the configuration that
-/// makes its successor a member, so it counts for nothing.
+/// The next fetch request. A replica that is being replaced omits its configuration id, so that the leader does not
+/// count it as its successor.
 pub(crate) fn fetch_request(state: &State) -> FetchRequest {
     let is_known = !state.is_being_replaced();
     FetchRequest {

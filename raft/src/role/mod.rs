@@ -60,7 +60,7 @@ pub enum RoleKind {
     Candidate,
     /// Appends and commits.
     Leader,
-    /// Has led its epoch and has ended that.
+    /// Was the leader of its epoch, and has resigned.
     Resigned,
 }
 

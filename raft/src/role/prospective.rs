@@ -1,4 +1,4 @@
-//! Asks for pre-votes before it begins an epoch (Raft thesis 9.6, KIP-996).
+//! The prospective role: the replica asks for pre-votes before it begins an epoch (Raft thesis 9.6, KIP-996).
 
 use millrace_types::Instant;
 
@@ -6,13 +6,13 @@ use super::Votes;
 use crate::identity::ReplicaKey;
 use crate::state::State;
 
-/// What a prospective candidate knows.
+/// The state of a prospective candidate.
 #[derive(Debug, Clone)]
 pub(crate) struct Prospective {
     votes: Votes,
     /// The leader that a voter still reaches.
     leader: Option<ReplicaKey>,
-    /// When it gives up.
+    /// The deadline of the pre-vote round.
     until: Instant,
 }
 
@@ -35,7 +35,7 @@ impl Prospective {
         self.leader
     }
 
-    pub(crate) const fn told_of_leader(&mut self, leader: ReplicaKey) {
+    pub(crate) const fn set_reported_leader(&mut self, leader: ReplicaKey) {
         self.leader = Some(leader);
     }
 

@@ -1,10 +1,10 @@
-//! Has led its epoch and has ended that: others go first.
+//! The resigned role: the replica has ended its leadership, and lets other replicas ask for votes first.
 
 use millrace_types::Instant;
 
 use crate::state::State;
 
-/// What a resigned leader knows.
+/// The state of a resigned leader.
 #[derive(Debug, Clone)]
 pub(crate) struct Resigned {
     /// When it may ask for votes again.

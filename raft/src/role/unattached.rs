@@ -1,4 +1,4 @@
-//! Knows no reachable leader of the epoch: waits for one, and at last asks for votes.
+//! The unattached role: the replica knows no reachable leader. It waits for one, and asks for votes after a delay.
 
 use millrace_types::Instant;
 
@@ -7,12 +7,12 @@ use crate::identity::ReplicaKey;
 use crate::message::Message;
 use crate::state::State;
 
-/// What an unattached replica knows.
+/// The state of an unattached replica.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Unattached {
     /// The leader of the epoch that is not reachable yet, or not any more.
     leader: Option<ReplicaKey>,
-    /// When it asks for votes, if it may then.
+    /// When the replica asks for votes, if it is eligible then.
     campaign_at: Option<Instant>,
 }
 
@@ -35,7 +35,7 @@ impl Unattached {
         self.leader = Some(leader);
     }
 
-    /// The replica does not lead any more.
+    /// Forgets a leader that no longer leads.
     pub(crate) fn forget(&mut self, leader: ReplicaKey) {
         self.leader = self.leader.filter(|known| *known != leader);
     }
@@ -44,7 +44,7 @@ impl Unattached {
         self.campaign_at = Some(at);
     }
 
-    /// Begins the election delay anew.
+    /// Restarts the election delay.
     pub(crate) const fn restart_wait(&mut self) {
         self.campaign_at = None;
     }
@@ -70,8 +70,8 @@ impl Unattached {
     }
 }
 
-/// Shows the preferred leader of a new partition that this replica exists. If that one asked for votes before this
-/// replica was created, its requests are lost.
+/// Sends a pre-vote request to the preferred leader of a new partition, to show that this replica exists. Vote requests
+/// that the preferred leader sent before this replica was created are lost.
 fn call_first_to_lead(state: &State, out: &mut Vec<Effect>) {
     if let Some(first) = state.first_to_lead().filter(|first| state.is_reachable(*first)) {
         state.send(first, Message::Vote(state.vote_request(true, None)), out);

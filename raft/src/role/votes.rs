@@ -22,7 +22,7 @@ pub(crate) struct Votes {
     denied: BTreeSet<ReplicaKey>,
 }
 
-/// How an election stands.
+/// The current result of an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Open,
@@ -68,8 +68,8 @@ impl Votes {
         if denied > voters - majority { Outcome::Lost } else { Outcome::Open }
     }
 
-    /// An ordinary election needs as many clean voters as acknowledgements commit, the candidate among them: so the
-    /// leader can commit its epoch, and lacks nothing that was committed (rule R13).
+    /// An ordinary election needs a majority of clean voters, the candidate among them: so the leader can commit its
+    /// epoch, and lacks nothing that was committed (rule R13).
     #[mutation(UncleanMajority => true)]
     fn has_clean_majority(&self, state: &State) -> bool {
         let is_clean =
@@ -78,8 +78,8 @@ impl Votes {
         clean >= state.configuration().majority() && !state.is_recovering()
     }
 
-    /// With too few clean voters, all that hold data decide together. The witness holds no record, and remembers that
-    /// there were some also when all replicas have lost them (rule R13).
+    /// With too few clean voters, the candidate needs the votes of all data voters. The witness is not needed: it holds
+    /// no records, and remembers their offsets even when all replicas have lost them (rule R13).
     #[mutation(UnanimousAsksWitness => false)]
     fn has_all_data_voters(&self, state: &State) -> bool {
         state.configuration().data_voters().all(|key| self.is_granted_by(key))

@@ -31,7 +31,8 @@ impl State {
     }
 
     /// Whether all voters together may elect a leader when too few of them are sure to have lost nothing (rule R13). An
-    /// operator who has forced a configuration agrees to that until a leader takes it over.
+    /// operator who has forced a configuration allows such an election, until a leader reissues the configuration in
+    /// its epoch.
     #[mutation(AskNoOperator => true)]
     pub(crate) fn may_give_up_records(&self) -> bool {
         let id = self.configuration().id;
@@ -101,21 +102,21 @@ impl State {
         self.election.timeout(self.settings.election_timeout)
     }
 
-    /// The pause of a candidate after a lost election. Its random part keeps two candidates from meeting again (Raft
+    /// The pause of a candidate after a lost election. Its random part keeps two candidates from colliding again (Raft
     /// 5.2), and grows with the elections that were lost (KIP-595, `quorum.election.backoff.max.ms`).
     pub(crate) fn pause_after_defeat(&mut self) -> Duration {
         let timeout = self.election_timeout();
         self.settings.election_timeout / 2 + self.random.delay_below(timeout)
     }
 
-    /// How long a voter leaves a candidate that has its vote before it asks for votes itself.
+    /// How long a voter waits after it has granted its vote, before it asks for votes itself.
     pub(crate) fn pause_after_vote(&mut self) -> Duration {
         let timeout = self.election_timeout();
         timeout + self.spread_after_vote(timeout)
     }
 
-    /// Voters of one moment wait for different times. Otherwise they would split the votes as the candidates did before
-    /// them, again and again: where all must agree (rule R13), or the number of voters is even.
+    /// Voters that have voted at the same time wait for different times. Otherwise they would become candidates
+    /// together and split the votes repeatedly, if all must agree (rule R13) or the number of voters is even.
     #[mutation(WaitAlike => Duration::ZERO)]
     fn spread_after_vote(&mut self, limit: Duration) -> Duration {
         self.random.delay_below(limit)

@@ -12,13 +12,13 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(1);
 /// More lost elections than this do not raise the timeout further.
 const LOST_ELECTIONS_MAX: u32 = 10;
 
-/// The epoch and the vote, which are durable before anything is said in that epoch (rule R3).
+/// The epoch and the vote, which are durable before any message is sent in that epoch (rule R3).
 #[derive(Debug, Clone)]
 pub(crate) struct ElectionState {
     epoch: LeaderEpoch,
     voted_for: Option<ReplicaKey>,
-    /// The newest epoch with a known leader, or the epoch that a start found. Each later epoch is an election that
-    /// nobody won.
+    /// The newest epoch with a known leader, or the epoch that a start found. Each later epoch is an election without a
+    /// winner.
     led: LeaderEpoch,
     /// Since when this replica has known no leader, and could have asked a majority for votes.
     leaderless_since: Option<Instant>,
@@ -47,7 +47,7 @@ impl ElectionState {
         (self.led, self.leaderless_since) = (self.epoch, None);
     }
 
-    /// Whether this replica knows of no leader that the partition ever had.
+    /// Whether the partition has never had a leader, as far as this replica knows.
     pub(crate) const fn was_never_led(&self) -> bool {
         self.led == 0
     }
@@ -57,7 +57,7 @@ impl ElectionState {
         self.epoch > self.led && self.voted_for.is_some()
     }
 
-    /// The time for an election, which doubles with each that nobody has won. Where every voter must agree (rule R13)
+    /// The election timeout, which doubles with each election without a winner. Where every voter must agree (rule R13)
     /// one candidate too many spoils the election, and votes may become durable later than `base` allows for (rule
     /// R16).
     pub(crate) fn timeout(&self, base: Duration) -> Duration {

@@ -11,7 +11,7 @@ use crate::position::EpochStart;
 struct Entry {
     epoch: LeaderEpoch,
     start: Offset,
-    /// Whether it is durable in the write-ahead log, or by the records of the log.
+    /// Whether the marker is durable in the write-ahead log, or by the records of the log.
     durable: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What the parts of the state say, alone and together.
+//! Queries on the state of a replica.
 
 use millrace_mutation::mutation;
 use millrace_types::LeaderEpoch;
@@ -47,7 +47,7 @@ impl State {
         !self.is_unfit && !self.is_poisoned
     }
 
-    /// Whether the replica answers and counts: its start has written what it must, and no write has failed since.
+    /// Whether the replica takes part in the consensus: its startup records are durable, and no write has failed since.
     pub(crate) const fn takes_part(&self) -> bool {
         self.is_started && !self.is_poisoned
     }
@@ -57,7 +57,7 @@ impl State {
         self.log.is_changing() || self.members.is_changing()
     }
 
-    /// What the replica holds as durably as the topic asks.
+    /// The position up to which the log is as durable as the topic requires.
     pub(crate) fn acknowledged(&self) -> Acknowledged {
         self.log.acknowledged(self.settings.flush)
     }
@@ -68,8 +68,8 @@ impl State {
     }
 
     /// Whether a data replica is about to replace this witness, or a witness this replica. The configuration names the
-    /// successor under the same key, and this replica must not be taken for it (rule R15): a witness holds no record,
-    /// and a witness that begins here will not know what the replica has held.
+    /// successor under the same key, and this replica must not be mistaken for it (rule R15): a witness holds no
+    /// record, and a new witness on this broker will not know which records the data replica held.
     #[mutation(LearnAsWitness => false)]
     pub(crate) fn is_being_replaced(&self) -> bool {
         let configuration = self.configuration();

@@ -35,7 +35,7 @@ pub(crate) struct Log {
     /// other replica.
     durable_start: Offset,
     end: Offset,
-    /// Everything below is flushed.
+    /// Everything below this offset is flushed.
     flushed: Offset,
     high_watermark: Offset,
     epochs: EpochCache,
@@ -113,8 +113,8 @@ impl Log {
         Acknowledged { epoch: self.epochs.durable_epoch(offset), offset }
     }
 
-    /// Records count before they are flushed only if the topic allows it, and after the write-ahead log says so (rule
-    /// R3).
+    /// Records count before they are flushed only if the topic allows it, and after the volatile flag is durable in the
+    /// write-ahead log (rule R3).
     #[mutation(CountBeforeFlush => true)]
     fn counts_unflushed(&self, mode: FlushMode) -> bool {
         mode == FlushMode::PageCache && self.volatile == Volatile::Set
@@ -129,7 +129,7 @@ impl Log {
         self.volatile.written(is_set);
     }
 
-    /// Whether the write-ahead log may say that records were acknowledged from the page cache.
+    /// Whether the volatile flag may be set in the write-ahead log.
     pub(crate) const fn may_be_volatile(&self) -> bool {
         self.volatile.may_be_set()
     }
@@ -149,7 +149,7 @@ impl Log {
         self.flushed = self.flushed.max(upto.min(self.end));
     }
 
-    /// Raises the high watermark to `to`, as far as the log reaches. It never falls but with a truncation.
+    /// Raises the high watermark to `to`, as far as the log reaches. Only a truncation lowers it.
     pub(crate) fn raise_high_watermark(&mut self, to: Offset) {
         self.high_watermark = self.high_watermark.max(to.min(self.end));
     }
@@ -201,7 +201,7 @@ impl Log {
         self.pending = Some(Pending::Append(Box::new(response)));
     }
 
-    /// The host has appended, or could not. Returns the response whose records those were, if it was one.
+    /// Ends an append, successful or not. Returns the fetch response that carried the records, if any.
     pub(crate) fn end_append(&mut self) -> Option<FetchResponse> {
         match self.pending.take() {
             Some(Pending::Append(response)) => Some(*response),
@@ -220,9 +220,8 @@ impl Log {
         (epoch != position.epoch || end < position.offset).then_some((epoch, end))
     }
 
-    /// Whether records are deleted here that a log which ends at `position` needs to go on from there, or to be
-    /// compared with this one (rule R6). An empty log diverges nowhere, since every log begins with epoch 0 at offset
-    /// 0.
+    /// Whether this log has deleted records that a follower at `position` needs, to continue or to compare the logs
+    /// (rule R6). An empty log diverges nowhere, since every log begins with epoch 0 at offset 0.
     pub(crate) fn has_deleted_after(&self, position: Position) -> bool {
         let is_incomparable = self.start > 0 && self.epochs.floor(position.epoch).is_none();
         position.offset < self.start || is_incomparable
@@ -244,12 +243,12 @@ impl Log {
         self.epochs.truncate(self.end, epoch);
     }
 
-    /// The host truncates the log when the note of it is durable.
+    /// Marks a truncation as pending. The host carries it out when its WAL record is durable.
     pub(crate) fn begin_truncation(&mut self) {
         self.pending = Some(Pending::Truncate);
     }
 
-    /// Drops all records: the log begins anew at `start`, when the host has carried that out.
+    /// Drops all records: the log restarts at `start`, when the host has carried that out.
     pub(crate) fn reset(&mut self, start: Offset, below: Option<EpochStart>) {
         (self.start, self.durable_start, self.end, self.flushed) = (start, start, start, start);
         self.high_watermark = start;
@@ -257,7 +256,7 @@ impl Log {
         self.pending = Some(Pending::Reset { below });
     }
 
-    /// What the host has to do now that the note of a truncation or reset is durable.
+    /// The effect for the host when the WAL record of a truncation or reset is durable.
     pub(crate) fn truncation(&self) -> Option<Effect> {
         let Position { epoch, offset } = self.position();
         match &self.pending {
@@ -283,7 +282,7 @@ fn continues(span: Span, end: Position) -> bool {
     span.base == end.offset && span.end > span.base && span.epoch == end.epoch
 }
 
-/// The end of what two logs surely have in common: where the earlier of their epochs ends (rule R7).
+/// The end of the prefix that two logs surely share: where the earlier of their epochs ends (rule R7).
 #[mutation(CutToLeadersEnd => leaders)]
 fn common_end(leaders: Offset, own: Offset) -> Offset {
     leaders.min(own)

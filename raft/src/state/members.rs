@@ -36,7 +36,7 @@ impl Members {
         is_newer
     }
 
-    /// Begins to take the present members over into the epoch of a new leader. Returns their next configuration.
+    /// Begins to reissue the present configuration in the epoch of a new leader. Returns the next configuration.
     pub(crate) fn take_over(&mut self, epoch: LeaderEpoch) -> Configuration {
         let mut next = self.current.clone();
         next.id.epoch = epoch;

@@ -1,4 +1,4 @@
-//! What a replica knows in every role. Each part is a type of its own, which alone changes what it holds.
+//! The state that all roles share. Each part is a separate type, and only its own methods change it.
 
 mod candidacy;
 mod election;
@@ -110,7 +110,7 @@ impl State {
         self.writes.write(vec![Record::Vote { epoch, voted_for }], out);
     }
 
-    /// Sends a message, unless the disk has failed: the replica can then keep no promise.
+    /// Sends a message, unless the disk has failed: the replica then cannot guarantee that its state is durable.
     pub(crate) fn send(&self, to: ReplicaKey, message: Message, out: &mut Vec<Effect>) {
         if !self.is_poisoned {
             out.push(Effect::Send { to, message });

@@ -1,6 +1,6 @@
 //! Whether a replica may have lost records that it had acknowledged (rule R11).
 
-/// The answer in memory, and the one in the write-ahead log, which the next start will find.
+/// The recovering flag: its value in memory, and its value in the write-ahead log, which the next start reads.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Recovery {
     is_recovering: bool,
@@ -16,12 +16,12 @@ impl Recovery {
         self.is_recovering
     }
 
-    /// The replica holds everything again.
+    /// Ends the recovery: the replica has all its records again.
     pub(crate) const fn end(&mut self) {
         self.is_recovering = false;
     }
 
-    /// Whether the write-ahead log does not know yet that the recovery has ended.
+    /// Whether the end of the recovery is not yet written to the write-ahead log.
     pub(crate) const fn is_end_unwritten(self) -> bool {
         self.is_written && !self.is_recovering
     }

@@ -1,4 +1,4 @@
-//! What a start finds on the disk, and what it writes before the replica takes part.
+//! The state that a replica reads from disk at startup, and the records that it writes before it takes part.
 
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
@@ -23,7 +23,8 @@ pub struct Restored {
     pub log_start: Offset,
     /// The log end offset; that of a witness comes from the write-ahead log.
     pub log_end: Offset,
-    /// Everything below is known to be durable. The host flushes and reports what recovery found beyond.
+    /// Everything below this offset is known to be durable. The host flushes and reports the records that recovery
+    /// found above this offset.
     pub flushed: Offset,
     /// The epochs of the log, those without records included, none that begins above the log's end.
     pub epochs: Vec<EpochStart>,
@@ -38,8 +39,8 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// The records that must be durable before the replica takes part. That it recovers comes first: if only a part
-    /// becomes durable, the truncation must not hide it.
+    /// The records that must be durable before the replica takes part. The recovering flag comes first: if only some
+    /// records become durable, the truncation must not hide the loss.
     pub(super) fn start_records(&self) -> Vec<Record> {
         self.recovering_record().into_iter().chain(self.truncation_record()).collect()
     }
@@ -50,7 +51,7 @@ impl Restored {
         self.recovering.then_some(Record::Recovering(true))
     }
 
-    /// What recovery has dropped must not come back at the next start (rule R8).
+    /// Records and epochs that recovery has dropped must not come back at the next start (rule R8).
     #[mutation(ForgetRecoveryCut => None)]
     fn truncation_record(&self) -> Option<Record> {
         let epoch = self.epochs.last().map_or(0, |last| last.epoch);

@@ -11,9 +11,9 @@ use crate::identity::{ReplicaInstance, ReplicaKey};
 pub(crate) enum Fence {
     /// An earlier start of a process that has started again: its messages are void.
     Stale,
-    /// The one that is known.
+    /// The incarnation that is already known.
     Known,
-    /// The first that is seen of the replica.
+    /// The first incarnation that is seen of this replica.
     First,
     /// A later start than the known one.
     Newer,

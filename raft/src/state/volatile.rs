@@ -1,24 +1,24 @@
-//! Whether records may be acknowledged from the page cache, and what the write-ahead log says about it (rule R3).
+//! The volatile flag, which must be durable before records are acknowledged from the page cache (rule R3).
 
 use crate::settings::FlushMode;
 
-/// The note in the write-ahead log that acknowledged records may exist which were never flushed.
+/// The state of the volatile flag in the write-ahead log. The flag means that acknowledged records may be unflushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Volatile {
-    /// There is none: only flushed records are acknowledged.
+    /// The flag is not set: only flushed records are acknowledged.
     #[default]
     Clear,
-    /// It is being written.
+    /// The flag is being written.
     Setting,
-    /// It is durable.
+    /// The flag is durable.
     Set,
-    /// It is being removed, since everything is flushed.
+    /// The flag is being cleared, since everything is flushed.
     Clearing,
 }
 
 impl Volatile {
-    /// Begins to write the note before the first record is acknowledged from the page cache. Begins to remove it when
-    /// the topic flushes again and everything is flushed. Returns the value to write.
+    /// Begins to set the flag before the first record is acknowledged from the page cache. Begins to clear it when the
+    /// topic flushes again and everything is flushed. Returns the value to write.
     pub(crate) fn follow(&mut self, mode: FlushMode, is_all_flushed: bool) -> Option<bool> {
         let (from, next) = match mode {
             FlushMode::PageCache if !is_all_flushed => (Self::Clear, Self::Setting),
@@ -36,7 +36,7 @@ impl Volatile {
         *self = if is_set { Self::Set } else { Self::Clear };
     }
 
-    /// Whether the write-ahead log may hold the note.
+    /// Whether the flag may be set in the write-ahead log.
     pub(crate) const fn may_be_set(self) -> bool {
         matches!(self, Self::Set | Self::Clearing)
     }

@@ -39,7 +39,7 @@ pub(crate) struct Writes {
 }
 
 impl Writes {
-    /// Has the host make `records` durable.
+    /// Asks the host to make `records` durable.
     pub(crate) fn write(&mut self, records: Vec<Record>, out: &mut Vec<Effect>) {
         self.last_token += 1;
         out.push(Effect::Write { token: self.last_token, records });
@@ -50,7 +50,7 @@ impl Writes {
         self.done_token < self.last_token
     }
 
-    /// Has `next` follow when all writes so far are durable. There must be a pending one.
+    /// Schedules `next` for when all writes so far are durable. At least one write must be pending.
     pub(crate) fn then(&mut self, next: Continuation) {
         debug_assert!(self.is_pending(), "no write would trigger {next:?}");
         self.waiting.push_back((self.last_token, next));

@@ -53,11 +53,11 @@ impl World {
                 }
             }
         }
-        self.note(format!("links of {} are cut, in {inwards} out {outwards} all {all}", at + 1));
+        self.note(format!("links of {} are blocked, in {inwards} out {outwards} all {all}", at + 1));
     }
 
-    /// Whether a replica may lose what it has acknowledged: everything committed has another copy, and no other replica
-    /// has lost anything.
+    /// Whether a replica may lose acknowledged records: everything committed has another copy, and no other replica has
+    /// lost anything.
     fn may_lose(&self, at: usize) -> bool {
         let witnesses = usize::from(self.plan.witness);
         let copies = (self.plan.voters / 2 + 1 - witnesses).max(self.plan.settings.min_in_sync.min(2));
@@ -81,8 +81,8 @@ impl World {
         }
         self.note(format!("{} crashes{}", at + 1, if power { ", its machine too" } else { "" }));
         self.crash(at, power, kept, writes_kept);
-        let rots = power && !page_cache && self.may_lose(at) && self.dice.chance(self.plan.rot);
-        if rots && self.hosts[at].store.flushed > self.hosts[at].log.start {
+        let corrupts = power && !page_cache && self.may_lose(at) && self.dice.chance(self.plan.corruption);
+        if corrupts && self.hosts[at].store.flushed > self.hosts[at].log.start {
             let host = &mut self.hosts[at];
             let to = self.dice.between(host.log.start as u64, host.store.flushed as u64 - 1) as Offset;
             host.log.truncate(to);
@@ -99,7 +99,7 @@ impl World {
         self.at(back, Planned::Restart { at });
     }
 
-    /// All machines lose power. One of them loses what it has not flushed.
+    /// All machines lose power. One of them loses its unflushed data.
     fn black_out(&mut self, at: usize) {
         let chosen = self.lossy.unwrap_or(at);
         for at in 0..self.hosts.len() {
@@ -197,7 +197,7 @@ impl World {
         }
     }
 
-    /// Another broker reports who leads, possibly late.
+    /// Another broker reports the leader, possibly late.
     fn hint(&mut self, at: usize) {
         let known: Vec<_> = self.ghost.leaders.iter().map(|(epoch, leader)| (*epoch, *leader)).collect();
         if !known.is_empty() {
@@ -238,7 +238,7 @@ impl World {
         self.step(leader, Event::Change(change));
     }
 
-    /// What is still wrong after the faults have ended; `None` when all is well.
+    /// The problem that remains after the faults have ended; `None` when all is well.
     pub(crate) fn unhealed(&self) -> Option<String> {
         let leaders = self.leaders();
         let [leader] = leaders[..] else { return Some(format!("{} leaders", leaders.len())) };

@@ -1,6 +1,6 @@
-//! Scripted clusters: each file of `raft/tests/golden/` is a story of commands, with what the cluster did.
+//! Scripted clusters: each file of `raft/tests/golden/` is a sequence of commands with the cluster's reactions.
 //!
-//! A block is a command, a line `----`, and what happened, with the milliseconds since the start.
+//! A block is a command, a line `----`, and the resulting events, with the milliseconds since the start.
 //! `MILLRACE_BLESS=1 cargo test -p millrace-raft --test cluster golden` updates the outcomes, for review.
 
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use millrace_raft::mutation::{Mutation, with_broken};
 
 use crate::script::Stage;
 
-/// Runs the commands of a script, with a rule broken or none. Returns the script with the outcomes that came.
+/// Runs the commands of a script, with a rule broken or none. Returns the script with the actual outcomes.
 pub(crate) fn run(script: &str, broken: Option<Mutation>) -> String {
     with_broken(broken, || play(script, Stage::new(broken)))
 }

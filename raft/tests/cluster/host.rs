@@ -27,7 +27,7 @@ pub(crate) struct Host {
     truncations: u64,
     /// Whether a fetch response was dropped because epochs were not durable. The host fetches again when they are.
     pub(crate) refetch_after_write: bool,
-    /// Whether memory was lost, and no start has written that down.
+    /// Whether the page cache was lost, and no start has recorded the loss yet.
     pub(crate) unclean: bool,
     pub(crate) paused_until: u64,
     pub(crate) stalled: bool,
@@ -95,7 +95,8 @@ impl World {
         host.store.undone = None;
         host.disk.durable = Records::default();
         host.disk.durable.raise_start(host.log.start);
-        // Recovery flushes what it has read and truncated before anything counts. It has zeroed what follows.
+        // Recovery flushes the log that it has read and truncated before the replica takes part. It has zeroed the
+        // rest.
         let end = host.log.end();
         host.disk.flush(&host.log.clone(), end);
         restored.recovering |= host.unclean && host.store.volatile;
@@ -110,7 +111,7 @@ impl World {
             restored.log_end,
             print::list(&restored.epochs),
             if restored.recovering { " recovering" } else { "" },
-            if restored.truncated { " cut" } else { "" },
+            if restored.truncated { " truncated" } else { "" },
         ));
         self.check_boot(at, &restored);
         self.hosts[at].raft = Some(Raft::new(me, restored, settings, seed));
@@ -264,7 +265,7 @@ impl World {
 
     pub(crate) fn raise_start(&mut self, at: usize, start: Offset) {
         let host = &mut self.hosts[at];
-        // The note that records may be deleted becomes durable after all earlier writes.
+        // The new log start offset becomes durable after all earlier writes.
         for (_, records, is_start) in &mut host.writes {
             records.drain(..).for_each(|record| host.store.apply(&record, *is_start));
         }
@@ -331,7 +332,7 @@ impl World {
         self.step(at, Event::Timer);
     }
 
-    /// Has a leader append `count` records. Returns whether it did.
+    /// Makes a leader append `count` records. Returns whether it did.
     pub(crate) fn produce(&mut self, at: usize, count: u64) -> bool {
         let Some(Ok(epoch)) = self.hosts[at].raft.as_ref().map(Raft::admission) else { return false };
         let from = self.hosts[at].log.end();

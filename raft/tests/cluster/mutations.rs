@@ -9,7 +9,7 @@ use crate::seeds;
 /// How many seeds a profile has to find its mutation.
 const SEEDS: u64 = 2_000;
 
-/// What notices a broken rule.
+/// The test that detects a broken rule.
 enum Finder {
     /// Some seed of this profile.
     Seeds(Profile),
@@ -20,7 +20,7 @@ enum Finder {
 use Finder::{Script, Seeds};
 use Mutation as M;
 
-/// Every mutation, and what notices it.
+/// Every mutation, and the test that detects it.
 const TABLE: &[(Mutation, Finder)] = &[
     (M::AdoptEpochBeforeLog, Seeds(Profile::Storm)),
     (M::VoteForAnyPosition, Seeds(Profile::Storm)),
@@ -36,9 +36,9 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::CutBelowStart, Script("force_trimmed")),
     (M::CutKeepsEpochs, Seeds(Profile::Storm)),
     (M::CutToLeadersEnd, Seeds(Profile::Storm)),
-    (M::AppendBeforeCut, Script("hole_03_cut")),
+    (M::AppendBeforeCut, Script("hole_03_truncation")),
     (M::AppendBeforeMarkers, Script("hole_03_markers")),
-    (M::ForgetRecoveryCut, Script("hole_03_recovery_cut")),
+    (M::ForgetRecoveryCut, Script("hole_03_recovery_truncation")),
     (M::PassMajority, Seeds(Profile::Storm)),
     (M::PassCopies, Seeds(Profile::Mixed)),
     (M::PassInSync, Seeds(Profile::Mixed)),
@@ -86,8 +86,8 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::NoPreVote, Script("kip_996_pre_vote")),
     (M::NoCheckQuorum, Script("thesis_6_2_check_quorum")),
     (M::IgnoreLaterEpoch, Script("raft_5_1_terms")),
-    (M::IgnoreFetch, Script("hole_12_untold")),
-    (M::DoubtRefusal, Script("hole_12_untold")),
+    (M::IgnoreFetch, Script("hole_12_former_leader")),
+    (M::DoubtRefusal, Script("hole_12_former_leader")),
     (M::AnnounceOnce, Script("kip_595_begin_epoch")),
     (M::IgnoreBegin, Script("raft_5_1_terms")),
     (M::TransferEarly, Script("thesis_3_10_transfer")),
@@ -160,10 +160,10 @@ fn seeds_notice_their_mutations() {
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
-/// Prints what one mutation does to its script, or to one seed: `MILLRACE_MUTATION=VoteTwice MILLRACE_SEEDS=7`.
+/// Prints the effect of one mutation on its script, or on one seed: `MILLRACE_MUTATION=VoteTwice MILLRACE_SEEDS=7`.
 #[test]
 #[ignore = "a tool"]
-fn tell() {
+fn print_trace() {
     let Some(name) = crate::setting("MILLRACE_MUTATION") else { return };
     let (mutation, finder) = TABLE.iter().find(|row| format!("{:?}", row.0) == name).expect("a mutation");
     let profile = match finder {

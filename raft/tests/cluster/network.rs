@@ -9,7 +9,7 @@ use crate::print;
 use crate::store::LogRecord;
 use crate::world::{Planned, World};
 
-/// What one broker knows of another.
+/// One broker's view of its session with another.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Contact {
     /// When the last frame arrived.
@@ -72,7 +72,7 @@ impl World {
         self.fenced_step(to, envelope, payload);
     }
 
-    /// I18: a message of an incarnation that has a successor changes nothing.
+    /// I18: a message of a superseded incarnation changes nothing.
     fn fenced_step(&mut self, at: usize, envelope: Envelope, payload: &[LogRecord]) {
         let from = envelope.from;
         let newest = self.hosts[at].incarnations.entry(from.key).or_insert(from.incarnation);
@@ -99,7 +99,7 @@ impl World {
             }
             let speaks = self.hosts[b].raft.is_some() && self.hosts[b].paused_until <= self.now;
             let incarnation = self.hosts[b].incarnation;
-            // The hello of a start that has a successor is refused (rule R12).
+            // The hello of a superseded incarnation is refused (rule R12).
             let speaks =
                 speaks && self.hosts[a].incarnations.get(&self.hosts[b].key).is_none_or(|known| incarnation >= *known);
             let contact = &mut self.contacts[a][b];
@@ -112,10 +112,10 @@ impl World {
                     self.step(a, Event::SessionUp(peer));
                 }
             } else if contact.up.is_some() && self.now.saturating_sub(contact.last) > timeout {
-                let heard = Instant::from_micros(contact.last);
+                let last_frame = Instant::from_micros(contact.last);
                 contact.up = None;
                 let broker = self.hosts[b].key.broker;
-                self.step(a, Event::SessionDown { broker, last_frame: heard });
+                self.step(a, Event::SessionDown { broker, last_frame });
             }
         }
     }
@@ -125,8 +125,8 @@ impl World {
         for at in 0..self.hosts.len() {
             if at != gone && self.contacts[at][gone].up.is_some() {
                 self.contacts[at][gone].up = None;
-                let (broker, heard) = (self.hosts[gone].key.broker, Instant::from_micros(self.now));
-                self.step(at, Event::SessionDown { broker, last_frame: heard });
+                let (broker, last_frame) = (self.hosts[gone].key.broker, Instant::from_micros(self.now));
+                self.step(at, Event::SessionDown { broker, last_frame });
             }
             self.contacts[gone][at].up = None;
         }

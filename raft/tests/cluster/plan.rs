@@ -86,7 +86,7 @@ pub(crate) struct Plan {
     pub(crate) changes: u64,
     pub(crate) retention: u64,
     pub(crate) wipes: u64,
-    pub(crate) rot: u64,
+    pub(crate) corruption: u64,
     pub(crate) stalls: u64,
     pub(crate) refusals: u64,
 }
@@ -127,19 +127,19 @@ impl Plan {
                 (plan.blocks, plan.crashes, plan.power) = (400, 400, 500);
             }
             Profile::Members => {
-                (plan.spares, plan.rot) = (2, 0);
+                (plan.spares, plan.corruption) = (2, 0);
                 (plan.changes, plan.blocks, plan.crashes) = (500, 300, 150);
                 plan.fault_every = 30_000;
             }
             Profile::Retention => (plan.retention, plan.blocks, plan.crashes) = (400, 300, 200),
             Profile::Figure8 => {
-                (plan.blocks, plan.crashes, plan.power, plan.rot) = (700, 500, 500, 0);
+                (plan.blocks, plan.crashes, plan.power, plan.corruption) = (700, 500, 500, 0);
                 (plan.fault_every, plan.produce_every) = (40_000, dice.pick(&[30_000, 150_000]));
                 (plan.write, plan.flush) = ((100, dice.pick(&[3_000, 20_000])), (100, dice.pick(&[3_000, 40_000])));
                 plan.faults_until = 12_000_000;
             }
             Profile::Churn => {
-                (plan.voters, plan.spares, plan.rot, plan.changes) = (5, 1, 0, 950);
+                (plan.voters, plan.spares, plan.corruption, plan.changes) = (5, 1, 0, 950);
                 (plan.blocks, plan.crashes, plan.loss) = (60, 60, 0);
                 (plan.fault_every, plan.flush) = (4_000, (100, 100_000));
                 plan.settings.ack_policy = AckPolicy::Quorum;
@@ -162,7 +162,7 @@ impl Plan {
                 plan.fault_every = 30_000;
             }
             Profile::MembersWitness => {
-                (plan.voters, plan.witness, plan.spares, plan.rot) = (3, true, 2, 0);
+                (plan.voters, plan.witness, plan.spares, plan.corruption) = (3, true, 2, 0);
                 plan.settings.min_in_sync = 1;
                 (plan.changes, plan.blocks, plan.crashes, plan.transfers) = (300, 300, 200, 40);
                 plan.fault_every = 30_000;
@@ -215,7 +215,7 @@ impl Plan {
             changes: 0,
             retention: 0,
             wipes: 0,
-            rot: dice.pick(&[0, 100]),
+            corruption: dice.pick(&[0, 100]),
             stalls: 0,
             refusals: 0,
         }
@@ -225,7 +225,7 @@ impl Plan {
         (self.blocks, self.crashes, self.power, self.pauses, self.transfers, self.loss) = (0, 0, 0, 0, 0, 0);
         self.faults_until = 1_000_000;
         self.delay.1 = 1_000;
-        self.rot = 0;
+        self.corruption = 0;
     }
 
     /// A run without random choices, for scripts: everything takes one millisecond.

@@ -19,7 +19,7 @@ pub(crate) fn effect(of: ReplicaKey, effect: &Effect, role: &str, traces_message
         Effect::HighWatermark(offset) => format!("{of} high watermark {offset}"),
         Effect::InSync(keys) if keys.is_empty() => return None,
         Effect::InSync(keys) => format!("{of} in sync [{}]", list(keys)),
-        Effect::Truncate { to, epoch } => format!("{of} cuts its log to {to}, epochs above {epoch} go"),
+        Effect::Truncate { to, epoch } => format!("{of} truncates its log to {to}, epochs above {epoch} go"),
         Effect::Reset { start, .. } => format!("{of} begins anew at {start}"),
         Effect::Recovered => format!("{of} has recovered"),
         Effect::Configured(configuration) => format!("{of} configuration {}", self::configuration(configuration)),
@@ -28,7 +28,7 @@ pub(crate) fn effect(of: ReplicaKey, effect: &Effect, role: &str, traces_message
         Effect::RaiseLogStart { start } => format!("{of} log start {start}"),
         Effect::Append { from, upto } => format!("{of} appends {from}..{upto}"),
         Effect::Write { records, .. } if traces_messages => {
-            format!("{of} puts {}", records.iter().map(record).collect::<Vec<_>>().join(", "))
+            format!("{of} writes {}", records.iter().map(record).collect::<Vec<_>>().join(", "))
         }
         Effect::Write { .. } | Effect::Send { .. } | Effect::Serve { .. } => return None,
     })
@@ -39,7 +39,7 @@ fn record(record: &Record) -> String {
         Record::Vote { epoch, voted_for: Some(voted_for) } => format!("epoch {epoch} vote for {voted_for}"),
         Record::Vote { epoch, voted_for: None } => format!("epoch {epoch} no vote"),
         Record::Epoch(marker) => format!("marker {marker}"),
-        Record::Truncated { to, epoch } => format!("cut to {to} epoch {epoch}"),
+        Record::Truncated { to, epoch } => format!("truncation to {to} epoch {epoch}"),
         Record::Reset { start, .. } => format!("reset to {start}"),
         Record::Configuration(configuration) => format!("configuration {}", self::configuration(configuration)),
         Record::Volatile(volatile) => format!("volatile {volatile}"),

@@ -46,7 +46,7 @@ impl Stage {
         Self { world: Self::cluster(&["3"], broken), saved: BTreeMap::new() }
     }
 
-    /// What the core of a broker has counted.
+    /// The counters of a broker's core.
     pub(crate) fn tally(&self, word: usize) -> Option<millrace_raft::Tally> {
         self.world.hosts.get(word - 1)?.raft.as_ref().map(Raft::tally)
     }
@@ -75,7 +75,7 @@ impl Stage {
         world
     }
 
-    /// Runs a command. Returns what happened.
+    /// Runs a command. Returns the resulting events.
     pub(crate) fn run(&mut self, line: &str) -> String {
         let words: Vec<&str> = line.split_whitespace().collect();
         let before = self.world.trace.len();
@@ -128,7 +128,7 @@ impl Stage {
             "deliver" => self.deliver_kept(words[0], words.get(1).map_or(usize::MAX, |count| number(count))),
             "hold" => world.hosts[broker(words[0])].held = (true, true),
             "hold-flush" => world.hosts[broker(words[0])].held.1 = true,
-            "hold-puts" => world.hosts[broker(words[0])].held.0 = true,
+            "hold-writes" => world.hosts[broker(words[0])].held.0 = true,
             "release" => {
                 world.hosts[broker(words[0])].held = (false, false);
                 world.schedule_flush(broker(words[0]));
@@ -249,7 +249,7 @@ impl Stage {
             let in_sync = if status.in_sync.is_empty() {
                 String::new()
             } else {
-                let latest = raft.latest().map_or_else(|| "not told".to_owned(), |latest| latest.to_string());
+                let latest = raft.latest().map_or_else(|| "unknown".to_owned(), |latest| latest.to_string());
                 format!(" in sync [{}] latest {latest}", print::list(&status.in_sync))
             };
             let recovering = if status.recovering { " recovering" } else { "" };

@@ -88,7 +88,7 @@ fn seeds_keep_every_invariant() {
     }
 }
 
-/// In a partition that is well and idle no replica asks for a timer, and none sends a message.
+/// In a partition that is healthy and idle no replica asks for a timer, and none sends a message.
 #[test]
 fn an_idle_cluster_asks_for_no_timer() {
     let mut world = World::new(Plan::scripted(3), None);
@@ -120,7 +120,7 @@ fn a_seed_runs_the_same_way_each_time() {
     }
 }
 
-/// Seeds prove nothing about what never happens in them, so each of these has to happen.
+/// Seeds prove nothing about a case that they never reach, so each of these cases has to occur.
 #[test]
 fn seeds_reach_what_they_are_for() {
     let mut seen: std::collections::BTreeSet<&str> = std::collections::BTreeSet::new();
@@ -129,7 +129,7 @@ fn seeds_reach_what_they_are_for() {
         (world.keeps_trace, world.traces_messages) = (true, true);
         world.run();
         let wanted = [
-            "cuts its log",
+            "truncates its log",
             "begins anew",
             "has recovered",
             "diverging",

@@ -1,5 +1,4 @@
-//! The durable state of a simulated replica: its write-ahead log, and a disk that keeps what was flushed and may keep
-//! more.
+//! The durable state of a simulated replica: its write-ahead log, and a disk that keeps flushed data and may keep more.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +55,7 @@ impl Records {
         (from..upto).filter_map(|offset| self.get(offset)).collect()
     }
 
-    /// Writes `other` up to `upto` over this one, as a flush does. What follows stays.
+    /// Writes `other` up to `upto` over this one, as a flush does. Later records stay.
     fn write_over(&mut self, other: &Self, upto: Offset) {
         self.raise_start(other.start);
         for offset in self.start..upto.min(other.end()) {
@@ -81,12 +80,12 @@ pub(crate) struct Store {
     pub(crate) flushed: Offset,
     pub(crate) witness_end: Offset,
     pub(crate) log_start: Offset,
-    /// A truncation or reset that is written down, and not done.
+    /// A truncation or reset that is recorded, and not done.
     pub(crate) undone: Option<Offset>,
 }
 
 impl Store {
-    /// Applies a record. With `at_start` recovery has already done what the record says.
+    /// Applies a record. With `at_start` recovery has already made the change that the record describes.
     pub(crate) fn apply(&mut self, record: &Record, at_start: bool) {
         match record {
             Record::Vote { epoch, voted_for } => (self.epoch, self.voted_for) = (*epoch, *voted_for),
@@ -115,7 +114,7 @@ impl Store {
 /// The log's file.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Disk {
-    /// What survives a loss of power. After the flushed part there may be more, from before a truncation.
+    /// The records that survive a loss of power. After the flushed part there may be more, from before a truncation.
     pub(crate) durable: Records,
     /// Everything below was flushed by this process.
     pub(crate) flushed: Offset,
@@ -127,7 +126,7 @@ impl Disk {
         self.flushed = upto;
     }
 
-    /// The truncation is durable: nothing follows `to`, except what was flushed since.
+    /// The truncation is durable: nothing follows `to`, except records flushed since.
     pub(crate) fn truncate(&mut self, to: Offset) {
         self.durable.truncate(to.max(self.flushed));
     }

@@ -98,7 +98,7 @@ pub(crate) struct World {
     pub(crate) traces_messages: bool,
     pub(crate) steps: u64,
     pub(crate) healed: bool,
-    /// The one replica that may have lost what it had acknowledged, until it has recovered.
+    /// The one replica that may have lost acknowledged records, until it has recovered.
     pub(crate) lossy: Option<usize>,
     pub(crate) next_value: u64,
     /// The rule that is broken on purpose. The cores know it, too; some rules are duties of the hosts.

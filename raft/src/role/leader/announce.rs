@@ -1,4 +1,4 @@
-//! Tells the members who leads (KIP-595 BeginQuorumEpoch, rule R17).
+//! Announces the leader to the members (KIP-595 BeginQuorumEpoch, rule R17).
 
 use millrace_mutation::mutation;
 use millrace_types::Instant;
@@ -34,8 +34,8 @@ impl Leader {
     }
 }
 
-/// When the leader announces itself again: as planned, or else after a session timeout. It never does while all
-/// reachable members have a fetch with it.
+/// When the leader announces itself again: as planned, or else after a session timeout. No announcement is due while
+/// all reachable members have a pending fetch.
 #[mutation(AnnounceOnce => Instant::NEVER)]
 fn next_announcement(now: Instant, planned: Instant, has_absent: bool, state: &State) -> Instant {
     match planned {

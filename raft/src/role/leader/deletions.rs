@@ -1,4 +1,4 @@
-//! Deleted records stay deleted, whoever leads next (rule R21).
+//! Deleted records stay deleted, also after a change of the leader (rule R21).
 
 use millrace_mutation::mutation;
 use millrace_types::Offset;
@@ -10,8 +10,9 @@ use crate::quorum::nth_largest;
 use crate::state::State;
 
 impl Leader {
-    /// Deletes what a follower has deleted. An earlier leader had the follower do so, when that was committed, and this
-    /// one may not have heard of it, since elections compare the ends of logs. Otherwise the records would come back.
+    /// Raises the log start offset to that of a follower, so that deleted records do not come back. The follower
+    /// deleted committed records on the order of an earlier leader. This leader may have missed that deletion, since
+    /// elections compare only the ends of logs.
     #[mutation(LeadUndeleted)]
     pub(super) fn follow_deletions(&self, state: &mut State, out: &mut Vec<Effect>) {
         let agreeing = self.progress.values().filter(|progress| progress.has_deleted_from_this_log());
@@ -21,8 +22,8 @@ impl Leader {
         }
     }
 
-    /// The log start offset that all in-sync replicas hold durably, and a majority of the voters. Every later leader
-    /// hears of it from that majority before it reports its latest offset.
+    /// The log start offset that all in-sync replicas and a majority of the voters hold durably. Every later leader
+    /// learns it from that majority before it reports its latest offset.
     pub(crate) fn deleted_everywhere(&self, state: &State) -> Offset {
         self.deleted_by_majority(state).min(self.deleted_by_in_sync(state))
     }

@@ -13,7 +13,7 @@ use crate::quorum::nth_largest;
 use crate::state::{Log, State};
 
 impl Leader {
-    /// Takes what the follower reports. Its fetch waits until there is news.
+    /// Records the follower's progress. Its fetch waits until the leader has an update for it.
     pub(crate) fn on_fetch(&mut self, epoch: LeaderEpoch, from: ReplicaInstance, request: FetchRequest) {
         let progress = self.progress.entry(from.key).or_insert_with(|| Progress::new(from.incarnation));
         if self.newcomers.counts(from.key, request.configuration) {
@@ -22,7 +22,7 @@ impl Leader {
         progress.fetched(request);
     }
 
-    /// Answers the fetches for which there is news.
+    /// Answers the waiting fetches for which the leader has an update.
     pub(super) fn serve(&mut self, state: &State, out: &mut Vec<Effect>) {
         let answer = |(key, progress): (&ReplicaKey, &Progress)| {
             let follower = ReplicaInstance { key: *key, incarnation: progress.incarnation() };
@@ -41,7 +41,7 @@ impl Leader {
         let upto = if let FetchBody::Records { upto, .. } = response.body { Some(upto) } else { None };
         let is_witness = state.configuration().is_witness(to);
         if is_witness {
-            self.witness_told = self.witness_told.max(upto);
+            self.sent_to_witness = self.sent_to_witness.max(upto);
         }
         if !is_witness && upto > Some(response.position.offset) {
             out.push(Effect::Serve { to, response });
@@ -50,10 +50,10 @@ impl Leader {
         }
     }
 
-    /// The answer to a fetch; `None` while there is no news.
+    /// The answer to a fetch; `None` while the leader has no update for the follower.
     fn answer(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> Option<FetchResponse> {
         if !state.configuration().is_member(follower.key) {
-            // It may be a witness that was removed, which must not be ahead of the others when it is one again.
+            // The sender may be a removed witness. If it is added again, it must not be ahead of the other replicas.
             let response = || self.response(follower, request, FetchBody::NotLeader, state).with_members_alone();
             return state.has_newer_members(request).then(response);
         }
@@ -92,13 +92,14 @@ impl Leader {
         let is_new =
             |marker: &EpochStart| marker.epoch > position.epoch && marker.epoch <= newest && marker.start <= upto;
         let markers: Vec<EpochStart> = state.log.epochs().starts().filter(is_new).collect();
-        let has_news = upto > position.offset || !markers.is_empty() || self.has_news(follower, request, state);
-        has_news.then_some(FetchBody::Records { upto, markers, spans: Vec::new() })
+        let has_update = upto > position.offset || !markers.is_empty() || self.has_update(follower, request, state);
+        has_update.then_some(FetchBody::Records { upto, markers, spans: Vec::new() })
     }
 
-    /// How far a replica may know the log; `None`: nothing of this epoch. A witness learns what every in-sync replica
-    /// holds durably, the leader included, so it will vote for any of them. Of that it learns only what enough data
-    /// voters hold to be committed with its help, so it remembers nothing that no other replica may have (rule R14).
+    /// The offset up to which a replica may receive the log; `None`: nothing of this epoch. A witness has two limits
+    /// (rule R14). First, every in-sync replica, the leader included, holds the offset durably: so the witness will
+    /// vote for any of them. Second, enough data voters hold the offset to commit it together with the witness: so the
+    /// witness never remembers records that all other replicas may lack.
     #[mutation(WitnessAtOnce => Some(state.log.end()))]
     fn limit_for(&self, key: ReplicaKey, state: &State) -> Option<Offset> {
         let configuration = state.configuration();
@@ -110,8 +111,8 @@ impl Leader {
         self.held_by_in_sync(state).min(committable)
     }
 
-    /// Whether an answer without records and epochs tells the follower something.
-    fn has_news(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> bool {
+    /// Whether a response without records and epochs would still change the follower's state.
+    fn has_update(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> bool {
         let high_watermark = state.log.high_watermark().min(request.position.offset);
         let log_start = state.log.start().min(high_watermark);
         let held = request.acknowledged;
@@ -165,7 +166,7 @@ impl State {
     }
 }
 
-/// Whether the follower has to begin its log anew. This comes before the test for divergence, which needs the deleted
+/// Whether the follower has to reset its log. This comes before the test for divergence, which needs the deleted
 /// records (rule R6).
 #[mutation(DivergeBeforeReset => log.has_deleted_after(position) && log.divergence(position).is_none())]
 fn must_reset(log: &Log, position: Position) -> bool {
@@ -176,8 +177,8 @@ fn reset(log: &Log) -> FetchBody {
     FetchBody::Reset { start: log.start(), below: log.epochs().newest_below(log.start()) }
 }
 
-/// Whether the follower's log reaches down to `end`. Only the log of a forced leader can lack what others have deleted
-/// (rule R15).
+/// Whether the follower's log reaches down to `end`. Only the log of a forced leader can lack records that others have
+/// deleted (rule R15).
 #[mutation(CutBelowStart => true)]
 fn can_truncate(request: &FetchRequest, end: Offset) -> bool {
     end >= request.log_start

@@ -1,6 +1,7 @@
 //! The in-sync replicas. They are in the leader's memory only, since no election needs them (rule R10).
 //!
-//! Invariant: with `ack.policy=isr`, all members of the moment hold what the high watermark passes in this epoch.
+//! Invariant: with `ack.policy=isr`, the high watermark passes a record in this epoch only when all current in-sync
+//! replicas hold it.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use super::progress::Progress;
 use crate::identity::ReplicaKey;
 use crate::state::State;
 
-/// The set. A new leader counts the live voters in it on trust until they acknowledge its epoch.
+/// The in-sync set. A new leader includes the live voters provisionally until they acknowledge its epoch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct InSync {
     full: BTreeSet<ReplicaKey>,
@@ -56,7 +57,7 @@ impl InSync {
         self.full.insert(key);
     }
 
-    /// A replica that has not acknowledged the new leader's epoch in time leaves.
+    /// A replica that has not acknowledged the new leader's epoch in time leaves the in-sync set.
     #[mutation(KeepProvisional => false)]
     fn is_unproven(&self, key: ReplicaKey, now: Instant) -> bool {
         self.provisional.contains(&key) && self.provisional_until <= now
@@ -68,19 +69,19 @@ impl InSync {
 }
 
 /// The voters that a new leader counts as in sync at first. Otherwise one leader alone could acknowledge records that
-/// nobody else has.
+/// no other replica has.
 #[mutation(NoProvisional => BTreeSet::new())]
 fn live_voters(state: &State) -> BTreeSet<ReplicaKey> {
     state.configuration().data_voters().filter(|key| state.sessions.is_up(*key)).collect()
 }
 
-/// A replica whose session has ended leaves.
+/// A replica whose session has ended leaves the in-sync set.
 #[mutation(KeepSilent => false)]
 fn is_unreachable(key: ReplicaKey, state: &State) -> bool {
     !state.sessions.is_up(key)
 }
 
-/// A replica that may have lost what it acknowledged leaves.
+/// A replica that may have lost acknowledged records leaves the in-sync set.
 #[mutation(KeepRecovering => false)]
 fn recovers(progress: Option<&Progress>) -> bool {
     progress.is_some_and(Progress::is_recovering)
@@ -123,27 +124,28 @@ impl Leader {
         if self.in_sync.full.contains(&key) || !state.sessions.is_up(key) {
             return false;
         }
-        // A provisional member was counted from the start of the epoch on, and holding the marker proves all that came
-        // before.
+        // A provisional member was counted from the start of the epoch on, and holding the marker proves that it has
+        // all earlier records.
         let holds_enough =
             self.in_sync.provisional.contains(&key) || (self.reaches_witness(matched) && self.reaches_commit(matched));
         holds_enough && self.newcomers.knows_its_vote(key, progress.configuration())
     }
 
-    /// A replica joins when it holds what is committed. It does not wait for the high watermark, which may wait for
-    /// this very replica.
+    /// A replica joins the in-sync set when it holds all committed records. It does not wait for the high watermark,
+    /// which may wait for this very replica.
     #[mutation(JoinBehind => self.commit.is_some())]
     fn reaches_commit(&self, matched: Offset) -> bool {
         self.commit.is_some_and(|commit| matched >= commit)
     }
 
-    /// A replica joins when it holds what the witness was told. Otherwise the witness would not vote for it (rule R14).
+    /// A replica joins the in-sync set when it has reached the offset that was sent to the witness. Otherwise the
+    /// witness would not vote for it (rule R14).
     #[mutation(JoinBehindWitness => true)]
     fn reaches_witness(&self, matched: Offset) -> bool {
-        Some(matched) >= self.witness_told
+        Some(matched) >= self.sent_to_witness
     }
 
-    /// When a member may have to leave.
+    /// The next time at which a replica may have to leave the in-sync set.
     pub(super) fn in_sync_deadline(&self, state: &State) -> Instant {
         let lag_max = state.settings().lag_max;
         let members = self.in_sync.members().filter_map(|key| self.progress.get(&key));

@@ -52,15 +52,15 @@ impl Leader {
         self.has_recovering_voter(state).then_some(ChangeBlocked::Recovering)
     }
 
-    /// The present voters hold what was committed. This looks at what the majority holds: the high watermark may wait
-    /// for ever for a voter that is to be replaced.
+    /// Whether a majority of the present voters holds all committed records. The high watermark is not used: it may
+    /// wait for ever for a voter that is to be replaced.
     #[mutation(ChangeBeforeCommit => true)]
     fn still_holds_commit(&self, state: &State) -> bool {
         self.commit.is_some_and(|commit| self.held_by_majority(state.configuration(), state) >= Some(commit))
     }
 
-    /// A majority of the next voters holds what is committed. Otherwise a replica could leave that has one of the few
-    /// copies.
+    /// A majority of the next voters holds all committed records. Otherwise a replica could leave that has one of the
+    /// few copies.
     #[mutation(ChangeBeforeCommit => true)]
     fn keeps_commit(&self, next: &Configuration, state: &State) -> bool {
         self.held_by_majority(next, state) >= self.commit
@@ -85,7 +85,8 @@ impl Leader {
         voters.any(|voter| state.sessions.is_up(voter.key) && recovers(voter.key))
     }
 
-    /// A replica gets a vote when it is reachable and holds what is committed. A witness has nothing to catch up with.
+    /// A replica gets a vote when it is reachable and holds all committed records. A witness has nothing to catch up
+    /// with.
     #[mutation(PromoteBehind => true)]
     pub(crate) fn has_caught_up(&self, voter: Voter, state: &State) -> bool {
         let holds_commit = || self.match_of(voter.key, state).is_some_and(|matched| Some(matched) >= self.commit);
@@ -93,8 +94,8 @@ impl Leader {
         voter.role == VoterRole::Witness || (state.sessions.is_up(voter.key) && holds_commit() && !recovers())
     }
 
-    /// Other members are in force. What those hold that have joined is unknown: a replica that comes back may have
-    /// discarded its log in between, and its process need not have started again.
+    /// A new configuration is in force. The leader forgets the progress of members that have joined: a returning
+    /// replica may have discarded its log, even without a restart of its process.
     pub(crate) fn members_changed(&mut self, before: &Configuration, next: &Configuration) {
         for joined in self.newcomers.changed(before, next) {
             if let Some(progress) = self.progress.get_mut(&joined) {
@@ -102,14 +103,15 @@ impl Leader {
             }
         }
         if !next.members().eq(before.members()) {
-            // New members have to learn who leads.
+            // New members have to learn which replica leads.
             self.announce_at = Instant::ZERO;
         }
     }
 }
 
-/// The voters that remain after one is removed reach a majority of their own. Otherwise nobody could lead although
-/// enough of them live. What an unreachable voter has acknowledged is no sign of life.
+/// Whether a majority of the voters that remain after a removal is reachable. Otherwise the removal would leave the
+/// partition without a leader, although enough voters are alive now. Earlier acknowledgements of an unreachable voter
+/// do not prove that it is alive.
 #[mutation(LeaveSilentMajority => true)]
 fn reaches_majority(next: &Configuration, state: &State) -> bool {
     let reachable = next.voters.iter().filter(|voter| state.is_reachable(voter.key)).count();

@@ -1,4 +1,4 @@
-//! Leads its epoch: appends records, counts what other replicas acknowledge, and moves the high watermark.
+//! The leader role: the replica appends records, counts acknowledgements, and moves the high watermark.
 
 mod announce;
 mod deletions;
@@ -27,7 +27,7 @@ use newcomers::Newcomers;
 use progress::Progress;
 use transfer::Transfer;
 
-/// What a leader knows.
+/// The state of a leader.
 #[derive(Debug, Clone)]
 pub(crate) struct Leader {
     /// The offset at which its epoch begins.
@@ -40,8 +40,8 @@ pub(crate) struct Leader {
     progress: BTreeMap<ReplicaKey, Progress>,
     newcomers: Newcomers,
     in_sync: InSync,
-    /// The greatest offset that the witness was told in this epoch.
-    witness_told: Option<Offset>,
+    /// The greatest offset that was sent to the witness in this epoch.
+    sent_to_witness: Option<Offset>,
     /// After a unanimous election, its voters with their incarnations; else empty.
     electors: BTreeMap<ReplicaKey, Incarnation>,
     transfer: Option<Transfer>,
@@ -57,8 +57,7 @@ pub(crate) struct Resignation {
 }
 
 impl Leader {
-    /// The leader of the epoch that begins at `start`. `members` is the configuration as it is taken over into that
-    /// epoch.
+    /// The leader of the epoch that begins at `start`. `members` is the configuration as reissued in that epoch.
     pub(crate) fn new(
         now: Instant,
         start: Offset,
@@ -73,7 +72,7 @@ impl Leader {
             progress: BTreeMap::new(),
             newcomers: Newcomers::of_new_leader(members),
             in_sync: InSync::of_new_leader(now, state),
-            witness_told: None,
+            sent_to_witness: None,
             electors,
             transfer: None,
             announce_at: now,
@@ -102,14 +101,14 @@ impl Leader {
         !self.electors.is_empty()
     }
 
-    /// Whether this start of the replica took part in a unanimous election. What it had lost before is given up. What a
-    /// later start has lost may have been acknowledged in this epoch (rule R13).
+    /// Whether this incarnation of the replica took part in a unanimous election. Records that it had lost before are
+    /// given up. Records that a later incarnation has lost may have been acknowledged in this epoch (rule R13).
     #[mutation(UnanimousCuresLater => self.electors.contains_key(&voter.key))]
     fn was_elected_by(&self, voter: ReplicaInstance) -> bool {
         self.electors.get(&voter.key) == Some(&voter.incarnation)
     }
 
-    /// Does what the leader's state calls for. Returns a resignation if it cannot go on.
+    /// Does the leader's work that is due. Returns a resignation if the leader cannot continue.
     pub(crate) fn settle(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> Option<Resignation> {
         if self.quorum_deadline(state) <= now {
             return Some(Resignation { why: End::NoMajority, successor: None });
@@ -118,7 +117,7 @@ impl Leader {
         if self.cannot_commit(state) {
             return Some(Resignation { why: End::TooManyRecover, successor: None });
         }
-        // A replica may join that the high watermark has waited for, and let it move again.
+        // A replica that joins the in-sync set may let the high watermark advance further.
         for _ in 0..2 {
             self.update_in_sync(now, state);
             self.update_high_watermark(state);
@@ -129,13 +128,13 @@ impl Leader {
         self.settle_transfer(now, state, out)
     }
 
-    /// When the leader has something to do even if nothing happens.
+    /// The leader's next timeout.
     pub(crate) fn deadline(&self, state: &State) -> Instant {
         let transfer = self.transfer.map_or(Instant::NEVER, |transfer| transfer.until);
         self.quorum_deadline(state).min(transfer).min(self.in_sync_deadline(state)).min(self.announce_at)
     }
 
-    /// A new incarnation of a replica has started: what the last one acknowledged is void (rule R12).
+    /// A new incarnation of a replica has started: the acknowledgements of the previous one no longer count (rule R12).
     pub(crate) fn forget_earlier(&mut self, replica: ReplicaInstance) {
         let is_earlier = |progress: &Progress| progress.incarnation() < replica.incarnation;
         if self.progress.get(&replica.key).is_some_and(is_earlier) {

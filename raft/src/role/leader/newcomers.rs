@@ -7,11 +7,11 @@ use millrace_mutation::mutation;
 use crate::configuration::{Configuration, ConfigurationId};
 use crate::identity::ReplicaKey;
 
-/// For each such replica the first configuration that says so.
+/// For each new member or voter, the first configuration that gives it this role.
 #[derive(Debug, Clone)]
 pub(super) struct Newcomers {
-    /// New members. What such a replica reports counts when it knows that it is one. Before, it may speak of the log of
-    /// an earlier membership, which it has discarded since.
+    /// New members. Their acknowledgements count only when they know of their membership. Earlier acknowledgements may
+    /// refer to the log of a previous membership, which the replica has discarded since.
     joined: BTreeMap<ReplicaKey, ConfigurationId>,
     /// New data voters. Before such a replica knows that it votes, it could not take the leader's place.
     promoted: BTreeMap<ReplicaKey, ConfigurationId>,
@@ -34,7 +34,7 @@ impl Newcomers {
         joined
     }
 
-    /// Whether the leader counts what the replica holds, if the replica's configuration is `known`.
+    /// Whether the leader counts the replica's acknowledgements, if the replica's configuration is `known`.
     #[mutation(CountBeforeJoining => true)]
     pub(super) fn counts(&self, key: ReplicaKey, known: ConfigurationId) -> bool {
         self.joined.get(&key).is_none_or(|joined| known >= *joined)
@@ -47,9 +47,9 @@ impl Newcomers {
     }
 }
 
-/// The members that a new leader does not count before they know its configuration. They joined under another leader: a
-/// learner that has not heard of it may still be the witness, or have discarded its log, and the witness may still be
-/// the data replica.
+/// The members that a new leader does not count before they know its configuration. They joined under another leader
+/// and may have missed that change. A learner may still act as the witness, or have discarded its log. The witness may
+/// still act as a data replica.
 #[mutation(TrustLearners => Vec::new())]
 fn untrusted(members: &Configuration) -> Vec<ReplicaKey> {
     members.members().filter(|key| !members.is_data_voter(*key)).collect()

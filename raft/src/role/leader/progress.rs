@@ -18,11 +18,12 @@ struct Lag {
     noted: Instant,
 }
 
-/// What a leader knows of one replica.
+/// The replication progress of one replica, as its leader tracks it.
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
     incarnation: Incarnation,
-    /// Everything below is durable there, as a prefix of the leader's log; `None` until it holds the epoch's marker.
+    /// The offset below which the replica's log is durable, as a prefix of the leader's log; `None` until it holds the
+    /// epoch's marker.
     matched: Option<Offset>,
     is_recovering: bool,
     /// Whether it has asked that another replica lead.
@@ -31,9 +32,9 @@ pub(crate) struct Progress {
     configuration: ConfigurationId,
     /// Its log start offset, which is durable.
     log_start: Offset,
-    /// Whether it has fetched since the leader last looked.
+    /// Whether the replica has fetched since the leader's last check.
     has_fetched: bool,
-    /// The fetch that waits for news.
+    /// The fetch that waits for an update.
     waiting: Option<FetchRequest>,
     lag: Option<Lag>,
 }
@@ -77,7 +78,7 @@ impl Progress {
         self.log_start
     }
 
-    /// The fetch that waits for news.
+    /// The fetch that waits for an update.
     pub(super) const fn waiting(&self) -> Option<&FetchRequest> {
         self.waiting.as_ref()
     }
@@ -86,7 +87,8 @@ impl Progress {
         self.waiting = None;
     }
 
-    /// Takes what a fetch reports, its acknowledgement apart, and keeps it until there is news.
+    /// Records the state that a fetch reports, except for its acknowledgement. Keeps the fetch until there is an
+    /// update.
     pub(super) fn fetched(&mut self, request: FetchRequest) {
         self.configuration = request.configuration;
         self.log_start = request.log_start;
@@ -95,7 +97,7 @@ impl Progress {
         self.has_fetched = true;
     }
 
-    /// Whether the replica has fetched since this was last asked.
+    /// Whether the replica has fetched since the last call.
     pub(super) const fn has_fetched(&self) -> bool {
         self.has_fetched
     }
@@ -104,10 +106,10 @@ impl Progress {
         self.has_fetched = false;
     }
 
-    /// Takes an acknowledgement. A late one lowers nothing, since an incarnation keeps what it has acknowledged (rule
-    /// R4).
+    /// Records an acknowledgement. A late one never lowers the matched offset, since an incarnation keeps its
+    /// acknowledged records (rule R4).
     pub(super) fn acknowledge(&mut self, epoch: LeaderEpoch, acknowledged: Acknowledged, is_recovering: bool) {
-        // A replica that counts has recovered, and this incarnation does not recover again.
+        // A replica with a matched offset has recovered, and cannot become recovering again in this incarnation.
         self.is_recovering = is_recovering && self.matched.is_none();
         if acknowledged.counts_in(epoch) && counts_from(is_recovering) {
             self.matched = self.matched.max(Some(acknowledged.offset));
@@ -117,7 +119,7 @@ impl Progress {
         }
     }
 
-    /// What the replica held before is unknown: it may have discarded its log since.
+    /// Forgets the matched offset, since the replica may have discarded its log.
     #[mutation(CountBeforeJoining)]
     pub(super) fn forget_match(&mut self) {
         self.matched = None;
@@ -146,15 +148,15 @@ impl Progress {
         self.lag.map_or(Instant::NEVER, |lag| lag.since.after(lag_max))
     }
 
-    /// Whether the replica holds this leader's log as far as it has deleted. Only then the leader may delete as much
-    /// (rule R21).
+    /// Whether the replica's log matches the leader's up to the replica's log start offset. Only then may the leader
+    /// delete up to that offset (rule R21).
     #[mutation(FollowOtherDeletions => true)]
     pub(super) fn has_deleted_from_this_log(&self) -> bool {
         self.matched >= Some(self.log_start)
     }
 }
 
-/// A replica that may have lost what it acknowledged does not count (rule R11).
+/// A replica that may have lost acknowledged records does not count (rule R11).
 #[mutation(CountRecovering => true)]
 fn counts_from(is_recovering: bool) -> bool {
     !is_recovering

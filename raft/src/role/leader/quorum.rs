@@ -1,4 +1,4 @@
-//! Whether a leader can still lead: it reaches a majority, and enough of it can commit (rules R13, R17).
+//! Whether a leader can still lead: it reaches a majority, and enough voters are clean to commit (rules R13, R17).
 
 use millrace_mutation::mutation;
 use millrace_types::Instant;
@@ -24,8 +24,8 @@ impl Leader {
         with_majority.map_or(Instant::NEVER, |at| at.after(state.settings().session_timeout * 3 / 2))
     }
 
-    /// Whether too many voters recover for the start of the epoch to be committed. They would wait for the leader, and
-    /// it for them; a unanimous election ends that (rule R13).
+    /// Whether so many voters are recovering that the start of the epoch cannot be committed. These voters and the
+    /// leader would wait for each other; a unanimous election ends the deadlock (rule R13).
     #[mutation(StayUncommittable => false)]
     pub(super) fn cannot_commit(&self, state: &State) -> bool {
         let configuration = state.configuration();

@@ -15,13 +15,13 @@ use crate::tally::End;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Transfer {
     to: ReplicaKey,
-    /// When the leader gives it up.
+    /// The deadline of the transfer.
     pub(super) until: Instant,
 }
 
 impl Leader {
     /// Begins to hand over. The leader refuses records until the successor holds everything, or the time is up. Returns
-    /// whether it may.
+    /// whether the transfer is allowed.
     pub(crate) fn begin_transfer(&mut self, now: Instant, to: ReplicaKey, state: &State) -> bool {
         let is_ready = to != state.key() && state.configuration().is_data_voter(to) && self.in_sync.contains(to);
         let may_begin = is_ready && self.is_fit(to) && self.transfer.is_none() && !state.members.is_changing();
@@ -54,7 +54,7 @@ impl Leader {
         self.match_of(key, state) == Some(state.log.end())
     }
 
-    /// A replica does not lead that has asked for another leader.
+    /// A replica that has reported itself as unfit is not chosen as the successor.
     #[mutation(TransferToUnfit => true)]
     fn is_fit(&self, key: ReplicaKey) -> bool {
         !self.progress.get(&key).is_some_and(|progress| progress.is_unfit())

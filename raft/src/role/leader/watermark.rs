@@ -1,4 +1,4 @@
-//! What is committed, and how far the high watermark may go (rules R4, R9).
+//! The commit offset, and the limits of the high watermark (rules R4, R9).
 
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
@@ -79,14 +79,15 @@ impl Leader {
         self.in_sync.len() >= copies_needed(state)
     }
 
-    /// Whether the high watermark has reached the start of the epoch. Before, it may be lower than what another leader
-    /// has reported (rule R19).
+    /// Whether the high watermark has reached the start of the epoch. Until then, it may be lower than an offset that
+    /// another leader has reported (rule R19).
     #[mutation(TellLatestEarly => true)]
     pub(crate) fn knows_latest(&self, state: &State) -> bool {
         state.log.high_watermark() >= self.start
     }
 
-    /// Everything below is durable at all other data voters that have reported in this epoch; `None` if none has.
+    /// Everything below this offset is durable at all other data voters that have reported in this epoch; `None` if
+    /// none has.
     pub(crate) fn held_by_others(&self, state: &State) -> Option<Offset> {
         let others = self.progress.iter().filter(|(key, _)| state.configuration().is_data_voter(**key));
         others.filter_map(|(_, progress)| progress.matched()).min()

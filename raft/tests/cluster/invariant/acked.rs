@@ -6,7 +6,7 @@ use millrace_types::LeaderEpoch;
 use super::Checked;
 use crate::world::World;
 
-/// A leader of `epoch` holds what was acknowledged before it.
+/// A leader of `epoch` holds all records that were acknowledged in earlier epochs.
 pub(super) fn check_leader(world: &World, at: usize, epoch: LeaderEpoch) -> Checked {
     let log = &world.hosts[at].log;
     for (offset, (record, acked_in)) in world.ghost.acked.range(log.start..) {

@@ -1,4 +1,4 @@
-//! The invariants of every run, one file each, and what has to be remembered to check them.
+//! The invariants of every run, one file each, and the history that is needed to check them.
 //!
 //! | file | invariant | source |
 //! | --- | --- | --- |
@@ -39,7 +39,7 @@ use millrace_types::{LeaderEpoch, Offset};
 use crate::store::LogRecord;
 use crate::world::World;
 
-/// What is remembered of a run, beside the state of the cluster.
+/// The recorded history of a run, beside the state of the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Ghost {
     /// The leader of each epoch.
@@ -55,7 +55,7 @@ pub(crate) struct Ghost {
     pub(crate) acked: BTreeMap<Offset, (LogRecord, LeaderEpoch)>,
     high_watermarks: BTreeMap<LeaderEpoch, Offset>,
     incarnations: BTreeMap<ReplicaKey, u64>,
-    /// The votes for each candidate in each epoch, and whether the voter recovered then.
+    /// The votes for each candidate in each epoch, and whether the voter was recovering then.
     votes: BTreeMap<(ReplicaKey, LeaderEpoch), BTreeMap<ReplicaKey, bool>>,
     /// The offset up to which each epoch's leader may have answered deletions.
     deleted: BTreeMap<LeaderEpoch, Offset>,
@@ -123,7 +123,7 @@ impl World {
         self.judge("I2", matching);
     }
 
-    /// Checks what a start of `at` has found.
+    /// Checks the state that a start of `at` has found.
     pub(crate) fn check_boot(&mut self, at: usize, restored: &Restored) {
         self.judge("I4", markers::check(restored));
         let grows = incarnation::check(&mut self.ghost, &self.hosts[at]);

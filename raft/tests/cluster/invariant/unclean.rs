@@ -1,4 +1,4 @@
-//! I7: a replica that recovers does not lead and is not in sync. Its vote counts only if all data voters vote.
+//! I7: a replica that is recovering does not lead and is not in sync. Its vote counts only if all data voters vote.
 
 use millrace_raft::{Effect, Message, Raft, RoleKind, Status, UncleanRecovery};
 use millrace_types::LeaderEpoch;
@@ -6,7 +6,8 @@ use millrace_types::LeaderEpoch;
 use super::{Checked, Ghost};
 use crate::world::World;
 
-/// Remembers the votes that a step has granted, and whether the voter recovered then, whatever its message says.
+/// Remembers the votes that a step has granted, and whether the voter was recovering then, regardless of the flag in
+/// its message.
 pub(super) fn note_votes(ghost: &mut Ghost, raft: &Raft, out: &[Effect]) {
     let (me, status) = (raft.me().key, raft.status());
     if status.role == RoleKind::Candidate {

@@ -12,8 +12,8 @@ pub(super) fn check(world: &World) -> Checked {
     let Some(witness) = world.hosts.iter().filter(|host| host.witness).find_map(|host| host.raft.as_ref()) else {
         return Ok(());
     };
-    let told = witness.status();
-    if told.epoch != status.epoch || told.role != RoleKind::Follower {
+    let reported = witness.status();
+    if reported.epoch != status.epoch || reported.role != RoleKind::Follower {
         return Ok(());
     }
     for key in leads.in_sync_full() {
@@ -29,9 +29,9 @@ pub(super) fn check(world: &World) -> Checked {
         let known = (held.acknowledged.epoch, held.acknowledged.offset);
         // After a start, the flush of recovery is reported one step later.
         let holds = if durable { (held.position.epoch, held.position.offset) } else { known };
-        let behind = holds < (told.position.epoch, told.position.offset);
+        let behind = holds < (reported.position.epoch, reported.position.offset);
         if behind && held.epoch == status.epoch && !held.recovering {
-            return Err(format!("{key} holds {} and is in sync, the witness {}", held.acknowledged, told.position));
+            return Err(format!("{key} holds {} and is in sync, the witness {}", held.acknowledged, reported.position));
         }
     }
     Ok(())
