@@ -108,7 +108,7 @@ fn a_torn_tail_is_reported_as_truncated_at_the_next_start() {
     assert_eq!((code, findings.len()), (1, 1), "{findings:?}");
     assert!(is_about(&findings[0], &last) && findings[0]["severity"] == "recovery");
     assert_eq!((&findings[0]["position"], &findings[0]["offset"]), (&Value::from(end), &Value::from(8)));
-    assert!(findings[0]["next_start"].as_str().expect("text").starts_with("cuts 10 bytes"), "{findings:?}");
+    assert!(findings[0]["next_start"].as_str().expect("text").starts_with("truncates 10 bytes"), "{findings:?}");
 }
 
 /// Returns the position after the last batch, where the zeros begin.

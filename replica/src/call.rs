@@ -64,7 +64,7 @@ pub enum PartitionOp {
         /// When to give up.
         deadline: Instant,
     },
-    /// Numbers about the replica: sizes, producers.
+    /// Statistics about the replica: sizes, producers.
     Describe,
 }
 
@@ -94,13 +94,13 @@ pub enum PartitionAnswer {
         /// The low watermark.
         low_watermark: Offset,
     },
-    /// Numbers about the replica.
+    /// Statistics about the replica.
     Described(ReplicaDescription),
     /// The operation failed.
     Failed(ErrorCode),
 }
 
-/// Numbers about one replica.
+/// Statistics about one replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaDescription {
     /// Bytes of record batches in the log, not what is preallocated.

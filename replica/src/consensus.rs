@@ -21,8 +21,8 @@ fn flush_mode(log: &LogConfig) -> FlushMode {
 }
 
 /// The seed of a replica's random delays. They must be related neither to those of its peers nor to those of its other
-/// partitions. If the delays of two candidates are one sequence, the candidates can come to the same place in it, and then
-/// take each other's votes for ever.
+/// partitions. If the delays of two candidates are one sequence, the candidates can come to the same place in it, and
+/// then split the votes for ever.
 #[mutation(DrawAlike => u64::from(me.key.broker.0.cast_unsigned()).wrapping_mul(0x9e37_79b9_7f4a_7c15))]
 pub(crate) fn seed(partition: TopicPartition, me: ReplicaInstance) -> u64 {
     let (high, low) = partition.topic.0.as_u64_pair();

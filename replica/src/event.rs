@@ -73,15 +73,15 @@ pub enum ReplicaEvent {
     },
     /// Space allocated ahead is ready.
     Prepared(Prepared),
-    /// A piece of upkeep is done.
+    /// A check or repair job is done.
     Upkept(UpkeepResult),
     /// The time that the latest `Timer` effect has asked for has come.
     Timer,
     /// The topic's settings changed.
     Configure {
-        /// Those of the log.
+        /// The settings of the log.
         log: Box<LogConfig>,
-        /// Those of its replication.
+        /// The settings of replication.
         replication: Replication,
     },
     /// A message of another replica of the partition arrived.
@@ -102,7 +102,7 @@ pub enum ReplicaEvent {
     },
     /// Send the last fetch again: the session was renewed, or an answer is overdue.
     Refetch,
-    /// Another broker reports who leads. This is only a hint.
+    /// Another broker reports the leader. This is only a hint.
     Hint {
         /// The leader.
         leader: ReplicaKey,
@@ -129,11 +129,11 @@ pub enum ReplicaEvent {
         /// The next voters. The broker of this replica must be among them.
         voters: Vec<BrokerId>,
     },
-    /// Whether a part of the process hangs, so that no other broker can reach it. The replica leaves leading to others until
-    /// that is over.
+    /// Whether a part of the process hangs, so that no other broker can reach it. The replica lets other replicas lead
+    /// until that is over.
     Unwell(bool),
-    /// The broker is about to stop: the replica goes on as a follower, and leaves leading to others.
-    /// [`super::Replica::has_handed_over`] returns when that is done.
+    /// The broker is about to stop: the replica goes on as a follower, and lets other replicas lead.
+    /// [`super::Replica::has_handed_over`] returns true when that is done.
     Leave,
     /// Stop in order: hand leadership over, answer the waiting requests, flush, write the files that make the next start
     /// quick, then push [`ReplicaEffect::Stopped`].
@@ -190,8 +190,8 @@ pub enum ReplicaEffect {
         /// waits for this follower.
         catch_up: bool,
     },
-    /// The voters are the target, and a majority of them knows it: the host tells the metadata store. The replica repeats this
-    /// until it gets another target.
+    /// The voters are the target, and a majority of them knows it: the host informs the metadata store. The replica
+    /// repeats this until it gets another target.
     TargetReached {
         /// The metadata epoch that has set the target.
         epoch: u64,
@@ -211,7 +211,8 @@ pub enum ReplicaEffect {
     Stopped,
 }
 
-/// How long a partition must have no leader: elections that can succeed are over by then.
+/// How long a partition must be without a leader before a configuration may be forced. Elections that can succeed are
+/// over by then.
 pub const FORCE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A forced configuration, and the log of the replica that was asked.
@@ -241,19 +242,19 @@ pub enum ForceRefusal {
     /// The partition has a leader.
     #[error("broker {0} leads the partition: nothing is lost")]
     Led(BrokerId),
-    /// It had one a moment ago.
+    /// The partition had a leader a moment ago.
     #[error("the partition has had no leader for {} ms only: an election may still help; ask again after {} s", .0.as_millis(), FORCE_PATIENCE.as_secs())]
     Recent(Duration),
     /// A named broker has no vote.
     #[error("broker {0} has no replica with a vote and records")]
     Unknown(BrokerId),
-    /// The broker that is asked is not named.
-    #[error("the voters do not name broker {0}, which is asked: ask one of the brokers that are to go on")]
+    /// The broker that got the request is not among the named voters.
+    #[error("the voters do not name broker {0}, which got this request: send it to one of the named voters")]
     NotNamed(BrokerId),
     /// A reachable broker is not named.
     #[error("broker {0} is reachable and holds records: name it too, or stop it if its replica is to be given up")]
     LeftOut(BrokerId),
-    /// Another one is becoming durable.
+    /// Another forced configuration is becoming durable.
     #[error("a configuration is being forced already")]
     UnderWay,
 }

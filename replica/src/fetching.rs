@@ -38,7 +38,7 @@ impl Fetching {
     pub(crate) fn take_records(&mut self, response: &mut FetchResponse, records: Bytes, state: &State) -> bool {
         let FetchBody::Records { markers, spans, .. } = &mut response.body else { return true };
         if !records.is_empty() && state.lifecycle.phase() != Phase::Running {
-            // With more records to flush after each flush, the replica would never stop.
+            // A stopping replica takes no records: with more to flush after each flush, it would never stop.
             return false;
         }
         if !records.is_empty() && state.log.is_writing_epochs() {
@@ -87,7 +87,7 @@ impl Fetching {
         is_over
     }
 
-    /// Returns whether the pause is over after which the follower fetches again.
+    /// Returns whether the follower's pause is over, so that it fetches again.
     pub(crate) fn take_due(&mut self, now: Now) -> bool {
         let is_due = self.refetch_at <= now.instant;
         if is_due {
@@ -107,7 +107,7 @@ fn spans_of(records: &Bytes, upto: Offset, log: &LogWriter) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     let (start, end) = (log.log().log_start(), log.log().log_end());
     for (header, _) in Batches(records.clone()).take_while(|(header, _)| header.last_offset() < upto) {
-        // The first batch of an empty log may hold its start.
+        // The first batch of an empty log may begin below the log start offset.
         let holds_start = spans.is_empty() && start == end && header.base_offset < end;
         let base = if holds_start { end } else { header.base_offset };
         let (after, epoch) = (header.last_offset() + 1, header.leader_epoch);

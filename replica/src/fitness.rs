@@ -1,4 +1,4 @@
-//! Whether this replica should lead. It does not while another one can if its log is corrupt, its disk is full or hangs, or
+//! Whether this replica should lead. It lets another replica lead if its log is corrupt, its disk is full or hangs, or
 //! its broker is about to stop.
 //!
 //! An unfit replica keeps the records that it has acknowledged, so it votes and acknowledges as before. The consensus knows
@@ -16,11 +16,11 @@ use crate::upkeep::Upkeep;
 
 /// The pause between two attempts to hand leadership over.
 const HAND_OVER: Duration = Duration::from_secs(1);
-/// How long a replica with a corrupt log or a full disk leaves leading to others. Then it leads itself, since no other
+/// How long a replica with a corrupt log or a full disk lets other replicas lead. Then it leads itself, since no other
 /// replica can.
 const LAST_RESORT: Duration = Duration::from_secs(5);
 
-/// Whether the replica leaves leading to others, and since when.
+/// Whether the replica lets other replicas lead, and since when.
 #[derive(Debug, Default)]
 pub(crate) struct Fitness {
     /// Whether the consensus knows that another replica should lead.
@@ -37,10 +37,10 @@ pub(crate) struct Fitness {
     hand_over_at: Option<Instant>,
 }
 
-/// The steps by which a replica leaves leading to others.
+/// The steps by which a replica lets other replicas lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Yielding {
-    /// What the consensus has to know about this replica, if that has changed.
+    /// Whether the replica is unfit, if that has changed and the consensus has to be informed.
     pub(crate) unfit: Option<bool>,
     /// Whether leadership is to be handed over.
     pub(crate) hands_over: bool,
@@ -57,12 +57,12 @@ impl Fitness {
         self.leaves = true;
     }
 
-    /// Whether the replica was asked to leave leading to others, and does not lead, or has no successor.
+    /// Whether the replica was asked to let other replicas lead, and does not lead, or has no successor.
     pub(crate) fn has_left(&self, state: &State) -> bool {
         self.leaves && (!state.is_elected() || successor(state).is_none())
     }
 
-    /// When something is due that no event reports.
+    /// The time at which the next timer is needed.
     pub(crate) fn deadline(&self) -> Instant {
         let last_resort = match self.alone_since {
             Some((false, since)) if self.yields => since.after(LAST_RESORT),
@@ -75,8 +75,8 @@ impl Fitness {
     ///
     /// - An impaired leader hands over. An impaired follower requests no votes before it is well, or no other replica has led
     ///   for a while.
-    /// - An impaired leader without a successor leads on and serves the records that it can, unless the other replicas may be
-    ///   waiting for the very records that it has lost.
+    /// - An impaired leader without a successor continues to lead and serves the records that it can, unless the other
+    ///   replicas may be waiting for the very records that it has lost.
     /// - A replica whose disk or process hangs is of no use to anyone: it resigns at once.
     /// - A replica whose broker is about to stop hands over, and does not lead again.
     ///
@@ -98,8 +98,11 @@ impl Fitness {
             });
         let leaves = self.leaves && !is_alone;
         let unfit = self.yields || hangs || (leaves && !leads);
-        let is_news = std::mem::replace(&mut self.is_unfit, unfit) != unfit;
-        Yielding { unfit: is_news.then_some(unfit), hands_over: self.hands_over(now, leads && (is_impaired || leaves)) }
+        let has_changed = std::mem::replace(&mut self.is_unfit, unfit) != unfit;
+        Yielding {
+            unfit: has_changed.then_some(unfit),
+            hands_over: self.hands_over(now, leads && (is_impaired || leaves)),
+        }
     }
 
     /// Whether a leader that should not lead tries to hand over now.
@@ -137,13 +140,14 @@ fn lacks_space(state: &State) -> bool {
     state.log.disk_is_full()
 }
 
-/// Whether corrupt records of a leader keep all records from being committed: the other replicas cannot pass them.
+/// Whether corrupt records of a leader keep all records from being committed: the other replicas cannot fetch past
+/// them.
 #[mutation(LeadUncommittable => false)]
 fn blocks_commit(now: Now, leads_since: Instant, state: &State, upkeep: &Upkeep) -> bool {
     upkeep.blocks_commit(now.instant, leads_since, state.high_watermark())
 }
 
-/// An impaired replica leaves leading to the others for a while. Then it leads itself: none of them can.
+/// An impaired replica lets the others lead for a while. Then it leads itself: none of them can.
 #[mutation(NeverLeadCorrupt => true)]
 fn others_may_lead(now: Instant, leaderless_since: Instant) -> bool {
     now < leaderless_since.after(LAST_RESORT)

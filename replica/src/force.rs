@@ -1,10 +1,10 @@
-//! An operator gives up a majority that is lost for good (rule R15). The replica checks the request against what it knows,
-//! and answers when the configuration is durable.
+//! An operator gives up a majority that is lost for good (rule R15). The replica checks the request against its own
+//! state, and answers when the configuration is durable.
 //!
-//! No check can prove that the other replicas are lost: the operator states that. The replica checks two things. No election
-//! may still help, and every reachable replica with records must be among the voters. So two brokers that reach each other
-//! force the same configuration when both are asked, and the one with more of the remaining records leads
-//! (`docs/internals/membership.md`).
+//! No check can prove that the other replicas are lost: the operator states that. The replica checks two things. Enough
+//! time for an ordinary election must have passed, and every reachable replica with records must be among the voters.
+//! So two brokers that reach each other force the same configuration when both are asked, and the one with more of the
+//! remaining records leads (`docs/internals/membership.md`).
 
 use std::collections::BTreeSet;
 
@@ -100,8 +100,8 @@ impl Force {
         out.push(ReplicaEffect::Forced { token, result: Ok(forced) });
     }
 
-    /// Notes since when the partition has no reachable leader. Refuses a request whose configuration cannot become durable any
-    /// more.
+    /// Tracks since when the partition has no reachable leader. Refuses a request whose configuration cannot become
+    /// durable any more.
     pub(crate) fn settle(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
         self.note_leader(now, state);
         if state.lifecycle.phase() != Phase::Running

@@ -31,7 +31,7 @@ pub struct HardState {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The log start offset that was written last.
     pub log_start: Offset,
-    /// Of a witness: the end of the log that it votes for.
+    /// For a witness: the end of the log that it votes for.
     pub witness_end: Option<Offset>,
 }
 
@@ -154,7 +154,8 @@ fn stored(configuration: &raft::Configuration) -> wal::Configuration {
     wal::Configuration { generation, epoch, version, voters: voters.chain(learners).collect() }
 }
 
-/// The record of the write-ahead log for one of the consensus. `None` for a truncation, whose records the log itself makes.
+/// Converts a record of the consensus to a record of the write-ahead log. `None` for a truncation, whose records the
+/// log itself makes.
 pub(crate) fn record(tp: TopicPartition, record: &raft::Record) -> Option<wal::Record> {
     Some(match record {
         raft::Record::Vote { epoch, voted_for } => {
@@ -167,7 +168,7 @@ pub(crate) fn record(tp: TopicPartition, record: &raft::Record) -> Option<wal::R
         }
         raft::Record::Volatile(volatile) => wal::Record::Volatile { tp, volatile: *volatile },
         raft::Record::Recovering(recovering) => wal::Record::Recovering { tp, recovering: *recovering },
-        // A replica with a log is no witness.
+        // A replica with a log is not a witness.
         raft::Record::Truncated { .. } | raft::Record::Reset { .. } | raft::Record::WitnessEnd(_) => return None,
     })
 }

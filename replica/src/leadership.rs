@@ -5,18 +5,19 @@ use millrace_raft::{Event, Refusal, ReplicaKey};
 use crate::state::State;
 use crate::view::Leadership;
 
-/// A change in what the replica publishes about its leader.
+/// A change of the leader that the replica publishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Change {
-    /// Whether the leader or the epoch is another one than before.
-    pub(crate) is_news: bool,
+    /// Whether the leader or the epoch has changed.
+    pub(crate) has_changed: bool,
     /// Whether this replica led before.
     pub(crate) led: bool,
     /// Whether it leads now.
     pub(crate) leads: bool,
 }
 
-/// Publishes who leads. This replica does so when its epoch is durable with everything that its log held when the epoch began.
+/// Publishes the leader. This replica publishes its own leadership only when the epoch and all records before it are
+/// durable.
 pub(crate) fn publish(state: &State) -> Change {
     let (view, raft) = (&state.view, &state.raft);
     let epoch = raft.epoch();
@@ -31,11 +32,11 @@ pub(crate) fn publish(state: &State) -> Change {
     if leads != led {
         tracing::debug!(partition = %state.partition(), epoch, end = state.log.log().log_end(), leads, "leadership changed");
     }
-    Change { is_news: view.changes() != changes, led, leads }
+    Change { has_changed: view.changes() != changes, led, leads }
 }
 
-/// Hands leadership over, or resigns if no replica could take it. The only voter leads until it has stopped. The question is
-/// asked again, since the first replica that joins it may get its vote meanwhile.
+/// Hands leadership over, or resigns if no replica could take it. The only voter leads until it has stopped. The check
+/// is repeated, since a second replica may become a voter meanwhile.
 pub(crate) fn hand_over(state: &State) -> Option<Event> {
     let leads = state.is_elected() && !state.is_alone() && state.log.is_intact();
     let may = leads && state.raft.admission() != Err(Refusal::Transferring);

@@ -6,9 +6,9 @@
 //!                      +--> Failed: a write or flush has failed (durable records are still served)
 //! ```
 //!
-//! While it runs, a replica hosts `millrace_raft`, which decides who leads and which records are committed. The only voter of a
-//! partition elects itself, and commits the records that it holds durably. Where the topic acknowledges from the page cache, it
-//! commits all records that it holds.
+//! While it runs, a replica hosts `millrace_raft`, which decides which replica leads and which records are committed.
+//! The only voter of a partition elects itself, and commits the records that it holds durably. Where the topic
+//! acknowledges from the page cache, it commits all records that it holds.
 //!
 //! # What is inside
 //!
@@ -18,17 +18,17 @@
 //!
 //! | part | holds |
 //! | --- | --- |
-//! | `requests.rs` | requests of clients: produces, deletions, watches, and what each waits for |
+//! | `requests.rs` | requests of clients: produces, deletions, watches, and the events that they wait for |
 //! | `log.rs`, `flush.rs` | the log and everything that writes to it: appends, flushes, truncations, retention, hard state |
 //! | `fetching.rs`, `serving.rs` | a follower's and a leader's side of a fetch |
-//! | `leadership.rs`, `fitness.rs` | publishing who leads; whether another replica should lead |
+//! | `leadership.rs`, `fitness.rs` | publishing the leader; whether another replica should lead |
 //! | `members.rs`, `force.rs` | steps to the intended voters; a configuration that an operator forces |
 //! | `upkeep.rs` | the search for corrupt records, and their repair from other replicas |
 //! | `state.rs`, `lifecycle.rs` | the state that these parts share: consensus, log, published view, phase |
 //! | `witness/` | the core of a witness |
 //!
-//! A part changes its state only by its own methods. A method returns what the consensus has to know, or that the log has
-//! failed; `replica.rs` passes that on.
+//! A part changes its state only by its own methods. A method returns an event for the consensus, or a failure of the
+//! log; `replica.rs` passes that on.
 
 #![forbid(unsafe_code)]
 

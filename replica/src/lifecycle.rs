@@ -14,9 +14,9 @@ pub(crate) enum Phase {
     Failed,
     /// Calls are refused. The log is being flushed.
     Stopping,
-    /// As `Stopping`, and the write-ahead log is told that no record is volatile any more.
+    /// As `Stopping`, and the volatile flag is being cleared in the write-ahead log.
     Closing,
-    /// The end.
+    /// The replica has stopped.
     Stopped,
 }
 
@@ -24,7 +24,7 @@ pub(crate) enum Phase {
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     phase: Phase,
-    /// Whether the replica stops as soon as it is no member any more.
+    /// Whether the replica stops as soon as it is not a member any more.
     retires: bool,
     /// Whether it has stopped, or stops, for that reason.
     is_retired: bool,
@@ -55,12 +55,12 @@ impl Lifecycle {
         self.is_retired
     }
 
-    /// The host says whether its broker is meant to have no replica any more.
+    /// The host reports whether its broker is meant to have no replica any more.
     pub(crate) const fn set_retires(&mut self, retires: bool) {
         self.retires = retires;
     }
 
-    /// Retires the replica if it may go. Returns whether it does now.
+    /// Retires the replica if that is allowed. Returns whether it retires now.
     pub(crate) fn retire(&mut self, raft: &Raft) -> bool {
         let lives = matches!(self.phase, Phase::Running | Phase::Failed);
         let is_over = self.retires && lives && may_go(raft);
@@ -73,7 +73,7 @@ impl Lifecycle {
         self.phase = Phase::Running;
     }
 
-    /// The log takes no more writes. A replica that stops goes on with that.
+    /// The log takes no more writes. A stopping replica continues to stop.
     pub(crate) const fn fail(&mut self) {
         if !self.is_stopping() {
             self.phase = Phase::Failed;
@@ -85,7 +85,7 @@ impl Lifecycle {
         self.phase = Phase::Stopping;
     }
 
-    /// The log is flushed. Returns whether the write-ahead log has not been told yet that no record is volatile.
+    /// The log is flushed. Returns whether the volatile flag still has to be cleared in the write-ahead log.
     pub(crate) fn close(&mut self) -> bool {
         std::mem::replace(&mut self.phase, Phase::Closing) == Phase::Stopping
     }

@@ -3,7 +3,7 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `writes.rs` | writes to the write-ahead log that are not durable yet, and what each is for |
+//! | `writes.rs` | writes to the write-ahead log that are not durable yet, and their purposes |
 //! | `truncation.rs` | a truncation and its steps |
 //! | `recovery.rs` | the results of opening the log, and the repair of a corrupt end |
 //! | `retention.rs` | the log start offset, and when old records are deleted |
@@ -97,9 +97,9 @@ impl LogWriter {
 
     /// Publishes the high watermark of the consensus.
     pub(crate) fn set_high_watermark(&self, high_watermark: Offset) {
-        // It falls only when a truncation removes records that were never committed, and readers have not seen those from a
-        // leader. Until then the log still has them, and none may be read. A log that begins again above its end takes its
-        // high watermark along.
+        // The high watermark falls only when a truncation removes records that were never committed, and readers have
+        // not seen those from a leader. Until then the log still has them, and none may be read. A reset to above the
+        // log's end raises the high watermark too.
         let known = self.high_watermark();
         let to = if self.is_truncating() { high_watermark.min(known) } else { high_watermark.max(known) };
         self.view.log.set_high_watermark(to.min(self.log.log_end()));
@@ -149,7 +149,7 @@ impl LogWriter {
         }
     }
 
-    /// Has space allocated ahead of the next appends, if there is too little.
+    /// Requests an allocation of space ahead of the next appends, if there is too little.
     pub(crate) fn allocate_ahead(&mut self, out: &mut Vec<ReplicaEffect>) {
         out.extend(self.log.prepare().map(ReplicaEffect::Prepare));
     }
@@ -205,7 +205,7 @@ impl LogWriter {
         if self.log.is_poisoned() { Err(LogFailed) } else { Ok(()) }
     }
 
-    /// A write or flush failed. No record counts as written that may be lost, so the log is never written again
+    /// A write or flush failed. A record that may be lost must not count as written, so the log is never written again
     /// (consensus rules, 2.2).
     pub(crate) fn fail(&mut self, why: &DiskError) -> LogFailed {
         tracing::error!(partition = %self.log.partition(), error = %why, "a write or flush failed");
@@ -224,7 +224,7 @@ impl LogWriter {
         self.log.clean_stop()
     }
 
-    /// When something is due that no event reports.
+    /// The time at which the next timer is needed.
     pub(crate) fn deadline(&self) -> Instant {
         self.retention.deadline().min(self.health.deadline()).min(self.flushing.deadline(&self.log))
     }

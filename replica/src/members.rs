@@ -89,7 +89,7 @@ impl Members {
             return None;
         }
         if step == Step::Wait || state.raft.change_blocked().is_some() {
-            // A message usually brings what the step waits for. The timer is for the rest.
+            // A message usually unblocks the step. The timer covers the other cases.
             if self.retry_at <= now.instant || self.retry_at == Instant::NEVER {
                 self.retry_at = now.instant.after(RETRY);
             }
@@ -133,16 +133,16 @@ impl Members {
         }
         let mut leaving: Vec<Voter> =
             members.voters.iter().filter(|voter| !self.target.voters.contains(voter)).copied().collect();
-        // A replaced directory never comes back. It goes before one that is only unreachable.
+        // A replaced directory never comes back. It is removed before a voter that is only unreachable.
         leaving.sort_by_key(|voter| !self.is_replaced(voter));
         if let Some(key) = ready_learner(known) {
             return Step::Take(self.promote(key, &leaving, known));
         }
         let leaving_data = || leaving.iter().copied().filter(|voter| voter.role == VoterRole::Data);
         if members.data_voters().count() > self.data().count() && leaving_data().next().is_some() {
-            // A single replica with a witness needs both of them, and the witness may remember more than the replica has left
-            // after a loss of power. So the witness goes before the last but one replica. If that replica is unreachable, it goes
-            // first all the same: the remaining two would be no majority.
+            // A single replica with a witness needs both of them, and the witness may remember more than the replica
+            // has left after a loss of power. So the witness is removed before the last but one replica. If that
+            // replica is unreachable, it is removed first all the same: the remaining two would be no majority.
             let witness = leaving.iter().find(|voter| voter.role == VoterRole::Witness);
             let last_two = members.data_voters().count() == 2 && members.data_voters().all(is_reachable);
             return match witness.filter(|_| last_two) {
@@ -168,7 +168,7 @@ impl Members {
         if leaving.is_empty() { Step::None } else { self.remove_one(leaving, known) }
     }
 
-    /// A learner that is no voter of the target goes first.
+    /// A learner that is not a voter of the target is removed first.
     #[mutation(KeepStrayLearner => None)]
     fn stray_learner(&self, members: &Configuration) -> Option<ReplicaKey> {
         let is_meant = |learner: &ReplicaKey| self.data().any(|voter| voter.key == *learner);
@@ -192,9 +192,10 @@ impl Members {
         self.data().any(|next| next.key.broker == voter.key.broker)
     }
 
-    /// The step by which a learner that has caught up becomes a voter. A replaced directory goes before that: it would only be
-    /// missing among one more voter. A voter that is only unreachable may come back with all records. It stays until another one
-    /// has its vote, since two voters that are left may not lose a disk.
+    /// The step by which a learner that has caught up becomes a voter. A replaced directory is removed before that: it
+    /// never votes again, and would only count towards the size of the majority. A voter that is only unreachable may
+    /// come back with all records. It stays until another one has its vote, since two remaining voters could not
+    /// survive the loss of a disk.
     fn promote(&self, key: ReplicaKey, leaving: &[Voter], known: &Known<'_>) -> Change {
         match self.goes_before(key, leaving, known) {
             Some(voter) => Change::RemoveVoter(voter.key),
@@ -213,8 +214,8 @@ impl Members {
         own.or_else(|| leaving.iter().find(is_lost).filter(|_| is_whole)).copied()
     }
 
-    /// The step by which one of these loses its vote: an unreachable one first, the leader last and by handing over to one that
-    /// stays.
+    /// The step that removes one of these voters: an unreachable one first, the leader last. The leader hands over to a
+    /// voter that stays.
     fn remove_one(&self, leaving: Vec<Voter>, known: &Known<'_>) -> Step {
         let (unreachable, reachable): (Vec<Voter>, Vec<Voter>) =
             leaving.into_iter().partition(|voter| !(known.is_reachable)(voter.key));

@@ -8,27 +8,27 @@ pub enum Mutation {
     CommitBeforeFlush,
     /// The epoch is published before it is durable.
     LeadBeforeDurable,
-    /// Records are acknowledged from the page cache before the write-ahead log says so.
+    /// Records are acknowledged from the page cache before the volatile flag is durable.
     CommitBeforeVolatile,
     /// A failed flush counts as done.
     TrustFailedFlush,
     /// A duplicate is acknowledged although the batch that it repeats is not committed.
     AcknowledgeDuplicateAtOnce,
-    /// A log is truncated to its corruption before the write-ahead log says that the replica recovers.
+    /// A log is truncated to its corruption before the write-ahead log records that the replica is recovering.
     TruncateBeforeRecovering,
     /// Sealed records are sent to a follower as they are read, whatever their checksums.
     ServeUnchecked,
-    /// A leader with a corrupt log leads on, and a follower with one requests votes.
+    /// A leader with a corrupt log continues to lead, and a follower with one requests votes.
     LeadCorrupt,
     /// A replica with a corrupt log never requests votes, even if no other replica leads.
     NeverLeadCorrupt,
     /// A disk that hangs is not noticed.
     NeverStalled,
-    /// A leader with a full disk leads on.
+    /// A leader with a full disk continues to lead.
     LeadFull,
     /// A follower with a full disk fetches again and again.
     NoPause,
-    /// A leader leads on although its lost records keep all others from being committed.
+    /// A leader continues to lead although its lost records keep all others from being committed.
     LeadUncommittable,
     /// Corruption that a truncation of its segment has left in the log is forgotten.
     ForgetCorruptionAtTruncation,
@@ -48,7 +48,7 @@ pub enum Mutation {
     ForgetWitnessEnd,
     /// A witness sends messages before its hard state is durable.
     WitnessBeforeDurable,
-    /// A witness takes a failed write for done.
+    /// A witness treats a failed write as successful.
     WitnessTrustsFailedWrite,
     /// A witness stops before its hard state is durable.
     WitnessStopsAtOnce,

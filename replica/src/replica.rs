@@ -29,7 +29,7 @@ use crate::upkeep::Upkeep;
 use crate::view::PartitionView;
 use crate::{HardState, ReplicaEffect, ReplicaEvent, Room, consensus};
 
-/// The ingredients of a replica.
+/// The arguments for creating a replica.
 #[derive(Debug)]
 pub struct ReplicaParts {
     /// The partition.
@@ -103,7 +103,7 @@ impl Replica {
         }
     }
 
-    /// The published side; the host puts it into the directory before it delivers [`ReplicaEvent::Start`].
+    /// The published view; the host puts it into the directory before it delivers [`ReplicaEvent::Start`].
     #[must_use]
     pub fn view(&self) -> Arc<PartitionView> {
         Arc::clone(&self.state.view)
@@ -121,22 +121,22 @@ impl Replica {
         &self.state.raft
     }
 
-    /// Whether the replica has stopped, or stops, since its broker is meant to have none and it is no member any more. Its data may
-    /// be removed, and [`HardState::of_retired`] is kept.
+    /// Whether the replica has stopped, or stops, since its broker is meant to have none and it is not a member any
+    /// more. Its data may be removed, and [`HardState::of_retired`] is kept.
     #[must_use]
     pub const fn is_retired(&self) -> bool {
         self.state.lifecycle.is_retired()
     }
 
-    /// Whether all records of the log are durable. If not, the replica has failed, or has never flushed what opening the log
-    /// found. Then a host that stops leaves no clean marker behind.
+    /// Whether all records of the log are durable. If not, the replica has failed, or has never flushed the records
+    /// that recovery found. Then a host that stops leaves no clean marker behind.
     #[must_use]
     pub fn is_flushed(&self) -> bool {
         let log = self.state.log.log();
         log.flushed_offset() >= log.log_end()
     }
 
-    /// Whether the replica was asked to leave leading to others, and does not lead, or has no successor.
+    /// Whether the replica was asked to let other replicas lead, and does not lead, or has no successor.
     #[must_use]
     pub fn has_handed_over(&self) -> bool {
         self.fitness.has_left(&self.state)

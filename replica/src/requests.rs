@@ -3,7 +3,7 @@
 //! | request | waits for | file |
 //! | --- | --- | --- |
 //! | produce with acks=all | the high watermark | `purgatory.rs` |
-//! | produce with acks=1 | this replica alone, as durable as the topic asks | `purgatory.rs` |
+//! | produce with acks=1 | this replica alone, as durable as the topic requires | `purgatory.rs` |
 //! | deletion of records | the deletion at every in-sync replica: else another leader would bring the records back | `deletions.rs` |
 //! | watch | the high watermark, or another leader | `watchers.rs` |
 //! | a write before this replica leads | the outcome of the election | `early.rs` |
@@ -31,15 +31,15 @@ use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::state::State;
 
-/// How long a request waits for this replica's own disk, whatever its time-out: that bounds the wait for other replicas. An
-/// earlier answer would have the client send again what the log already has.
+/// How long a request waits for this replica's own disk, regardless of its time-out, which bounds only the wait for
+/// other replicas. An earlier answer would make the client resend records that the log already has.
 const FLUSH_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The consequence of a request for the replica.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Next {
-    /// There is none.
+    /// No further action.
     Nothing,
     /// Records were appended: the consensus has to know.
     Appended,
@@ -103,8 +103,8 @@ impl Requests {
         Next::Nothing
     }
 
-    /// Appends a batch. For acks=all the answer waits for the high watermark, for acks=1 for this replica itself, as durable
-    /// as the topic asks.
+    /// Appends a batch. For acks=all the answer waits for the high watermark, for acks=1 for this replica itself, as
+    /// durable as the topic requires.
     fn produce(
         &mut self,
         now: Now,
@@ -163,8 +163,8 @@ impl Requests {
         self.watchers.cancel(from);
     }
 
-    /// Has a write wait until it is known who leads. A client that is refused before could not be told where to go, and would
-    /// ask again at once.
+    /// Holds a write until the leader is known. An earlier refusal could not name the leader, and the client would
+    /// retry at once.
     fn keep_early(&mut self, now: Now, from: ReplyTo, op: PartitionOp, out: &mut Vec<ReplicaEffect>) {
         if let Err(from) = self.early.push(from, op, now.instant.after(FLUSH_PATIENCE)) {
             refuse(out, from, ErrorCode::NotLeaderOrFollower);
@@ -243,7 +243,7 @@ impl Requests {
         }
     }
 
-    /// The replica stops. Requests whose records are appended wait on.
+    /// The replica stops. Requests whose records are appended continue to wait.
     pub(crate) fn stop(&mut self, out: &mut Vec<ReplicaEffect>) {
         self.refuse_early(out);
         for from in self.watchers.take() {

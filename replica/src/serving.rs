@@ -5,8 +5,8 @@
 //! - Its records are not in memory. A storage thread reads them in first, as for consumers.
 //! - Much is queued for the follower's broker, see [`Room`]. Followers that are not in sync wait first.
 //!
-//! Meanwhile the response stays true, unless the leader enters another epoch. Its records may be others there, so the response
-//! is dropped as if it was lost.
+//! Meanwhile the response stays valid, unless the leader enters another epoch. Its records may differ in that epoch, so
+//! the response is dropped as if it was lost.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,10 +32,10 @@ pub(crate) struct Serving {
     /// Bytes of records in one response (`replica.fetch.max.bytes`); one batch may be larger.
     max_bytes: usize,
     room: Arc<Room>,
-    /// For records that are being read into memory, by token.
+    /// Responses that wait for records that are being read into memory, by token.
     warming: BTreeMap<u64, Response>,
     last_token: u64,
-    /// For room, each until the next check.
+    /// Responses that wait for room in the queue, each until the next check.
     crowded: BTreeMap<ReplicaKey, (Instant, Response)>,
 }
 

@@ -1,4 +1,4 @@
-//! What the settings of a topic and of its broker mean for a partition's log and its replication.
+//! Derives the settings of a partition's log and replication from those of its topic and broker.
 
 use std::time::Duration;
 
@@ -44,21 +44,21 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
     }
 }
 
-/// What a topic and its broker say about the replication of a partition.
+/// The replication settings of a partition, from its topic and its broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replication {
     /// Replicas that must hold a record that is acknowledged to acks=all (`min.insync.replicas`), at least 1.
     pub min_in_sync: usize,
-    /// Which further ones it waits for (`ack.policy`).
+    /// The further replicas that an acknowledgement waits for (`ack.policy`).
     pub ack_policy: AckPolicy,
-    /// What is done when too many may have lost what they acknowledged (`unclean.recovery.strategy`).
+    /// How a leader is elected when too many voters may have lost acknowledged records (`unclean.recovery.strategy`).
     pub unclean_recovery: UncleanRecovery,
     /// How long an in-sync replica may be behind (`replica.lag.time.max.ms`).
     pub lag_max: Duration,
 }
 
 impl Default for Replication {
-    /// What holds where nothing is set.
+    /// The default settings.
     fn default() -> Self {
         let millrace_raft::Settings { min_in_sync, ack_policy, unclean_recovery, lag_max, .. } =
             millrace_raft::Settings::default();
@@ -67,7 +67,7 @@ impl Default for Replication {
 }
 
 impl Replication {
-    /// Of a topic's partitions on the broker that holds `image`.
+    /// The settings of a topic's partitions on the broker that holds `image`.
     #[must_use]
     pub fn of(topic: &TopicSettings, image: &Image) -> Self {
         Self {

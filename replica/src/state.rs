@@ -1,4 +1,4 @@
-//! The state that all parts of a replica share. Each field is a type of its own, which alone changes what it holds.
+//! The state that all parts of a replica share. Each field is a separate type, and only its own methods change it.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub(crate) struct State {
     pub(crate) raft: Raft,
     pub(crate) log: LogWriter,
     pub(crate) lifecycle: Lifecycle,
-    /// The published side. Each part publishes what it decides.
+    /// The view that other threads read. Each part publishes its own values there.
     pub(crate) view: Arc<PartitionView>,
 }
 

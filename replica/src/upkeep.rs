@@ -24,7 +24,7 @@ use crate::ReplicaEffect;
 use crate::log::LogFailed;
 use crate::state::State;
 
-/// Most repairs that wait at the same time. The scrub finds later what is beyond.
+/// Most repairs that wait at the same time. The scrub finds further corruption again later.
 const MAX_REPAIRS: usize = 64;
 
 /// The upkeep of one replica.
@@ -73,13 +73,13 @@ impl Upkeep {
         !self.repairs.is_empty()
     }
 
-    /// Whether corrupt records have stayed uncommitted for a while in which this replica has led, since `led`. It may be the
-    /// only one that has them: then the other replicas cannot pass them, and no record can be committed.
+    /// Whether corrupt records have stayed uncommitted for a while in which this replica has led, since `led`. It may
+    /// be the only one that has them: then the other replicas cannot fetch past them, and no record can be committed.
     pub(crate) fn blocks_commit(&self, now: Instant, led: Instant, high_watermark: Offset) -> bool {
         self.repairs.iter().any(|repair| repair.stays_uncommitted(now, led, high_watermark))
     }
 
-    /// When something is due that no event reports.
+    /// The time at which the next timer is needed.
     pub(crate) fn deadline(&self) -> Instant {
         match self.repairs.front() {
             _ if self.is_busy => Instant::NEVER,

@@ -1,4 +1,4 @@
-//! The published side of a replica: other threads of its broker read it without a message to the replica.
+//! The published view of a replica: other threads of its broker read it without a message to the replica.
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -25,7 +25,7 @@ impl Generation {
     }
 }
 
-/// The published side of one replica: its readers never enter the replica's mailbox.
+/// The published view of one replica: its readers never enter the replica's mailbox.
 #[derive(Debug)]
 pub struct PartitionView {
     /// The partition.
@@ -37,14 +37,15 @@ pub struct PartitionView {
     /// Whether a leader reports its latest offset: every offset that an earlier leader may have reported is committed here
     /// (KIP-207).
     tells_latest: AtomicBool,
-    /// Of a leader: how many replicas are in sync, itself included.
+    /// For a leader: how many replicas are in sync, itself included.
     in_sync: AtomicUsize,
     /// The brokers of these replicas. Of a replica that does not lead: of those that were in sync when it last led; empty if it
     /// never has.
     in_sync_brokers: ArcSwap<Arc<[BrokerId]>>,
     /// The last epoch that the replica led; 0 for none.
     led_epoch: AtomicI32,
-    /// Of a leader: every other replica is known to hold the records below this offset; `i64::MAX` if none has reported.
+    /// For a leader: every other replica is known to hold the records below this offset; `i64::MAX` if none has
+    /// reported.
     held_by_all: AtomicI64,
     /// Grows with each change of the leader or of the in-sync replicas.
     changes: AtomicU64,
@@ -56,7 +57,7 @@ pub struct PartitionView {
     corrupt: AtomicBool,
     /// See [`Self::is_hung`].
     hung: AtomicBool,
-    /// Whether appends are refused for want of space.
+    /// Whether appends are refused for lack of space.
     full: AtomicBool,
 }
 
@@ -102,8 +103,8 @@ impl PartitionView {
         self.leadership().epoch
     }
 
-    /// A number that grows with each change of the leader or of the in-sync replicas. Hosts compare it to know when there is
-    /// news for the table of leaders.
+    /// A number that grows with each change of the leader or of the in-sync replicas. Hosts compare it to know when to
+    /// update the table of leaders.
     #[must_use]
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
@@ -173,8 +174,8 @@ impl PartitionView {
         self.led_epoch.load(Ordering::Acquire)
     }
 
-    /// Has each change of the leader or of the in-sync replicas counted in `generation`, the number of the directory in which the
-    /// view is published. If two directories publish one view, the first counts. Only tests have two.
+    /// Counts each later change of the leader or of the in-sync replicas in `generation`, the number of the directory
+    /// in which the view is published. If two directories publish one view, the first counts. Only tests have two.
     pub fn count_changes_in(&self, generation: &Generation) {
         let _published_before = self.generation.set(generation.clone());
     }

@@ -127,16 +127,16 @@ pub(crate) struct Summary {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum SidecarError {
     /// The file is shorter than its counts require.
-    #[error("the index sidecar is cut short")]
+    #[error("the index sidecar is truncated")]
     Short,
     /// The file is no sidecar.
-    #[error("the index sidecar has another magic")]
+    #[error("the index sidecar has a wrong magic number")]
     Magic,
     /// The format is unknown to this version.
-    #[error("the index sidecar has format version {0}, known is {FORMAT_VERSION}")]
+    #[error("the index sidecar has format version {0}, but this release reads version {FORMAT_VERSION}")]
     Version(u16),
     /// A checksum does not match.
-    #[error("a checksum of the index sidecar does not hold")]
+    #[error("a checksum of the index sidecar does not match")]
     Crc,
     /// The entries are out of order.
     #[error("the entries of the index sidecar are out of order")]

@@ -96,7 +96,7 @@ fn a_start_treats_unreadable_pages_as_corruption() {
     (0..2).for_each(|_| sim.inject(Fault::new(Operation::Warm, 1).on("00000000000000000014.log")));
     let (log, recovery) = open(&disk, &known);
     let corruption = recovery.corruption.expect("the last segment cannot be read");
-    assert!(corruption.offset == 14 && corruption.to_string().contains("does not deliver"), "{corruption}");
+    assert!(corruption.offset == 14 && corruption.to_string().contains("disk cannot read"), "{corruption}");
     assert_eq!(log.log_end(), 14);
 }
 

@@ -1,4 +1,4 @@
-//! Whether the disk takes what the replica writes: it may hang, or be full.
+//! The health of the replica's disk: whether it hangs or is full.
 //!
 //! A disk that hangs reports nothing: a flush or write just does not end (`docs/internals/broker.md`). A full disk refuses every append and
 //! leaves the log unchanged; votes and other hard state still find the space that the write-ahead log keeps.
@@ -13,8 +13,8 @@ use super::LogWriter;
 
 /// How long a flush or write may be under way before the disk counts as hanging.
 pub(crate) const STALL: Duration = Duration::from_secs(3);
-/// How long appends are refused for want of space before the disk counts as full. It counts as full for as long after the
-/// last refusal, if an append has succeeded since.
+/// How long appends are refused for lack of space before the disk counts as full. It counts as full for as long after
+/// the last refusal, if an append has succeeded since.
 const FULL: Duration = Duration::from_secs(2);
 /// The first pause of a follower that could not append. Each further one in a row is twice as long.
 const REFETCH: Duration = Duration::from_millis(200);
@@ -36,7 +36,7 @@ pub(super) struct DiskHealth {
 #[derive(Debug, Default)]
 struct Awaited(Option<(u64, Instant)>);
 
-/// Appends that were refused for want of space.
+/// Appends that were refused for lack of space.
 #[derive(Debug, Clone, Copy)]
 struct NoSpace {
     /// The first refusal.
@@ -50,7 +50,7 @@ struct NoSpace {
 }
 
 impl Awaited {
-    /// Notes the work under way. If it is not the same as before, the disk has made progress.
+    /// Records the work under way. If it is not the same as before, the disk has made progress.
     fn note(&mut self, now: Instant, number: Option<u64>) {
         if self.0.map(|(known, _)| known) != number {
             self.0 = number.map(|number| (number, now));
@@ -71,7 +71,7 @@ impl DiskHealth {
         }
     }
 
-    /// An append was refused for want of space. Returns whether it is the first.
+    /// An append was refused for lack of space. Returns whether it is the first.
     fn refused(&mut self, now: Instant) -> bool {
         let is_first = self.no_space.is_none();
         let no_space = self.no_space.get_or_insert(NoSpace { since: now, last: now, took: false, lasts: false });
@@ -125,8 +125,8 @@ impl LogWriter {
         self.health.is_full()
     }
 
-    /// Notes whether the disk makes progress. A flush counts only where acknowledgements wait for it: where the topic allows
-    /// them from the page cache, a flush may take long.
+    /// Tracks whether the disk makes progress. A flush counts only where acknowledgements wait for it: where the topic
+    /// allows them from the page cache, a flush may take long.
     pub(crate) fn watch_disk(&mut self, now: Now) {
         let (now, partition) = (now.instant, self.log.partition());
         let flush = self.flushing.running().filter(|_| self.log.config().flush_messages <= 1);

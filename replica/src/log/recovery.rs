@@ -1,10 +1,10 @@
 //! The results of opening the log, and the repair of a corrupt end: the log is truncated to the corruption, and the rest is
 //! fetched again from other replicas.
 //!
-//! The lost records were acknowledged, and their acknowledgements may be what commits them. So the write-ahead log says that
-//! the replica recovers before the log is truncated (rule R11). Otherwise a crash in between would leave a log that looks as
-//! if it had never held more. This start is another incarnation than the one that gave the acknowledgements, so no leader
-//! counts them any more (rule R12).
+//! The lost records were acknowledged, and their acknowledgements may be part of the majority that committed them. So
+//! the write-ahead log records that the replica is recovering before the log is truncated (rule R11). Otherwise a crash
+//! in between would leave a log that looks as if it had never held more. This start is another incarnation than the one
+//! that gave the acknowledgements, so no leader counts them any more (rule R12).
 
 use std::ops::Range;
 
@@ -29,7 +29,7 @@ pub(super) struct Lost {
 }
 
 impl LogWriter {
-    /// Returns the results of opening the log, and logs what is unusual among them.
+    /// Returns the results of opening the log, and logs the unusual ones.
     pub(crate) fn start(&mut self, now: Now) -> Recovery {
         let recovery = self.recovery.take().unwrap_or_default();
         let partition = self.log.partition();
@@ -54,8 +54,9 @@ impl LogWriter {
         }
     }
 
-    /// Writes the epochs of the log to the write-ahead log, which may have lost one that records have shown. When those
-    /// records are deleted, a leader must still know which epoch came before its first record (duty 9).
+    /// Writes the epochs of the log to the write-ahead log, which may have lost an epoch that recovery found in the
+    /// records. When those records are deleted, a leader must still know which epoch came before its first record (duty
+    /// 9).
     fn write_missing_epochs(&mut self, out: &mut Vec<ReplicaEffect>) {
         if !self.lacks_epochs {
             return;
@@ -76,8 +77,8 @@ impl LogWriter {
         self.view.log.set_high_watermark(self.log.log_end());
     }
 
-    /// Writes down that the replica recovers and where its log is truncated. The truncation follows when that is durable.
-    /// `epoch` is the one that the replica is in.
+    /// Records that the replica is recovering and where its log is truncated. The truncation follows when that is
+    /// durable. `epoch` is the one that the replica is in.
     pub(crate) fn plan_truncation_to_corruption(
         &mut self,
         corruption: &Corruption,
@@ -104,14 +105,15 @@ impl LogWriter {
         self.write(records, Purpose::TruncateToCorruption, out);
     }
 
-    /// The note of the truncation becomes durable together with the one that the replica recovers.
+    /// The WAL record of the truncation becomes durable together with the recovering flag.
     #[mutation(TruncateBeforeRecovering => truncation.records.clone())]
     fn records_before(&self, truncation: &Truncation) -> Vec<wal::Record> {
         let recovering = wal::Record::Recovering { tp: self.log.partition(), recovering: true };
         std::iter::once(recovering).chain(truncation.records.iter().cloned()).collect()
     }
 
-    /// Both notes are durable: truncates the log. The consensus is the first to write down that this is done (rule R8).
+    /// Both WAL records are durable: truncates the log. The consensus is the first to record that this is done (rule
+    /// R8).
     pub(crate) fn truncate_to_corruption(&mut self) -> Result<(), LogFailed> {
         let Some(truncation) = self.truncating.take_planned() else {
             debug_assert!(false, "the truncation was planned");
@@ -127,7 +129,8 @@ impl LogWriter {
         }
     }
 
-    /// The replica has fetched again what this start or an earlier one had lost, as far as any replica had it.
+    /// The replica has fetched again the records that this start or an earlier one had lost, as far as any replica had
+    /// them.
     pub(crate) fn recovered(&mut self) {
         let (partition, end) = (self.log.partition(), self.log.log_end());
         let Some(Lost { range, epoch, kept }) = self.lost.take() else {

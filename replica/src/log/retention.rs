@@ -19,7 +19,7 @@ pub(super) struct Retention {
     interval: Duration,
     /// The next check of any kind.
     next_check: Instant,
-    /// The next check of retention: at its interval, whatever else there is to check.
+    /// The next check of retention: at its interval, independent of the other checks.
     next_retention: Instant,
 }
 
@@ -89,8 +89,8 @@ impl LogWriter {
         Ok((start, token))
     }
 
-    /// The log start offset `start` is durable. Returns the one of the log, for the consensus, unless the log keeps its own:
-    /// during a truncation, which is followed by this, and after one to below `start`.
+    /// The log start offset `start` is durable: raises the log's start, and returns it for the consensus. Returns
+    /// `None` during a truncation, which defers this step, and after a truncation to below `start`.
     pub(crate) fn raise_start(&mut self, now: Now, start: Offset) -> Option<Offset> {
         if self.truncating.is_running() {
             self.truncating.raise_start_later(start);

@@ -1,4 +1,4 @@
-//! Truncations of a follower's log. A truncation is written down, carried out, and written down as done; only then the next
+//! Truncations of a follower's log. A truncation is recorded, carried out, and recorded as done; only then the next
 //! record is appended (duty 5 of a host of `millrace_raft`, rule T1).
 
 use millrace_raft::{EpochStart, Record};
@@ -14,21 +14,21 @@ use crate::ReplicaEffect;
 #[derive(Debug, Default)]
 pub(super) struct Truncating {
     step: Step,
-    /// A log start offset that is durable, and is raised to when the segments are truncated.
+    /// A durable log start offset that is applied after the segments are truncated.
     start_after: Option<Offset>,
 }
 
 /// The steps of a truncation.
 #[derive(Debug, Default)]
 enum Step {
-    /// There is none.
+    /// No truncation is under way.
     #[default]
     None,
-    /// Its note is being written.
+    /// The WAL record of the truncation is being written.
     Planned(Truncation),
     /// A storage thread truncates the log.
     Running,
-    /// The log is truncated, and the note of that is being written.
+    /// The log is truncated, and the WAL record of the completion is being written.
     Done,
 }
 
@@ -42,7 +42,7 @@ impl Truncating {
         self.step = Step::Planned(truncation);
     }
 
-    /// Takes the truncation whose note is durable.
+    /// Takes the truncation whose WAL record is durable.
     pub(super) fn take_planned(&mut self) -> Option<Truncation> {
         match std::mem::take(&mut self.step) {
             Step::Planned(truncation) => Some(truncation),
@@ -53,7 +53,7 @@ impl Truncating {
         }
     }
 
-    /// The note that the truncation is done is durable.
+    /// The WAL record that completes the truncation is durable.
     pub(super) fn end(&mut self) {
         self.step = Step::None;
     }
@@ -79,7 +79,7 @@ impl LogWriter {
                 self.log.truncate_to_epoch(*to, *epoch)
             }
             Record::Reset { start, below } => {
-                tracing::warn!(%partition, start, end, "the leader has deleted missing records: the log begins again");
+                tracing::warn!(%partition, start, end, "the leader has deleted missing records: the log is reset");
                 self.log.reset_to(*start, below.map(|EpochStart { epoch, start }| (epoch, start)))
             }
             _ => return Ok(Vec::new()),
@@ -94,7 +94,7 @@ impl LogWriter {
         }
     }
 
-    /// The plan is durable: has the log truncated.
+    /// The plan is durable: starts the truncation.
     pub(crate) fn truncate(&mut self, out: &mut Vec<ReplicaEffect>) {
         let Some(truncation) = self.truncating.take_planned() else {
             debug_assert!(self.log.is_poisoned(), "a truncation is written down first");
@@ -104,8 +104,8 @@ impl LogWriter {
         out.push(ReplicaEffect::Truncate(self.log.begin_truncation(truncation)));
     }
 
-    /// The log is truncated, or could not be. The note that it is done becomes durable before the next append. Returns the
-    /// log start offset that has waited for this.
+    /// The log is truncated, or could not be. The WAL record of the completion becomes durable before the next append.
+    /// Returns the log start offset that has waited for this.
     pub(crate) fn truncated(
         &mut self,
         now: Now,

@@ -20,9 +20,9 @@ pub(super) enum Purpose {
         /// Whether the start of an epoch is among the records.
         has_epochs: bool,
     },
-    /// The note that a truncation is done. The log ends at `end`.
+    /// The record that completes a truncation. The log ends at `end`.
     Truncated { end: Offset },
-    /// The note of a truncation to corruption, and that the replica recovers.
+    /// The record of a truncation at corrupt data, and the recovering flag.
     TruncateToCorruption,
     /// The epochs of the log that the write-ahead log lacked.
     Epochs,
@@ -30,12 +30,12 @@ pub(super) enum Purpose {
     LogStart { start: Offset },
 }
 
-/// Records that are durable now, as far as something waits for them.
+/// The kind of a write that has become durable.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Written {
-    /// Those of the consensus with this token.
+    /// Records of the consensus with this token.
     Consensus { token: u64 },
-    /// The note that a truncation is done: appends go on from `end`.
+    /// The record that completes a truncation: appends go on from `end`.
     Truncated { end: Offset },
     /// The log may be truncated to its corruption.
     TruncateToCorruption,
@@ -94,9 +94,9 @@ impl LogWriter {
         self.writes.write(records, purpose, false, out)
     }
 
-    /// Writes records of the consensus. The note of a truncation waits for the flush that is under way, so that no flushed
-    /// offset above the truncation is written behind it. `is_starting` is whether the records are those of the start: then
-    /// the recovery has truncated the log already.
+    /// Writes records of the consensus. The WAL record of a truncation waits for the flush that is under way, so that
+    /// no flushed offset above the truncation is written behind it. `is_starting` is whether the records are those of
+    /// the start: then the recovery has truncated the log already.
     pub(crate) fn write_hard_state(
         &mut self,
         token: u64,

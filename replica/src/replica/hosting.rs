@@ -13,7 +13,7 @@ use crate::ReplicaEffect;
 use crate::lifecycle::Phase;
 use crate::serving::{self, Response};
 
-/// Hard state counts when it is durable, whatever it is.
+/// Hard state of any kind counts only when it is durable.
 #[mutation(LeadBeforeDurable => true)]
 #[mutation(CommitBeforeVolatile => matches!(_records, [Record::Volatile(true)]))]
 fn counts_at_once(_records: &[Record]) -> bool {

@@ -28,7 +28,7 @@ impl Replica {
         self.requests.advance(&self.state, out);
         self.requests.expire(now, out);
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
-            // Followers delete only what their leader has deleted.
+            // Followers delete only the records that their leader has deleted.
             let deletable = self.state.raft.latest().filter(|_| self.state.leads());
             self.state.log.delete_old(now, deletable, out);
         }
@@ -47,7 +47,7 @@ impl Replica {
         self.schedule(now, out);
     }
 
-    /// Does what has waited for a moment that is over.
+    /// Handles the deadlines that have passed.
     fn tick(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.is_running() && self.fetching.take_due(now) {
             self.deliver(now, Event::Refetch, out);
@@ -58,7 +58,7 @@ impl Replica {
         }
     }
 
-    /// Looks after corrupt records, and leaves leading to another replica while this one is unfit.
+    /// Looks after corrupt records, and lets another replica lead while this one is unfit.
     fn keep_up(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let is_open = !self.state.log.is_truncating() && self.state.log.check_writable().is_ok();
         if self.state.lifecycle.phase() != Phase::Running || !is_open {
@@ -76,10 +76,10 @@ impl Replica {
         self.upkeep.settle(now, &mut self.state, out);
     }
 
-    /// Publishes who leads, and answers the requests that this concerns.
+    /// Publishes the leader, and answers the requests that this concerns.
     fn publish_leadership(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let change = leadership::publish(&self.state);
-        if change.is_news {
+        if change.has_changed {
             self.requests.leader_changed(out);
         }
         if change.leads && self.state.raft.admission() != Err(Refusal::Transferring) {

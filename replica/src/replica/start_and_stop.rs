@@ -11,8 +11,8 @@ use crate::view::Leadership;
 use crate::{ReplicaEffect, leadership};
 
 impl Replica {
-    /// Takes part in the consensus, which writes down first how the recovery has changed the log. If the log is corrupt, it is
-    /// truncated before, or only read where no other replica could have the lost records.
+    /// Starts the consensus, which first records how recovery has changed the log. A corrupt log is truncated before
+    /// that. If no other replica could have the lost records, the log is read-only instead.
     pub(super) fn start(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.phase() != Phase::Opened {
             return;
@@ -65,7 +65,7 @@ impl Replica {
         }
         self.state.lifecycle.fail();
         if !self.state.is_alone() {
-            // Another replica leads on.
+            // Another replica takes over as the leader.
             let epoch = self.state.raft.epoch();
             self.state.view.set_leadership(Leadership { epoch, leader: None, is_own: false });
         }
@@ -82,7 +82,7 @@ impl Replica {
         self.hand_over(now, out);
     }
 
-    /// Stops for good if the broker is meant to have no replica, and this one is no member any more.
+    /// Stops for good if the broker is meant to have no replica, and this one is not a member any more.
     pub(super) fn retire_if_outside(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.retire(&self.state.raft) {
             tracing::info!(partition = %self.state.partition(), "the replica is no member any more and is removed");
@@ -114,8 +114,7 @@ impl Replica {
         out.push(ReplicaEffect::Stopped);
     }
 
-    /// Returns whether everything is flushed, and the write-ahead log knows that no record is volatile. Else takes the next step
-    /// to that.
+    /// Returns whether everything is flushed, and the volatile flag is cleared. Else takes the next step to that.
     fn is_closed(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) -> bool {
         if self.state.log.flush_rest(out) {
             return false;

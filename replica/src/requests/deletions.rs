@@ -1,4 +1,4 @@
-//! Deletions of records: the next log start offset is written down here, then every in-sync replica follows, and then the
+//! Deletions of records: the next log start offset is recorded here, then every in-sync replica follows, and then the
 //! caller gets its answer.
 
 use std::collections::BTreeMap;

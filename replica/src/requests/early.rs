@@ -34,13 +34,13 @@ impl Early {
         Ok(())
     }
 
-    /// Takes all that waits, in order.
+    /// Takes all waiting writes, in order.
     pub(super) fn take(&mut self) -> VecDeque<(ReplyTo, PartitionOp)> {
         self.bytes = 0;
         std::mem::take(&mut self.calls)
     }
 
-    /// Takes those whose deadline has passed.
+    /// Takes the writes whose deadline has passed.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<ReplyTo> {
         if self.deadline() > now {
             return Vec::new();

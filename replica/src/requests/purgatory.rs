@@ -81,7 +81,7 @@ impl Purgatory {
         if deadline > now { None } else { self.remove(place) }
     }
 
-    /// Takes all of them.
+    /// Takes all waiting requests.
     pub(super) fn take(&mut self) -> impl Iterator<Item = Waiting> {
         self.deadlines.clear();
         self.bytes = 0;

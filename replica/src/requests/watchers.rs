@@ -48,7 +48,7 @@ impl Watchers {
         Some(from)
     }
 
-    /// Takes all of them, in order.
+    /// Takes all registrations, in order.
     pub(super) fn take(&mut self) -> impl Iterator<Item = ReplyTo> {
         self.by_caller.clear();
         std::mem::take(&mut self.by_offset).into_iter().map(|(_, from)| from)

@@ -1,4 +1,4 @@
-//! Record batches as tests want them.
+//! Builders of record batches for tests.
 
 use bytes::Bytes;
 use millrace_protocol::{BatchBuilder, Codec};

@@ -38,7 +38,7 @@ enum Happening {
     Silence {
         by: usize,
         of: usize,
-        heard: Instant,
+        last_frame: Instant,
     },
     Refetch(usize),
     Work {
@@ -49,7 +49,7 @@ enum Happening {
 
 /// One broker.
 pub struct Node {
-    /// Its disk, its write-ahead store and its work.
+    /// Its disk, its write-ahead log and its work.
     pub storage: Storage,
     /// Its replica while the process runs, unless it is a witness.
     pub replica: Option<Replica>,
@@ -61,14 +61,14 @@ pub struct Node {
     pub stopped: bool,
     timer: Instant,
     /// Brokers that it reaches.
-    hears: BTreeSet<usize>,
+    reaches: BTreeSet<usize>,
     /// Whether its replica has retired, and nothing is here any more.
     pub retired: bool,
 }
 
 impl Node {
-    pub(super) fn hears_nobody(&mut self) {
-        self.hears.clear();
+    pub(super) fn clear_sessions(&mut self) {
+        self.reaches.clear();
         self.timer = Instant::NEVER;
     }
 }
@@ -85,12 +85,12 @@ pub struct Cluster {
     pub loss: u64,
     /// Milliseconds that a frame or a piece of storage work takes at most.
     pub delay: u64,
-    /// What is left to chance.
+    /// The source of random choices.
     pub dice: Dice,
-    /// Kinds of messages that are lost on a way: sender, receiver, start of the kind's name.
+    /// Kinds of messages that are lost on a link: sender, receiver, start of the kind's name.
     pub lost: Vec<(usize, usize, &'static str)>,
     /// Records on their way to this broker are corrupted, so many times.
-    pub damage: Option<(usize, u64)>,
+    pub corrupt: Option<(usize, u64)>,
     /// The partition.
     pub partition: TopicPartition,
     /// The target, once a test has set one.
@@ -104,7 +104,7 @@ pub struct Cluster {
     config: LogConfig,
     membership: Membership,
     /// Blocked links, each in one direction.
-    cut: BTreeSet<(usize, usize)>,
+    blocked: BTreeSet<(usize, usize)>,
     queue: BTreeMap<(Instant, u64), Happening>,
     happenings: u64,
     next_token: u64,
@@ -151,7 +151,7 @@ impl Cluster {
             hold: false,
             stopped: false,
             timer: Instant::NEVER,
-            hears: BTreeSet::new(),
+            reaches: BTreeSet::new(),
             retired: false,
         };
         let mut cluster = Self {
@@ -162,7 +162,7 @@ impl Cluster {
             delay: 1,
             dice: Dice::new(seed),
             lost: Vec::new(),
-            damage: None,
+            corrupt: None,
             partition: TopicPartition::new(TopicId::from_u128(7), 0),
             target: None,
             gone: BTreeSet::new(),
@@ -170,7 +170,7 @@ impl Cluster {
             forced: Vec::new(),
             config,
             membership,
-            cut: BTreeSet::new(),
+            blocked: BTreeSet::new(),
             queue: BTreeMap::new(),
             happenings: 0,
             next_token: 0,
@@ -229,8 +229,8 @@ impl Cluster {
         }
         (node.timer, node.stopped, node.retired) = (Instant::NEVER, false, false);
         self.step(at, ReplicaEvent::Start);
-        self.hear();
-        self.tell_target(at);
+        self.update_sessions();
+        self.deliver_target(at);
     }
 
     /// Ends the process of a broker.
@@ -239,13 +239,13 @@ impl Cluster {
     }
 
     /// The same, after something was done to the disk while no process runs.
-    pub fn crash_after(&mut self, at: usize, kind: CrashKind, damage: impl FnOnce(&SimDisk)) {
+    pub fn crash_after(&mut self, at: usize, kind: CrashKind, corrupt: impl FnOnce(&SimDisk)) {
         let node = &mut self.nodes[at];
         (node.replica, node.witness) = (None, None);
-        node.storage = node.storage.crash(kind, damage);
-        node.hears.clear();
+        node.storage = node.storage.crash(kind, corrupt);
+        node.reaches.clear();
         node.hold = false;
-        self.hear();
+        self.update_sessions();
     }
 
     fn after(&mut self, delay: Duration, happening: Happening) {
@@ -344,7 +344,7 @@ impl Cluster {
         let kind = format!("{message:?}");
         let is_lost = self.lost.iter().any(|(a, b, name)| (*a, *b) == (at, receiver) && kind.starts_with(name));
         let envelope = Box::new(Envelope { from, to, message });
-        let records = self.damaged(receiver, records);
+        let records = self.maybe_corrupt(receiver, records);
         let delay = self.some_delay();
         if is_lost || self.dice.roll(100) < self.loss {
             // Its session finds out, and is renewed.
@@ -355,8 +355,8 @@ impl Cluster {
         self.after(delay, Happening::Frame { to: receiver, envelope, records });
     }
 
-    fn damaged(&mut self, receiver: usize, records: Bytes) -> Bytes {
-        match &mut self.damage {
+    fn maybe_corrupt(&mut self, receiver: usize, records: Bytes) -> Bytes {
+        match &mut self.corrupt {
             Some((at, left)) if *at == receiver && *left > 0 && !records.is_empty() => {
                 *left -= 1;
                 let mut bytes = records.to_vec();
@@ -387,13 +387,13 @@ impl Cluster {
         match happening {
             Happening::Frame { to, envelope, records } => {
                 let from = usize::try_from(envelope.from.key.broker.0).expect("an index");
-                if !self.cut.contains(&(from, to)) {
+                if !self.blocked.contains(&(from, to)) {
                     self.step(to, ReplicaEvent::Peer { envelope, records });
                 }
             }
-            Happening::Silence { by, of, heard } if !self.nodes[by].hears.contains(&of) => {
+            Happening::Silence { by, of, last_frame } if !self.nodes[by].reaches.contains(&of) => {
                 let broker = key(of).broker;
-                self.step(by, ReplicaEvent::SessionDown { broker, last_frame: heard });
+                self.step(by, ReplicaEvent::SessionDown { broker, last_frame });
             }
             Happening::Silence { .. } => {}
             Happening::Refetch(at) => self.step(at, ReplicaEvent::Refetch),
@@ -453,8 +453,8 @@ impl Cluster {
         (0..self.nodes.len()).map(one).collect()
     }
 
-    /// Whether all running replicas have the same log end, last epoch and high watermark. Their log start offsets may differ: a leader
-    /// may not know what an earlier one has deleted.
+    /// Whether all running replicas have the same log end, last epoch and high watermark. Their log start offsets may
+    /// differ: a leader may not know of an earlier leader's deletions.
     pub fn agree(&self) -> bool {
         let ends: BTreeSet<_> = (0..self.nodes.len())
             .filter(|at| self.nodes[*at].replica.is_some())

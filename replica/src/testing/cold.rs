@@ -11,15 +11,15 @@ use millrace_storage::{DirEntry, Disk, DiskError, File, FileRef, Space};
 /// Whether the files of a disk are in memory.
 #[derive(Debug, Default)]
 pub struct Memory {
-    /// Whether they are not.
+    /// Whether the files are absent from the page cache.
     pub cold: AtomicBool,
-    /// Whether reading one in brings all back.
+    /// Whether reading one file brings all files back into memory.
     pub keeps: AtomicBool,
-    /// How often one was read in.
+    /// How often a file was read into memory.
     pub warmed: AtomicUsize,
 }
 
-/// Passes everything on to another disk but the question what is in memory.
+/// Wraps another disk, and overrides only whether pages are in memory.
 #[derive(Debug)]
 pub(super) struct ColdDisk {
     pub(super) inner: Arc<dyn Disk>,

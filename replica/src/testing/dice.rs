@@ -1,4 +1,4 @@
-//! Chance for tests: a sequence that depends on its seed and nothing else.
+//! Random numbers for tests: a sequence that depends on its seed and nothing else.
 
 /// A linear congruential generator: enough to choose among a few things, the same on every machine.
 pub struct Dice(u64);

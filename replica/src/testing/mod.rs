@@ -1,7 +1,7 @@
 //! Hosts for tests: they run replicas on simulated disks, step by step and in a fixed order.
 //!
-//! Storage work is done at once unless it is held back, so that a test can look at what happens in between. A crash
-//! keeps what the disk keeps and drops everything else. The crates above use them by the feature `testing`.
+//! Storage work is done at once unless it is held back, so that a test can inspect the state in between. A crash keeps
+//! the durable data and drops everything else. The crates above use them by the feature `testing`.
 #![allow(clippy::expect_used, reason = "tests stop at what they do not expect")]
 
 mod batches;

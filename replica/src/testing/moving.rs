@@ -1,4 +1,4 @@
-//! Moves of the partition: what the metadata stores of the brokers would do about it.
+//! Reassignments of the partition: stands in for the metadata stores of the brokers.
 
 use millrace_raft::{Voter, VoterRole};
 
@@ -17,7 +17,7 @@ impl Cluster {
                 self.start(*at);
             }
         }
-        (0..self.nodes.len()).for_each(|at| self.tell_target(at));
+        (0..self.nodes.len()).for_each(|at| self.deliver_target(at));
     }
 
     /// The metadata say that the last target is reached: all other replicas are to retire.
@@ -27,7 +27,7 @@ impl Cluster {
         target.epoch = None;
         let stays = |at: &usize| target.voters.iter().any(|voter| voter.key.broker == key(*at).broker);
         self.gone = (0..self.nodes.len()).filter(|at| !stays(at)).collect();
-        (0..self.nodes.len()).for_each(|at| self.tell_target(at));
+        (0..self.nodes.len()).for_each(|at| self.deliver_target(at));
     }
 
     /// Whether the members are exactly these brokers, and all running ones know.
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// Delivers the target and the retirement that a broker finds in its metadata.
-    pub(super) fn tell_target(&mut self, at: usize) {
+    pub(super) fn deliver_target(&mut self, at: usize) {
         if let Some(target) = self.target.clone() {
             self.step(at, ReplicaEvent::Target(target));
             let retires = self.gone.contains(&at);
@@ -70,8 +70,8 @@ impl Cluster {
         let hard_state = HardState::of_retired(replica.consensus());
         node.replica = None;
         node.retired = true;
-        node.hears_nobody();
+        node.clear_sessions();
         node.storage.retire(self.partition, &hard_state);
-        self.hear();
+        self.update_sessions();
     }
 }

@@ -25,7 +25,7 @@ pub enum Work {
     /// Flush a log.
     Flush(TopicPartition, FlushWork),
     /// Write records into the write-ahead log.
-    Put(TopicPartition, u64, Vec<wal::Record>),
+    Write(TopicPartition, u64, Vec<wal::Record>),
     /// Allocate space ahead.
     Prepare(TopicPartition, PrepareJob),
     /// Check or repair flushed records.
@@ -35,7 +35,7 @@ pub enum Work {
     /// Read records into memory that a follower waits for.
     Warm(TopicPartition, u64, WarmJob),
     /// Truncate a log.
-    Cut(TopicPartition, TruncationJob),
+    Truncate(TopicPartition, TruncationJob),
     /// Work of another core, which the host of both keeps under this number.
     Elsewhere(u64),
 }
@@ -114,9 +114,9 @@ impl Storage {
     }
 
     /// The storage of the next process start.
-    pub fn crash(&self, kind: CrashKind, damage: impl FnOnce(&SimDisk)) -> Self {
+    pub fn crash(&self, kind: CrashKind, corrupt: impl FnOnce(&SimDisk)) -> Self {
         let disk = self.disk.crash(kind);
-        damage(&disk);
+        corrupt(&disk);
         // The page cache outlives the process, and ends with the machine's run.
         Self::open(disk, self.key, if kind == CrashKind::Process { self.run } else { self.run + 1 })
     }
@@ -132,7 +132,7 @@ impl Storage {
         Witness::new(partition, self.me(), &HardState::from(&state), membership.first, SESSION_TIMEOUT)
     }
 
-    /// The same of one replica among others.
+    /// Opens a partition's log and makes a replica that is one of several members.
     pub fn member(&self, partition: TopicPartition, config: LogConfig, membership: Membership, now: Now) -> Replica {
         let state = self.wal.partition(partition).cloned().unwrap_or_default();
         let known = Known::from_state(&state, self.wal.starts().same_boot());
@@ -173,12 +173,12 @@ impl Storage {
     /// Takes the work that an effect asks for. Returns every other effect.
     pub fn take(&mut self, partition: TopicPartition, effect: ReplicaEffect) -> Option<ReplicaEffect> {
         self.work.push_back(match effect {
-            ReplicaEffect::Write { token, records } => Work::Put(partition, token, records),
+            ReplicaEffect::Write { token, records } => Work::Write(partition, token, records),
             ReplicaEffect::Flush(work) => Work::Flush(partition, work),
             ReplicaEffect::Prepare(job) => Work::Prepare(partition, job),
             ReplicaEffect::Upkeep(job) => Work::Upkeep(partition, job),
             ReplicaEffect::Run(job) => Work::Run(job),
-            ReplicaEffect::Truncate(job) => Work::Cut(partition, job),
+            ReplicaEffect::Truncate(job) => Work::Truncate(partition, job),
             ReplicaEffect::Warm { token, job } => Work::Warm(partition, token, job),
             effect => return Some(effect),
         });
@@ -206,15 +206,15 @@ impl Storage {
                 let (upto, epoch, result) = (work.upto, work.epoch, work.run());
                 let suspect = result.is_err() && !work.rewritten;
                 self.flushes += 1;
-                // As the flusher notes it. A cut or a removal that is put later comes later here, too: work is done in
-                // the order it was asked for, so no note outlives what voids it.
+                // Records the flushed offset, as the flusher does. Work is done in the order of the requests, so this
+                // record never follows a later truncation or removal that invalidates it.
                 let tp = partition;
                 let flushed = result.is_ok().then_some(wal::Record::Flushed { tp, upto });
                 let note: Vec<_> = flushed.into_iter().chain(suspect.then_some(wal::Record::Suspect { tp })).collect();
                 self.wal.write(&note).expect("room");
                 Done::Replica(partition, ReplicaEvent::Flushed { upto, epoch, result })
             }
-            Work::Put(partition, token, records) => {
+            Work::Write(partition, token, records) => {
                 let result = self.wal.write(&records).and_then(|()| self.wal.flush());
                 Done::Replica(partition, ReplicaEvent::WriteDone { token, result })
             }
@@ -224,7 +224,7 @@ impl Storage {
                 job.run();
                 Done::Nothing
             }
-            Work::Cut(partition, job) => Done::Replica(partition, ReplicaEvent::Truncated(job.run())),
+            Work::Truncate(partition, job) => Done::Replica(partition, ReplicaEvent::Truncated(job.run())),
             Work::Warm(partition, token, job) => {
                 job.run();
                 Done::Replica(partition, ReplicaEvent::Warmed { token })

@@ -57,7 +57,7 @@ impl World {
         }
     }
 
-    /// The next process start on what a crash leaves of the disk.
+    /// Crashes, and starts the next process on the surviving data.
     #[must_use]
     pub fn crash(&self, kind: CrashKind) -> Self {
         self.crash_after(kind, |_| {})
@@ -74,14 +74,14 @@ impl World {
 
     /// The same, after something was done to the disk while no process ran.
     #[must_use]
-    pub fn crash_after(&self, kind: CrashKind, damage: impl FnOnce(&SimDisk)) -> Self {
-        let mut next = self.reopen(kind, damage);
+    pub fn crash_after(&self, kind: CrashKind, corrupt: impl FnOnce(&SimDisk)) -> Self {
+        let mut next = self.reopen(kind, corrupt);
         next.run();
         next
     }
 
-    fn reopen(&self, kind: CrashKind, damage: impl FnOnce(&SimDisk)) -> Self {
-        let mut next = Self::over(self.storage.crash(kind, damage), self.now);
+    fn reopen(&self, kind: CrashKind, corrupt: impl FnOnce(&SimDisk)) -> Self {
+        let mut next = Self::over(self.storage.crash(kind, corrupt), self.now);
         next.ids = self.ids.clone();
         for (partition, config) in &self.logs {
             next.start(*partition, config.clone());

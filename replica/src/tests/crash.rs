@@ -73,7 +73,7 @@ impl Producer {
     }
 }
 
-/// A history: producers, the broker they write to, and what they know.
+/// A history: producers, the broker they write to, and their acknowledgements.
 struct History {
     seed: u64,
     dice: Dice,
@@ -122,7 +122,7 @@ impl History {
 
     fn act(&mut self) {
         match self.dice.roll(100) {
-            // What was acknowledged from the page cache is lost by a failed flush: [`lose_suffix`] looks at that.
+            // A failed flush loses records that were acknowledged from the page cache: [`lose_suffix`] tests that.
             0 if self.kind.is_none() => {
                 self.scene.world.storage.disk.inject(Fault::new(Operation::Flush, 1).on(".log"));
             }

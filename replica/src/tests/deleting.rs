@@ -1,4 +1,4 @@
-//! Deletions of records, and what a crash leaves of them.
+//! Deletions of records, and whether they survive a crash.
 
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::Instant;

@@ -11,7 +11,7 @@ use crate::call::{Acks, PartitionAnswer, PartitionOp};
 use crate::mutation::{Mutation, with_broken};
 use crate::testing::{Cluster, records, sequenced};
 
-/// What a history may do.
+/// The settings and faults of a history.
 #[derive(Debug, Clone, Copy)]
 struct Plan {
     flush_messages: u64,
@@ -25,10 +25,10 @@ struct Plan {
 
 const DURABLE: Plan = Plan { flush_messages: 1, of_all: 20, crashes: 5, witness: false };
 const PAGE_CACHE: Plan = Plan { flush_messages: 7, of_all: 0, crashes: 5, witness: false };
-/// Two replicas and a witness: what one alone has acknowledged is not led away from by the other.
+/// Two replicas and a witness: a replica must not lead without the records that only the other one has acknowledged.
 const WITNESS: Plan = Plan { flush_messages: 1, of_all: 20, crashes: 5, witness: true };
-/// All lose power again and again: then only what each has flushed is left.
-const POWER_CUTS: Plan = Plan { flush_messages: 1, of_all: 100, crashes: 5, witness: false };
+/// All brokers lose power repeatedly, so only flushed data survives.
+const POWER_LOSSES: Plan = Plan { flush_messages: 1, of_all: 100, crashes: 5, witness: false };
 
 struct History {
     plan: Plan,
@@ -125,7 +125,7 @@ impl History {
         let power = self.cluster.dice.roll(2) == 0;
         let volatile = self.plan.flush_messages > 1;
         if power && volatile {
-            // One at a time may have lost something.
+            // Only one replica at a time may have lost records.
             let whole = |at: usize| {
                 let replica = self.cluster.nodes[at].replica.as_ref();
                 replica.is_some_and(|replica| !replica.consensus().status().recovering)
@@ -202,7 +202,7 @@ impl History {
         }
     }
 
-    /// What must hold at any time.
+    /// Checks the invariants that must hold at any time.
     fn look(&mut self) {
         self.receive();
         let seed = self.seed;
@@ -222,7 +222,7 @@ impl History {
         }
     }
 
-    /// Logs are equal, and hold what was acknowledged and not deleted.
+    /// Logs are equal, and hold all records that were acknowledged and not deleted.
     fn conclude(&mut self) {
         let seed = self.seed;
         let start = self.data().map(|at| self.cluster.view(at).log.log_start()).max().expect("three");
@@ -271,7 +271,7 @@ fn run_all(seeds: std::ops::Range<u64>, plan: Plan) {
 #[test]
 fn nothing_acknowledged_is_lost() {
     run_all(0..30, DURABLE);
-    run_all(0..10, POWER_CUTS);
+    run_all(0..10, POWER_LOSSES);
 }
 
 #[test]
@@ -293,7 +293,7 @@ fn many_faults() {
     let (first, end) = seeds.split_once("..").expect("first..end");
     let seeds: std::ops::Range<u64> = first.parse().expect("a number")..end.parse().expect("a number");
     for seed in seeds {
-        for plan in [DURABLE, PAGE_CACHE, POWER_CUTS, WITNESS] {
+        for plan in [DURABLE, PAGE_CACHE, POWER_LOSSES, WITNESS] {
             assert!(std::panic::catch_unwind(|| History::new(seed, plan).run()).is_ok(), "seed {seed}, {plan:?}");
         }
     }
@@ -303,7 +303,7 @@ fn many_faults() {
 fn a_broken_rule_is_noticed_among_three() {
     let history = |plan: Plan| move |seed: u64| History::new(seed, plan).run();
     let cases: [(Mutation, &(dyn Fn(u64) -> usize + RefUnwindSafe)); 2] =
-        [(Mutation::CommitBeforeFlush, &history(POWER_CUTS)), (Mutation::LeadBeforeDurable, &history(POWER_CUTS))];
+        [(Mutation::CommitBeforeFlush, &history(POWER_LOSSES)), (Mutation::LeadBeforeDurable, &history(POWER_LOSSES))];
     for (mutation, history) in cases {
         let is_noticed = |seed: &u64| std::panic::catch_unwind(|| history(*seed)).is_err();
         let noticed = with_broken(Some(mutation), || (0..100).find(is_noticed));

@@ -73,7 +73,7 @@ fn the_survivor_leads_alone_and_a_voter_that_comes_back_follows_it() {
 
     // The two are a majority of the members that they know, and have an acknowledged record that the survivor lacks.
     lost.iter().for_each(|at| cluster.start(*at));
-    cluster.hear();
+    cluster.update_sessions();
     cluster.move_to(&[0, 1, 2], 1);
     cluster.run_until("all are voters again", |cluster| cluster.are_members(&[0, 1, 2]) && cluster.leader().is_some());
     cluster.run_until("agreement", Cluster::agree);
@@ -120,7 +120,7 @@ fn recovering_by_hand_waits_for_the_operator_and_has_one() {
     write(&mut cluster, "volatile");
     (0..3).for_each(|at| cluster.crash(at, CrashKind::Power));
     (0..3).for_each(|at| cluster.start(at));
-    cluster.hear();
+    cluster.update_sessions();
     cluster.configure(replication);
     wait_out(&mut cluster);
     assert_eq!(cluster.leader(), None, "no voter is sure of what was acknowledged");

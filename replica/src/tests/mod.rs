@@ -1,8 +1,8 @@
 //! A replica on a simulated disk, step by step.
 
 mod commit;
+mod corruption;
 mod crash;
-mod damage;
 mod deleting;
 mod failure;
 mod faults;
@@ -12,10 +12,10 @@ mod lifecycle;
 mod moving;
 mod peers;
 mod policy;
+mod random_corruption;
 mod records;
 mod rejoin;
 mod repair;
-mod rot;
 mod stall;
 
 use std::collections::BTreeMap;

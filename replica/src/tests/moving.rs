@@ -209,7 +209,7 @@ fn a_dead_voter_is_replaced_without_another_vote_in_between() {
     cluster.write("after");
     cluster.run_until("agreement", Cluster::agree);
     assert_eq!(cluster.values(3), ["before", "after"]);
-    // It returns when the move is over, and learns that it is no member any more.
+    // It returns when the move is over, and learns that it is not a member any more.
     cluster.start(dead);
     cluster.run_until("it is removed", |cluster| are_gone(cluster, &[dead]));
 }
@@ -339,7 +339,7 @@ fn a_retired_replica_keeps_its_vote() {
     cluster.finish_move();
     cluster.run_until("the others are removed", |cluster| are_gone(cluster, &[0, 1, 2]));
     let epoch = cluster.view(cluster.leader().expect("a leader")).epoch();
-    // The first voters begin again, and no other replica can tell them of the present members.
+    // The first voters begin again, and no other replica can send them the present members.
     (3..6).for_each(|at| cluster.crash(at, CrashKind::Power));
     cluster.move_to(&[0, 1, 2], 2);
     cluster.run(5_000);

@@ -248,7 +248,7 @@ fn acks_of_all_need_enough_replicas() {
     cluster.write("a");
     let leader = cluster.leader().expect("a leader");
     let [b, c] = [(leader + 1) % 3, (leader + 2) % 3];
-    // The last follower still answers, so that the leader leads on, and leaves the in-sync set.
+    // The last follower still answers, so that the leader continues to lead, and leaves the in-sync set.
     cluster.crash(b, CrashKind::Process);
     cluster.run_until("one has left", |cluster| cluster.view(leader).in_sync() == 2);
     cluster.link(leader, c, false);
@@ -439,12 +439,12 @@ fn corrupt_batches_of_a_response_are_fetched_again() {
     let mut cluster = Cluster::led(16, 3, durable(), 2);
     let leader = cluster.leader().expect("a leader");
     let follower = (leader + 1) % 3;
-    cluster.damage = Some((follower, 3));
+    cluster.corrupt = Some((follower, 3));
     for n in 0..5 {
         cluster.write(&n.to_string());
     }
     cluster.run_until("agreement", Cluster::agree);
-    assert_eq!(cluster.damage, Some((follower, 0)), "three responses were corrupt");
+    assert_eq!(cluster.corrupt, Some((follower, 0)), "three responses were corrupt");
     assert_eq!(cluster.values(follower).len(), 5);
 }
 

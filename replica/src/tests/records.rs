@@ -99,7 +99,7 @@ fn no_file_goes_before_the_start_that_gave_it_up_is_durable() {
     delete(&mut scene, 2);
     scene.world.advance(1_000);
     let removals = |scene: &Scene| scene.world.storage.work.iter().filter(|work| matches!(work, Work::Run(_))).count();
-    assert_eq!(removals(&scene), 0, "the files wait for the write-ahead store");
+    assert_eq!(removals(&scene), 0, "the files wait for the write-ahead log");
     scene.work();
     let left = scene.world.storage.disk.list(&partition_dir(scene.partition)).expect("lists");
     let left: Vec<_> = left.iter().map(|entry| entry.name.as_str()).filter(|name| name.ends_with(".log")).collect();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use millrace_storage::{CrashKind, Disk, LogConfig, SimDisk, Upkeep, UpkeepSnapshot};
 use millrace_types::{ErrorCode, Instant, Offset};
 
-use super::damage::{bases, compare, dir, is_healed, log_file, small_segments, write, written_with};
+use super::corruption::{bases, compare, dir, is_healed, log_file, small_segments, write, written_with};
 use crate::call::{Acks, PartitionAnswer, PartitionOp};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, batch};
@@ -115,7 +115,7 @@ fn a_leader_that_cannot_be_repaired() {
     disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
     cluster.run_until("the corruption is found", |_| found(&upkeep.snapshot()) > 0);
     cluster.run_until("another leader", |cluster| cluster.leader().is_some_and(|at| at != leader));
-    // The new leader crashes: the corrupt replica leaves leading to the third one.
+    // The new leader crashes: the corrupt replica lets the third one lead.
     let second = cluster.leader().expect("a leader");
     cluster.crash(second, CrashKind::Process);
     for _ in 0..40 {
@@ -136,7 +136,8 @@ fn a_corrupt_replica_leaves_leading_to_others() {
     a_leader_that_cannot_be_repaired();
 }
 
-/// Only the leader has some records, and one of them is corrupt. The others cannot pass it, so no record would be committed.
+/// Only the leader has some records, and one of them is corrupt. The others cannot fetch past it, so no record would be
+/// committed.
 fn corrupt_uncommitted_records() {
     let (config, upkeep) = scrubbed();
     let mut cluster = written_with(28, 8, config);
@@ -411,7 +412,7 @@ fn a_second_fault_during_a_repair_is_survived() {
                 cluster.start(leader);
             }
             _ => {
-                cluster.damage = Some((at, 1));
+                cluster.corrupt = Some((at, 1));
                 cluster.isolate(third, false);
                 cluster.run(3_000);
                 cluster.isolate(third, true);

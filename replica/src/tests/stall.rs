@@ -6,7 +6,7 @@ use millrace_raft::RoleKind;
 use millrace_storage::CrashKind;
 use millrace_types::{ErrorCode, Instant};
 
-use super::damage::{small_segments, write};
+use super::corruption::{small_segments, write};
 use crate::ReplicaEvent;
 use crate::call::{Acks, PartitionAnswer};
 use crate::mutation::{Mutation, assert_noticed};

@@ -34,7 +34,7 @@ pub(super) struct Repair {
     asked: Option<(u64, Instant)>,
     /// Records of a response that are not written yet.
     received: Option<Bytes>,
-    /// Whether the log says already that no replica has sent the records.
+    /// Whether it was already logged that no replica has sent the records.
     is_reported: bool,
     /// Replicas in a row that have not sent the records.
     refusals: usize,

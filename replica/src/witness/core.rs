@@ -26,7 +26,7 @@ pub struct Witness {
     last_token: u64,
     /// The timer that the host was last asked for.
     timer: Instant,
-    /// Whether the witness stops as soon as it is no member any more.
+    /// Whether the witness stops as soon as it is not a member any more.
     retires: bool,
     /// Whether it has stopped, or stops, for that reason.
     retired: bool,
@@ -82,7 +82,8 @@ impl Witness {
         self.partition
     }
 
-    /// Whether the witness has stopped, or stops, since its broker is meant to have none and it is no member any more.
+    /// Whether the witness has stopped, or stops, since its broker is meant to have none and it is not a member any
+    /// more.
     #[must_use]
     pub const fn is_retired(&self) -> bool {
         self.retired

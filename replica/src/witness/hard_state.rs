@@ -34,7 +34,7 @@ fn remembered_end(hard_state: &HardState) -> Offset {
     hard_state.witness_end.unwrap_or(0)
 }
 
-/// The records of the write-ahead log for one of the consensus.
+/// Converts a record of the consensus to records of the write-ahead log.
 pub(super) fn stored(tp: TopicPartition, record: &Record) -> Vec<wal::Record> {
     match record {
         Record::Truncated { to, epoch } => vec![wal::Record::Truncated { tp, to: *to, epoch: *epoch }],

@@ -14,14 +14,14 @@ use crate::segment::{FileKind, file_name};
 pub(super) fn recovery(check: &mut LogCheck, dir: &Path, known: &Known, recovery: &Recovery) {
     let end = check.end;
     for segment in &recovery.corrupt_segments {
-        let next_start = "goes on with the segment as it is, looks at all of it, replaces what is damaged by what other \
-                          replicas hold, and refuses to read it until then";
+        let next_start = "keeps the segment, checks all of it, replaces corrupt records by those of other \
+                          replicas, and refuses to read them until then";
         check.findings.push(damage(segment, next_start.to_owned()));
     }
     if let Some(corruption) = &recovery.corruption {
         let next_start = format!(
-            "fetches again from offset {} on where there are other replicas; else serves what lies below, takes no \
-             writes, cuts nothing",
+            "fetches again from offset {} if there are other replicas; else serves the records below, takes no \
+             writes, truncates nothing",
             corruption.offset
         );
         check.findings.push(damage(corruption, next_start));
@@ -32,17 +32,19 @@ pub(super) fn recovery(check: &mut LogCheck, dir: &Path, known: &Known, recovery
         check.findings.push(Finding { severity, file, position: None, offset: Some(offset), what, next_start });
     };
     if recovery.flush.is_some() {
-        let what = format!("offsets {} to {} are whole and not known to be flushed", known.flushed.unwrap_or(0), end);
-        add(Severity::Recovery, known.flushed.unwrap_or(0), what, "flushes them, cuts nothing of them".to_owned());
+        let what = format!("offsets {} to {} are intact but not known to be flushed", known.flushed.unwrap_or(0), end);
+        add(Severity::Recovery, known.flushed.unwrap_or(0), what, "flushes them, truncates none of them".to_owned());
     }
     if recovery.suffix_lost {
-        let what = "acknowledged records may be missing behind the end: a page cache was lost, or a flush failed";
-        add(Severity::Recovery, end, what.to_owned(), format!("goes on from offset {end}"));
+        let what = "acknowledged records may be missing after the end: a page cache was lost, or a flush failed";
+        add(Severity::Recovery, end, what.to_owned(), format!("continues from offset {end}"));
     }
     if let Some(tail) = &recovery.truncated {
         let next_start = match tail.bytes {
-            0 => format!("ends the log at offset {end}; there is nothing behind it to cut"),
-            bytes => format!("cuts {bytes} bytes, none of which was known to be flushed; the log ends at offset {end}"),
+            0 => format!("ends the log at offset {end}; there is nothing after it to truncate"),
+            bytes => {
+                format!("truncates {bytes} bytes, none of which was known to be flushed; the log ends at offset {end}")
+            }
         };
         check.findings.push(Finding {
             severity: Severity::Recovery,
@@ -53,7 +55,7 @@ pub(super) fn recovery(check: &mut LogCheck, dir: &Path, known: &Known, recovery
             next_start,
         });
     } else if !recovery.records.is_empty() {
-        let what = "leader epochs are known that begin behind the end of the log".to_owned();
+        let what = "some leader epochs begin after the end of the log".to_owned();
         add(Severity::Recovery, end, what, "drops them, which loses no record".to_owned());
     }
 }
@@ -114,7 +116,7 @@ fn sidecar(segment: &Scanned) -> Option<Finding> {
         Sidecar::Unreadable(why) => (Severity::Recovery, why.as_str(), rebuilt),
         // The sidecar of a corrupt segment holds its extent.
         Sidecar::Wrong(why) if segment.following.is_some_and(|following| segment.next < following) => {
-            (Severity::Damage, why.as_str(), "goes by it; keep the file, since its segment is damaged")
+            (Severity::Damage, why.as_str(), "relies on it; keep the file, since its segment is corrupt")
         }
         Sidecar::Wrong(why) => {
             (Severity::Damage, why.as_str(), "trusts it; remove the file, and the next start writes it again")

@@ -75,7 +75,7 @@ impl Comparison {
                 let Summary { base, next, used, max_timestamp, epochs, .. } = summary;
                 format!("offsets {base} to {next}, {used} bytes, max timestamp {max_timestamp}, epochs {epochs:?}")
             };
-            return Sidecar::Wrong(format!("it says {}; the segment has {}", of(&self.summary), of(&found)));
+            return Sidecar::Wrong(format!("the index has {}; the segment has {}", of(&self.summary), of(&found)));
         }
         match self.index.entries().get(self.matched) {
             Some(entry) => Sidecar::Wrong(format!("no such batch begins at position {}", entry.position)),

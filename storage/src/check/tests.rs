@@ -1,4 +1,4 @@
-//! Logs with each kind of corruption: the findings of the check, and that a start does what they state.
+//! Logs with each kind of corruption: the findings of the check, and that a start behaves as they predict.
 
 use std::path::PathBuf;
 
@@ -92,7 +92,7 @@ fn a_torn_tail_would_be_truncated() {
     let finding = only(check(&disk, &known));
     assert_eq!((finding.severity, finding.file, finding.position), (Severity::Recovery, file(9, "log"), Some(used)));
     assert_eq!(finding.offset, Some(10));
-    assert!(finding.next_start.contains("cuts 100 bytes"), "{}", finding.next_start);
+    assert!(finding.next_start.contains("truncates 100 bytes"), "{}", finding.next_start);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_flipped_bit_below_the_flushed_offset_is_corruption() {
     disk.flip_bit(&file(9, "log"), 200, 1).unwrap();
     let finding = only(check(&disk, &Known { clean: false, ..known }));
     assert_eq!((finding.severity, finding.file, finding.offset), (Severity::Damage, file(9, "log"), Some(9)));
-    assert!(finding.next_start.contains("cuts nothing"), "{}", finding.next_start);
+    assert!(finding.next_start.contains("truncates nothing"), "{}", finding.next_start);
 }
 
 #[test]

@@ -54,7 +54,7 @@ pub enum JournalError {
         path: PathBuf,
     },
     /// Bytes that were durable do not read back as written.
-    #[error("{}: damaged at byte {position}: {what}", path.display())]
+    #[error("{}: corrupt at byte {position}: {what}", path.display())]
     Corrupt {
         /// The file.
         path: PathBuf,

@@ -22,7 +22,7 @@ pub(super) struct Writer {
     pub(super) snapshot_end: u64,
     /// Position of the next frame.
     pub(super) end: u64,
-    /// Everything below is durable. Shared with flushes on other threads.
+    /// Everything below this offset is durable. Shared with flushes on other threads.
     pub(super) durable: Arc<AtomicU64>,
     /// The durable position in the latest frame.
     marked: u64,

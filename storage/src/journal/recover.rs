@@ -168,7 +168,7 @@ impl Found {
         self.file.flush()
     }
 
-    /// Writes the records again that no frame calls durable, so that the next flush covers them. If a flush failed in
+    /// Rewrites the records that no frame marks as durable, so that the next flush covers them. If a flush failed in
     /// the previous process, their pages may be clean in the cache and missing on the disk, and no later flush would
     /// write them (consensus rules, 2.2).
     fn rewrite(&self) -> Result<(), DiskError> {

@@ -1,9 +1,9 @@
-//! Space that is allocated before appends need it, and written bytes that go to the device before much has gathered.
+//! Allocation of space ahead of appends, and early write-back of appended bytes.
 //!
-//! An allocation looks for free space in what the filesystem keeps on the disk, and locks the file meanwhile: an append waits for
-//! both. On a disk that is busy with a gigabyte of dirty pages that takes a second. So a log that grows fast has the file of
-//! its next segment made ahead, with all its space, and the kernel is told early to write. What grows while it takes appends
-//! grows in small steps.
+//! An allocation reads the filesystem's free-space data from the disk, and locks the file meanwhile, so an append has
+//! to wait. On a disk that is busy with a gigabyte of dirty pages that takes a second. So a fast-growing log creates
+//! the file of its next segment ahead, with all its space, and starts write-back early. The active segment grows only
+//! in small steps.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::segment::{Home, SPARE, Segment, remove_if_there};
 
 /// A log that fills its active segment in less time grows fast: the file of its next segment is made ahead.
 pub(super) const SOON: Duration = Duration::from_secs(60);
-/// Bytes that the kernel is told to write at once, where no acknowledgement waits for it.
+/// Size in bytes of one early write-back, for data whose flush no acknowledgement waits for.
 pub(super) const WRITE_BACK: u64 = 4 << 20;
 /// The time over which a log's growth is measured.
 const WINDOW: Duration = Duration::from_millis(100);
-/// The part of the free space that the file of a next segment takes at most: 1 of so many. Many logs share the disk.
+/// The file of the next segment takes at most the free space divided by this, since many logs share the disk.
 const ROOM_PART: u64 = 32;
 
 /// How fast a log grows.
@@ -36,7 +36,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Notes an append.
+    /// Records an append.
     pub(super) fn appended(&mut self, bytes: u64, now: Instant) {
         let (begin, _) = self.window.unwrap_or((now, now));
         self.window = Some((begin, now));
@@ -104,14 +104,14 @@ pub(super) fn make_spare(home: &Home, (least, most): (u64, u64)) -> Result<u64, 
     if least > room {
         return Err(DiskError::Full { path });
     }
-    // One may be left from before a cut.
+    // A spare file may be left from before a truncation.
     remove_if_there(&home.disk, &path)?;
     let len = most.min(room);
     home.disk.create(&path, len, len).map(|_| len)
 }
 
-/// Cuts the file of the active segment to a little more than it holds. One that was truncated keeps its length: readers may still hold
-/// mapped bytes from behind the end.
+/// Shrinks the file of the active segment to a little more than its content. A truncated segment keeps its length:
+/// readers may still hold mapped bytes after its end.
 pub(super) fn give_space_back(segment: &Arc<Segment>) {
     let wanted = segment.used().saturating_add(GROWTH_MAX);
     let keeps = segment.is_sealed() || segment.life() != 0;

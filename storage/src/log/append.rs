@@ -132,14 +132,14 @@ impl Log {
     fn begin_at(&mut self, base: Offset, now: Now) {
         let content = Content::new(base, self.config.index_interval_bytes);
         self.active = Segment::new(&self.home, content, self.config.segment_limit(), false, now.wall);
-        self.shared.set_segments(vec![self.active.clone()]);
+        self.published.set_segments(vec![self.active.clone()]);
     }
 
     fn check_writable(&self) -> Result<(), AppendError> {
         if let Some(cause) = self.poison.cause() {
             return Err(AppendError::Poisoned(cause.clone()));
         }
-        match &*self.shared.corruption.load() {
+        match &*self.published.corruption.load() {
             Some(corruption) => Err(AppendError::Corrupt(Box::new(Corruption::clone(corruption)))),
             None => Ok(()),
         }
@@ -165,15 +165,15 @@ impl Log {
     /// Updates the state in memory for a written batch and publishes the log end offset behind it.
     fn commit(&mut self, header: &BatchHeader, payload: &[u8], now: Now) {
         self.active.content().write().add(header);
-        self.shared.add_size(header.size() as u64);
+        self.published.add_size(header.size() as u64);
         self.ahead.pace.appended(header.size() as u64, now.instant);
         self.add_epoch(header.leader_epoch, header.base_offset);
         self.producers.update(header, payload, self.config.max_producers);
         if header.is_transactional() || header.is_control() {
-            self.shared.set_first_undecided(self.producers.first_undecided());
+            self.published.set_first_undecided(self.producers.first_undecided());
         }
         self.flush.appended(&self.active, now.instant);
-        self.shared.set_end(header.last_offset() + 1);
+        self.published.set_end(header.last_offset() + 1);
     }
 }
 

@@ -10,7 +10,7 @@ impl Log {
     /// A copy of the leader epochs.
     #[must_use]
     pub fn epoch_cache(&self) -> EpochCache {
-        self.shared.epochs.read().clone()
+        self.published.epochs.read().clone()
     }
 
     /// Begins `epoch`, in which this replica leads, at the log end offset (consensus rule 1.4). The returned record has
@@ -30,7 +30,7 @@ impl Log {
 
     pub(super) fn add_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
         if epoch > self.latest_epoch {
-            self.shared.epochs.write().push(epoch, start);
+            self.published.epochs.write().push(epoch, start);
             self.latest_epoch = epoch;
         }
     }

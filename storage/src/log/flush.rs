@@ -163,7 +163,7 @@ impl Log {
     }
 
     fn take_flush_below(&mut self, end: Offset) -> Option<FlushWork> {
-        if self.is_poisoned() || self.shared.corruption.load().is_some() {
+        if self.is_poisoned() || self.published.corruption.load().is_some() {
             return None;
         }
         match self.flush.take(end, self.latest_epoch, &self.home) {

@@ -26,7 +26,7 @@ use crate::disk::DiskError;
 use crate::poison::Poison;
 use crate::producer_state::{ProducerState, ProducerSummary};
 use crate::segment::{Home, Segment};
-use crate::view::{LogView, Shared};
+use crate::view::{LogView, PublishedLog};
 
 pub use append::Appended;
 use flush::FlushState;
@@ -50,7 +50,7 @@ pub struct Log {
     home: Home,
     partition: TopicPartition,
     config: LogConfig,
-    shared: Arc<Shared>,
+    published: Arc<PublishedLog>,
     /// The last of the shared segments.
     active: Arc<Segment>,
     latest_epoch: LeaderEpoch,
@@ -75,25 +75,25 @@ impl Log {
     /// The first offset of the log.
     #[must_use]
     pub fn log_start(&self) -> Offset {
-        self.shared.start()
+        self.published.start()
     }
 
     /// The offset the next record gets.
     #[must_use]
     pub fn log_end(&self) -> Offset {
-        self.shared.end()
+        self.published.end()
     }
 
     /// Bytes of record batches, without allocated space.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.shared.size()
+        self.published.size()
     }
 
     /// A view for readers.
     #[must_use]
     pub fn view(&self) -> LogView {
-        LogView::new(self.shared.clone())
+        LogView::new(self.published.clone())
     }
 
     /// The settings.
@@ -104,7 +104,7 @@ impl Log {
 
     /// Changes the settings, except for those that all logs share.
     pub fn set_config(&mut self, config: LogConfig) {
-        self.shared.set_max_message_bytes(config.max_message_bytes);
+        self.published.set_max_message_bytes(config.max_message_bytes);
         let (open_segments, upkeep) = (self.config.open_segments.clone(), self.config.upkeep.clone());
         self.config = LogConfig { open_segments, upkeep, ..config };
     }
@@ -127,7 +127,7 @@ impl Log {
     }
 
     fn segments(&self) -> Vec<Arc<Segment>> {
-        self.shared.segments.load().as_ref().clone()
+        self.published.segments.load().as_ref().clone()
     }
 }
 

@@ -17,7 +17,7 @@ use crate::flusher::FlushWork;
 use crate::poison::Poison;
 use crate::recovery::{Known, Recovery, open};
 use crate::segment::Home;
-use crate::view::Shared;
+use crate::view::PublishedLog;
 
 impl Log {
     /// Opens the log in `dir`, a directory of its own below the root of the disk, after any kind of stop. A directory
@@ -44,19 +44,19 @@ impl Log {
             return Err(LogError::Layout(format!("{}: no segment to append to", dir.display())));
         };
         let mut flush = FlushState::new(opened.flushed);
-        let shared = Shared::new(opened.segments, opened.epochs, opened.start, opened.end);
-        shared.set_max_message_bytes(config.max_message_bytes);
+        let published = PublishedLog::new(opened.segments, opened.epochs, opened.start, opened.end);
+        published.set_max_message_bytes(config.max_message_bytes);
         if let Some(corruption) = &recovery.corruption {
-            shared.corruption.store(Some(Arc::new(corruption.clone())));
+            published.corruption.store(Some(Arc::new(corruption.clone())));
         } else {
-            flush.recovered(&shared.segments.load(), now.instant);
+            flush.recovered(&published.segments.load(), now.instant);
             let work = flush.take(opened.end, latest_epoch, &home)?;
             recovery.flush = work.map(|work| FlushWork { rewritten: opened.rewritten, ..work });
         }
         for segment in &recovery.corrupt_segments {
-            shared.quarantine(segment.offset..segment.flushed);
+            published.quarantine(segment.offset..segment.flushed);
         }
-        shared.set_first_undecided(opened.producers.first_undecided());
+        published.set_first_undecided(opened.producers.first_undecided());
         let mut ahead = Ahead::new(opened.unfinished);
         // A fast log that was stopped still has the space that was allocated ahead for it.
         ahead.is_generous = active.is_created()
@@ -67,7 +67,7 @@ impl Log {
             home,
             partition,
             config,
-            shared,
+            published,
             active,
             latest_epoch,
             producers,

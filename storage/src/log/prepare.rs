@@ -228,7 +228,7 @@ impl Log {
     /// A job that makes the next start fast: it writes the producer snapshot at the end of the log, so that the start
     /// does not replay the active segment. The job is for a storage thread. Nothing may be appended after this call.
     pub fn clean_stop(&mut self) -> Option<StorageJob> {
-        let is_whole = !self.is_poisoned() && self.shared.corruption.load().is_none();
+        let is_whole = !self.is_poisoned() && self.published.corruption.load().is_none();
         let snapshot = (is_whole && !self.producers.is_empty())
             .then(|| (self.log_end(), encode_snapshot(self.log_end(), &self.producers)));
         let (spare, home) = (self.ahead.spare.take(), self.home.clone());

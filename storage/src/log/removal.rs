@@ -87,14 +87,14 @@ impl Log {
     /// raised. Their files are removed `file.delete.delay.ms` later.
     pub(super) fn drop_below_start(&mut self, now: Instant) {
         let start = self.log_start();
-        let segments = self.shared.segments.load_full();
+        let segments = self.published.segments.load_full();
         let below = segments.iter().take(segments.len() - 1).take_while(|segment| segment.next() <= start).count();
         let Some(first) = segments.get(below).filter(|_| below > 0) else { return };
         self.flush.forget_below(first.base());
         let delay = Duration::from_millis(u64::try_from(self.config.file_delete_delay_ms).unwrap_or(0));
         let removed = segments.iter().take(below).map(|segment| (now.after(delay), Arc::clone(segment)));
         self.removal.waiting.extend(removed);
-        self.shared.set_segments(segments.get(below..).unwrap_or_default().to_vec());
+        self.published.set_segments(segments.get(below..).unwrap_or_default().to_vec());
     }
 
     /// Jobs that remove the files that are due, and give unused space back.

@@ -67,7 +67,7 @@ impl Log {
     }
 
     fn is_readable(&self) -> bool {
-        !self.is_poisoned() && self.shared.corruption.load().is_none()
+        !self.is_poisoned() && self.published.corruption.load().is_none()
     }
 
     /// The log start offset after the deletion of all records below `before`; -1 stands for the high watermark. The
@@ -77,7 +77,7 @@ impl Log {
     /// # Errors
     /// [`LogError::OutOfRange`] above the high watermark or below -1.
     pub fn delete_records(&self, before: Offset) -> Result<(Offset, Option<wal::Record>), LogError> {
-        let (start, end) = (self.log_start(), self.shared.high_watermark());
+        let (start, end) = (self.log_start(), self.published.high_watermark());
         let before = if before == -1 { end } else { before };
         if before < 0 || before > end {
             return Err(LogError::OutOfRange { offset: before, start, end });
@@ -90,8 +90,8 @@ impl Log {
     /// a crash, a reader that begins at the log start would get records that it has read already.
     pub fn raise_start(&mut self, start: Offset, now: Instant) {
         if start > self.log_start() {
-            self.shared.set_start(start);
-            self.shared.epochs.write().raise_start(start);
+            self.published.set_start(start);
+            self.published.epochs.write().raise_start(start);
         }
         self.drop_below_start(now);
     }

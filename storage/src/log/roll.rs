@@ -96,7 +96,7 @@ impl Log {
         segments.push(next.clone());
         self.active = next;
         // The size of the log stays the same: the segment is empty.
-        self.shared.segments.store(Arc::new(segments));
+        self.published.segments.store(Arc::new(segments));
     }
 
     /// Creates the file of an empty segment, and the directory before the first one.
@@ -110,7 +110,7 @@ impl Log {
             }
             remove_spare(&self.home);
         }
-        if !self.shared.segments.load().iter().rev().any(|segment| segment.is_created()) {
+        if !self.published.segments.load().iter().rev().any(|segment| segment.is_created()) {
             self.home.disk.create_dir(&self.home.dir)?;
         }
         let limit = segment.limit();

@@ -55,7 +55,7 @@ pub(super) fn flush(log: &mut Log) {
     let work = log.take_flush().expect("dirty");
     work.run().expect("flushes");
     let upto = work.upto;
-    // A file is closed only when nobody holds it.
+    // A file is closed only when it is no longer in use.
     drop(work);
     log.flushed(upto);
 }

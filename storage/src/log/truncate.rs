@@ -37,7 +37,7 @@ impl Log {
     /// # Errors
     /// When `to` is outside of the log, or the log is corrupt or cannot be read.
     pub fn truncate_to(&mut self, to: Offset) -> Result<Truncation, LogError> {
-        let epoch = self.shared.epochs.read().epoch_at(to.saturating_sub(1)).unwrap_or(0);
+        let epoch = self.published.epochs.read().epoch_at(to.saturating_sub(1)).unwrap_or(0);
         self.truncate_to_epoch(to, epoch)
     }
 
@@ -80,14 +80,14 @@ impl Log {
     /// Before [`Log::apply_truncation`], a `Recovering` record has to be durable beside those of the truncation.
     /// Otherwise a crash leaves a log that looks as if it had never held the missing records.
     pub fn truncate_to_corruption(&mut self) -> Option<Truncation> {
-        self.shared.corruption.load().as_ref()?;
+        self.published.corruption.load().as_ref()?;
         let (tp, to, epoch) = (self.partition, self.log_end(), self.latest_epoch);
         let records = vec![wal::Record::Truncating { tp, to, epoch }];
         Some(Truncation { records, to, epoch, reset: None, to_corruption: true })
     }
 
     fn check_truncatable(&self) -> Result<(), LogError> {
-        if let Some(corruption) = &*self.shared.corruption.load() {
+        if let Some(corruption) = &*self.published.corruption.load() {
             return Err(LogError::Corrupt(Box::new(Corruption::clone(corruption))));
         }
         match self.poison.cause() {
@@ -134,7 +134,7 @@ impl Log {
         if truncation.reset.is_some() {
             self.removal.void();
         }
-        self.shared.set_end(if truncation.reset.is_some() { self.log_start() } else { to });
+        self.published.set_end(if truncation.reset.is_some() { self.log_start() } else { to });
         let mut kept = self.segments();
         // A truncation to the log start leaves no record. The log start may lie inside a batch, so no file can stay.
         let keeps_none = to == self.log_start() || truncation.reset.is_some();
@@ -156,18 +156,18 @@ impl Log {
         }
         self.flush.truncate(to, &kept);
         match truncation.reset {
-            None => drop(self.shared.epochs.write().truncate(to, truncation.epoch)),
+            None => drop(self.published.epochs.write().truncate(to, truncation.epoch)),
             Some(below) => {
                 self.flush.reset(to);
-                self.shared.reset(to);
-                self.shared.epochs.write().reset(below);
+                self.published.reset(to);
+                self.published.epochs.write().reset(below);
             }
         }
-        self.latest_epoch = self.shared.epochs.read().latest();
-        self.shared.set_segments(kept.clone());
-        self.shared.corruption.store(None);
+        self.latest_epoch = self.published.epochs.read().latest();
+        self.published.set_segments(kept.clone());
+        self.published.corruption.store(None);
         self.grown_from = to;
-        self.shared.truncate_quarantine(if truncation.reset.is_some() { Offset::MIN } else { to });
+        self.published.truncate_quarantine(if truncation.reset.is_some() { Offset::MIN } else { to });
         let max_producers = self.config.max_producers;
         TruncationJob {
             home: self.home.clone(),
@@ -199,7 +199,7 @@ impl Log {
             // Its sidecar may have been among the work that was voided.
             self.ahead.seal(sealed, to, &self.producers);
         }
-        self.shared.set_first_undecided(self.producers.first_undecided());
+        self.published.set_first_undecided(self.producers.first_undecided());
         Ok(wal::Record::Truncated { tp: self.partition, to, epoch })
     }
 }
@@ -226,7 +226,7 @@ pub struct TruncationJob {
 
 /// The result of a [`TruncationJob`].
 #[derive(Debug)]
-#[must_use = "the log has to take it"]
+#[must_use = "the result must be passed to the log"]
 pub struct TruncationDone {
     to: Offset,
     epoch: LeaderEpoch,

@@ -30,7 +30,7 @@ impl Log {
     /// The next step of the scrub, which checks all flushed records and then begins again. `None` when no record is
     /// flushed.
     pub fn scrub(&mut self) -> Option<UpkeepJob> {
-        let (segments, cursor) = (self.shared.segments.load(), self.scrub_at);
+        let (segments, cursor) = (self.published.segments.load(), self.scrub_at);
         let at = cursor.map_or(0, |cursor| segments.partition_point(|segment| segment.base() < cursor.segment));
         let same_segment = cursor.and_then(|cursor| {
             let (segment, upto) = self.flushed_segment(segments.get(at..=at)?)?;
@@ -114,22 +114,22 @@ impl Log {
         if corrupt.to <= self.log_start() || !is_there {
             return None;
         }
-        self.shared.quarantine(corrupt.from..corrupt.to);
-        Some(SegmentRepair::new(self.home.clone(), self.shared.clone(), segment, corrupt.clone()))
+        self.published.quarantine(corrupt.from..corrupt.to);
+        Some(SegmentRepair::new(self.home.clone(), self.published.clone(), segment, corrupt.clone()))
     }
 
     /// Refuses reads of `range`, whose records have not been checked yet.
     pub fn quarantine(&self, range: Range<Offset>) {
-        self.shared.quarantine(range);
+        self.published.quarantine(range);
     }
 
     /// Allows reads of `range` again: its records were checked, or the log does not hold them any more.
     pub fn release(&self, range: Range<Offset>) {
-        self.shared.release(range);
+        self.published.release(range);
     }
 
     fn check(&self, segment: &Arc<Segment>, at: Option<(u64, Offset)>, range: Range<Offset>) -> UpkeepJob {
-        let epochs = self.shared.epochs.read().clone();
+        let epochs = self.published.epochs.read().clone();
         UpkeepJob::check(segment.clone(), at, range, epochs, self.config.upkeep.clone())
     }
 

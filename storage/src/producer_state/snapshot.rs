@@ -19,16 +19,16 @@ const BATCH_LEN: usize = 32;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum SnapshotError {
     /// The file is shorter or longer than its counts require.
-    #[error("the producer snapshot has another length than its counts say")]
+    #[error("the length of the producer snapshot does not match its counts")]
     Length,
     /// The file is no snapshot.
-    #[error("the producer snapshot has another magic")]
+    #[error("the producer snapshot has a wrong magic number")]
     Magic,
     /// The format is unknown to this version.
-    #[error("the producer snapshot has format version {0}, known is {FORMAT_VERSION}")]
+    #[error("the producer snapshot has format version {0}, but this release reads version {FORMAT_VERSION}")]
     Version(u16),
     /// The checksum does not match.
-    #[error("the checksum of the producer snapshot does not hold")]
+    #[error("the checksum of the producer snapshot does not match")]
     Crc,
     /// The snapshot is of another offset than that in its name.
     #[error("the producer snapshot is of offset {0}")]

@@ -1,5 +1,5 @@
-//! Opening a log after any kind of stop: reads its files, compares them with what the write-ahead log states, and
-//! truncates what does not continue the log.
+//! Opening a log after any kind of stop: reads its files, compares them with the state in the write-ahead log, and
+//! truncates bytes that do not continue the log.
 
 mod epochs;
 mod files;

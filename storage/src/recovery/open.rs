@@ -24,9 +24,9 @@ use crate::wal;
 const REWRITE_MAX: u64 = 64 << 20;
 
 /// Why a good batch is truncated after a failed flush.
-const UNFLUSHED: &str = "a flush failed since: what the page cache shows may not be on the disk";
+const UNFLUSHED: &str = "a flush failed: the data in the page cache may not be on the disk";
 /// Why a good batch is truncated that an earlier truncation was to remove.
-const INTERRUPTED: &str = "a cut was begun here and not finished";
+const INTERRUPTED: &str = "a truncation was begun here and not finished";
 
 /// The parts of an opened log.
 #[derive(Debug)]
@@ -179,7 +179,7 @@ impl Opening<'_> {
         let first = self.segments.is_empty();
         let continues = if first { base <= self.next } else { base == self.next };
         if !continues {
-            let reason = format!("the file begins at offset {base}, {} is due", self.next);
+            let reason = format!("the file begins at offset {base}, {} is expected", self.next);
             self.ends_at(&file_name(base, FileKind::Log), 0, reason);
             return Ok(false);
         }

@@ -48,7 +48,7 @@ impl Expected<'_> {
 }
 
 /// Why an unreadable batch is not accepted.
-const NOT_DELIVERED: &str = "the disk does not deliver the bytes";
+const NOT_DELIVERED: &str = "the disk cannot read the bytes";
 
 /// The result of a scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -119,14 +119,14 @@ fn good_batch(rest: &[u8], scan: &mut Scan, expected: &Expected<'_>) -> Result<B
     let size = header.size();
     let wrong = |reason: String| Err((reason, size));
     if !continues_offsets(&header, scan.next) {
-        return wrong(format!("base offset {} where {} is due", header.base_offset, scan.next));
+        return wrong(format!("base offset {} where {} is expected", header.base_offset, scan.next));
     }
     if header.last_offset_delta < 0 || header.base_offset.checked_add(i64::from(header.last_offset_delta) + 1).is_none()
     {
-        return wrong(format!("last offset delta {} behind base offset {}", header.last_offset_delta, scan.next));
+        return wrong(format!("last offset delta {} after base offset {}", header.last_offset_delta, scan.next));
     }
     if !keeps_epoch_order(&header, scan.epoch) {
-        return wrong(format!("leader epoch {} behind epoch {}", header.leader_epoch, scan.epoch));
+        return wrong(format!("leader epoch {} after epoch {}", header.leader_epoch, scan.epoch));
     }
     if !expected.epochs.allow(header.base_offset, header.leader_epoch) {
         return wrong(format!("leader epoch {} at offset {}, where it did not lead", header.leader_epoch, scan.next));
@@ -143,7 +143,7 @@ fn good_batch(rest: &[u8], scan: &mut Scan, expected: &Expected<'_>) -> Result<B
         }
         scan.scanned += size as u64;
         if !matches_checksum(&header, batch) {
-            return wrong(format!("the checksum of the batch at offset {} does not hold", scan.next));
+            return wrong(format!("the checksum of the batch at offset {} does not match", scan.next));
         }
     }
     Ok(header)
@@ -218,8 +218,8 @@ mod tests {
     #[test]
     fn the_scan_stops_where_a_rule_breaks() {
         let cases = [
-            ([batch(5, 1, 2), batch(8, 1, 1)].concat(), 7, "base offset 8 where 7 is due"),
-            ([batch(5, 2, 2), batch(7, 1, 1)].concat(), 7, "leader epoch 1 behind epoch 2"),
+            ([batch(5, 1, 2), batch(8, 1, 1)].concat(), 7, "base offset 8 where 7 is expected"),
+            ([batch(5, 2, 2), batch(7, 1, 1)].concat(), 7, "leader epoch 1 after epoch 2"),
             ([batch(5, 1, 2), batch(7, 1, 1).slice(..70)].concat(), 7, "reaches beyond the file"),
             (vec![9; 100], 5, "magic"),
         ];

@@ -61,7 +61,7 @@ pub(crate) struct Segment {
     opened_at: AtomicI64,
 }
 
-/// The directory of a segment, and what is needed to open it.
+/// The directory of a segment, and the resources that are needed to open the segment.
 #[derive(Debug, Clone)]
 pub(crate) struct Home {
     pub(crate) disk: Arc<dyn Disk>,

@@ -51,7 +51,7 @@ pub(crate) fn verify(bytes: &[u8], due: Offset, end: Offset, epochs: &EpochCache
         return Err(format!("a batch of {} bytes reaches beyond the records", header.size()));
     };
     if header.base_offset != due {
-        return Err(format!("base offset {} where {due} is due", header.base_offset));
+        return Err(format!("base offset {} where {due} is expected", header.base_offset));
     }
     if header.last_offset_delta < 0 || header.last_offset() >= end {
         return Err(format!("last offset delta {} where {end} is the end", header.last_offset_delta));
@@ -63,7 +63,7 @@ pub(crate) fn verify(bytes: &[u8], due: Offset, end: Offset, epochs: &EpochCache
         _ => {}
     }
     if !header.is_checksum_valid(batch) {
-        return Err(format!("the checksum of the batch at offset {due} does not hold"));
+        return Err(format!("the checksum of the batch at offset {due} does not match"));
     }
     Ok(header)
 }
@@ -103,7 +103,7 @@ pub(crate) fn check(
             ahead.as_ref().is_none_or(|ahead| ahead.delivers(range))
         };
         if !delivers(HEADER_LEN) || !delivers(BatchHeader::parse(rest).map_or(0, |header| header.size())) {
-            return Err("the disk does not deliver the batch".to_owned());
+            return Err("the disk cannot read the batch".to_owned());
         }
         verify(rest, due, next, epochs)
     };

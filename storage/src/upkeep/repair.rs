@@ -23,7 +23,7 @@ use super::{CorruptRange, UpkeepResult};
 use crate::disk::{DiskError, FileRef};
 use crate::epoch_cache::EpochCache;
 use crate::segment::{Content, FileKind, Home, Segment, file_name, remove_if_there};
-use crate::view::Shared;
+use crate::view::PublishedLog;
 
 /// Bytes copied at once.
 const COPY: u64 = 4 << 20;
@@ -53,7 +53,7 @@ pub struct SegmentRepair(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     home: Home,
-    shared: Arc<Shared>,
+    published: Arc<PublishedLog>,
     segment: Arc<Segment>,
     /// The life of the segment's file when the repair began.
     life: u64,
@@ -68,10 +68,10 @@ struct Inner {
 }
 
 impl SegmentRepair {
-    pub(crate) fn new(home: Home, shared: Arc<Shared>, segment: Arc<Segment>, corrupt: CorruptRange) -> Self {
-        let (life, epochs) = (segment.life(), shared.epochs.read().clone());
-        let (needed, first) = (corrupt.from.max(shared.start()), AtomicI64::new(corrupt.from));
-        Self(Arc::new(Inner { home, shared, segment, life, corrupt, epochs, needed, first, file: Mutex::new(None) }))
+    pub(crate) fn new(home: Home, published: Arc<PublishedLog>, segment: Arc<Segment>, corrupt: CorruptRange) -> Self {
+        let (life, epochs) = (segment.life(), published.epochs.read().clone());
+        let (needed, first) = (corrupt.from.max(published.start()), AtomicI64::new(corrupt.from));
+        Self(Arc::new(Inner { home, published, segment, life, corrupt, epochs, needed, first, file: Mutex::new(None) }))
     }
 
     /// The corrupt range that is repaired.
@@ -142,7 +142,11 @@ impl Inner {
         if at == (self.corrupt.position, self.needed) {
             let first = BatchHeader::parse(&rest).map_err(|error| error.to_string())?;
             if !(self.corrupt.from..=self.needed).contains(&first.base_offset) || first.last_offset() < self.needed {
-                return Err(format!("offsets {} to {} where {offset} is due", first.base_offset, first.last_offset()));
+                return Err(format!(
+                    "offsets {} to {} where {offset} is expected",
+                    first.base_offset,
+                    first.last_offset()
+                ));
             }
             self.first.store(first.base_offset, Ordering::Relaxed);
             offset = first.base_offset;
@@ -243,7 +247,7 @@ impl Inner {
         flush_repaired(&file)?;
         match self.segment.replace_file(&self.path(), self.life(), content)? {
             Ok(true) => {
-                self.shared.release(self.corrupt.from..self.corrupt.to);
+                self.published.release(self.corrupt.from..self.corrupt.to);
                 Ok(UpkeepResult::Repaired)
             }
             Ok(false) => {

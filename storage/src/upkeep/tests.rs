@@ -80,7 +80,7 @@ fn contents(disk: &SimDisk, base: Offset) -> Bytes {
     file.read(0, usize::try_from(file.len()).unwrap()).unwrap()
 }
 
-/// The second of the sealed segments, its bytes, and what it holds.
+/// The second of the sealed segments, its bytes, and its content.
 fn second(disk: &SimDisk, log: &Log) -> (Offset, Bytes, std::ops::Range<Offset>) {
     let bases: Vec<Offset> = disk
         .list(Path::new(DIR))

@@ -33,7 +33,7 @@ impl LogView {
     #[must_use]
     pub fn first_kept(&self) -> Offset {
         let start = self.log_start();
-        self.shared.segments.load().first().map_or(start, |segment| segment.base().min(start))
+        self.published.segments.load().first().map_or(start, |segment| segment.base().min(start))
     }
 
     fn read_since(
@@ -44,7 +44,7 @@ impl LogView {
         at_least_one: bool,
     ) -> Result<Slice, ReadError> {
         let end = self.log_end();
-        if let Some(corruption) = &*self.shared.corruption.load()
+        if let Some(corruption) = &*self.published.corruption.load()
             && from >= corruption.offset
         {
             return Err(ReadError::Corrupt(Box::new(Corruption::clone(corruption))));
@@ -58,10 +58,10 @@ impl LogView {
             return Ok(empty);
         }
         let upto = self
-            .shared
+            .published
             .readable(from, upto)
             .map_err(|range| ReadError::Quarantined { from: range.start, to: range.end })?;
-        let segments = self.shared.segments.load();
+        let segments = self.published.segments.load();
         let Some(segment) = containing(&segments, from) else { return Ok(empty) };
         let range = ReadRange { from, upto, max_bytes, at_least_one };
         match segment.read(range)? {

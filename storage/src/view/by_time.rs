@@ -77,7 +77,7 @@ impl LogView {
     ) -> Result<Searched<Option<Stamped>>, DiskError> {
         let (from, upto) = (self.log_start(), upto.min(self.log_end()));
         let sought = Sought { timestamp, greatest, from, upto };
-        for segment in self.shared.segments.load().iter() {
+        for segment in self.published.segments.load().iter() {
             if segment.base() >= upto {
                 break;
             }
@@ -96,7 +96,7 @@ impl LogView {
     fn greatest(&self, upto: Offset, pages: Pages) -> Result<Searched<Timestamp>, DiskError> {
         let (start, upto) = (self.log_start(), upto.min(self.log_end()));
         let mut max = NO_MAX;
-        for segment in self.shared.segments.load().iter() {
+        for segment in self.published.segments.load().iter() {
             if segment.base() < upto && segment.next() > start {
                 match segment.max_timestamp_below(upto, pages)? {
                     Searched::Done(timestamp) => max = max.max(timestamp),

@@ -2,7 +2,7 @@
 
 mod by_offset;
 mod by_time;
-mod shared;
+mod published;
 mod slice;
 
 use std::ops::Range;
@@ -13,61 +13,61 @@ use millrace_types::{LeaderEpoch, Offset, Timestamp};
 use crate::epoch_cache::EpochCache;
 
 pub use by_time::ByTime;
-pub(crate) use shared::{Segments, Shared};
+pub(crate) use published::{PublishedLog, Segments};
 pub use slice::{ReadError, Slice, WarmJob};
 
 /// A log as its readers see it. Clones share it; every method may be called from any thread.
 #[derive(Debug, Clone)]
 pub struct LogView {
-    shared: Arc<Shared>,
+    published: Arc<PublishedLog>,
 }
 
 impl LogView {
-    pub(crate) const fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+    pub(crate) const fn new(published: Arc<PublishedLog>) -> Self {
+        Self { published }
     }
 
     #[cfg(test)]
     pub(crate) fn segments(&self) -> Segments {
-        self.shared.segments.load().as_ref().clone()
+        self.published.segments.load().as_ref().clone()
     }
 
     /// The first offset that can be read.
     #[must_use]
     pub fn log_start(&self) -> Offset {
-        self.shared.start()
+        self.published.start()
     }
 
     /// The offset the next record gets.
     #[must_use]
     pub fn log_end(&self) -> Offset {
-        self.shared.end()
+        self.published.end()
     }
 
     /// The offset after the last committed record.
     #[must_use]
     pub fn high_watermark(&self) -> Offset {
-        self.shared.high_watermark()
+        self.published.high_watermark()
     }
 
     /// Publishes the high watermark; called by the replica's core alone.
     pub fn set_high_watermark(&self, to: Offset) {
         debug_assert!(to <= self.log_end(), "the high watermark {to} is above the log's end");
-        self.shared.set_high_watermark(to);
+        self.published.set_high_watermark(to);
     }
 
     /// The end of the records that a `read_committed` consumer may read: the first offset of an open transaction, or
     /// the high watermark.
     #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
-        self.shared.first_undecided().min(self.high_watermark())
+        self.published.first_undecided().min(self.high_watermark())
     }
 
     /// The greatest timestamp of the last two segments, in milliseconds since 1970; below 0 if they have none.
     #[must_use]
     pub fn newest_timestamp(&self) -> Timestamp {
         // The last segment may still be empty.
-        let segments = self.shared.segments.load();
+        let segments = self.published.segments.load();
         let last = segments.iter().rev().take(2).map(|segment| segment.content().read().max_timestamp());
         last.max().unwrap_or(-1)
     }
@@ -75,38 +75,38 @@ impl LogView {
     /// Greatest size of a batch (`max.message.bytes`).
     #[must_use]
     pub fn max_message_bytes(&self) -> usize {
-        self.shared.max_message_bytes()
+        self.published.max_message_bytes()
     }
 
     /// Bytes of record batches, without allocated space.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.shared.size()
+        self.published.size()
     }
 
     /// The latest epoch that is not above `epoch`, and the offset at which it ends (KIP-101, KIP-320). `(-1, -1)` when
     /// `epoch` is above all known ones.
     #[must_use]
     pub fn epoch_end_offset(&self, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
-        self.shared.epochs.read().end_offset(epoch, self.log_end())
+        self.published.epochs.read().end_offset(epoch, self.log_end())
     }
 
     /// The leader epoch of the record at `offset`.
     #[must_use]
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.shared.epochs.read().epoch_at(offset)
+        self.published.epochs.read().epoch_at(offset)
     }
 
     /// Ranges that cannot be read: their records are corrupt and wait for their repair, or were not checked yet.
     #[must_use]
     pub fn quarantined(&self) -> Vec<Range<Offset>> {
-        self.shared.quarantined()
+        self.published.quarantined()
     }
 
     /// A copy of the leader epochs.
     #[must_use]
     pub fn epochs(&self) -> EpochCache {
-        self.shared.epochs.read().clone()
+        self.published.epochs.read().clone()
     }
 }
 

@@ -37,7 +37,7 @@ pub struct NewStart {
 #[non_exhaustive]
 pub enum WalError {
     /// Its journal is missing, corrupt or on a failing disk. A lost log is never replaced by an empty one: that would
-    /// forget votes. Such a data directory has to be made anew, with another identity (consensus rules, 2.1).
+    /// forget votes. Such a data directory has to be recreated, with another identity (consensus rules, 2.1).
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A record cannot be decoded.
@@ -51,7 +51,7 @@ pub enum WalError {
         error: DecodeError,
     },
     /// The log belongs to another data directory.
-    #[error("the write-ahead store is of directory {found}, not of {expected}")]
+    #[error("the write-ahead log belongs to directory {found}, not to {expected}")]
     WrongDirectory {
         /// Identity of the data directory.
         expected: DirectoryId,

@@ -36,8 +36,8 @@ pub struct HardState {
     pub suspect: bool,
     /// Whether the page cache was lost since the log was last opened. Its last epoch shows when that was.
     pub(super) lost_cache: bool,
-    /// Whether it was lost before the current start, and no start since has opened the log. Then the same boot of the
-    /// operating system does not prove that the log is whole.
+    /// Whether the page cache was lost before the current start, and no start since has opened the log. Then the same
+    /// boot of the operating system does not prove that the log is whole.
     pub missed_loss: bool,
     /// The log start offset; `None`: the first offset of the segments.
     pub log_start: Option<Offset>,
@@ -108,7 +108,7 @@ impl State {
         for partition in self.partitions.values_mut() {
             partition.missed_loss = partition.lost_cache;
             partition.lost_cache |= rebooted;
-            // The page cache is another one: whatever reads back is on the disk.
+            // The page cache is new, so all data that reads back is on the disk.
             partition.suspect &= !rebooted;
         }
         self.starts.push(start.clone());

@@ -10,12 +10,12 @@ impl Cluster {
     pub fn link(&mut self, a: usize, b: usize, up: bool) {
         for way in [(a, b), (b, a)] {
             if up {
-                self.cut.remove(&way)
+                self.blocked.remove(&way)
             } else {
-                self.cut.insert(way)
+                self.blocked.insert(way)
             };
         }
-        self.hear();
+        self.update_sessions();
     }
 
     /// Blocks or restores all links of a broker.
@@ -27,7 +27,7 @@ impl Cluster {
     pub fn heal(&mut self) {
         (self.loss, self.delay) = (0, 1);
         self.lost.clear();
-        self.cut.clear();
+        self.blocked.clear();
         for at in 0..self.nodes.len() {
             self.nodes[at].hold = false;
             if !self.runs(at) {
@@ -35,26 +35,26 @@ impl Cluster {
             }
             self.work(at);
         }
-        self.hear();
+        self.update_sessions();
     }
 
     /// Sessions follow processes and links.
-    pub fn hear(&mut self) {
+    pub fn update_sessions(&mut self) {
         for by in 0..self.nodes.len() {
             for of in (0..self.nodes.len()).filter(|of| *of != by) {
                 if !self.runs(by) {
                     continue;
                 }
                 let lives = self.runs(of);
-                let hears = lives && !self.cut.contains(&(of, by));
-                if hears && self.nodes[by].hears.insert(of) {
+                let reaches = lives && !self.blocked.contains(&(of, by));
+                if reaches && self.nodes[by].reaches.insert(of) {
                     let peer = self.nodes[of].storage.me();
                     self.step(by, ReplicaEvent::SessionUp(peer));
-                } else if !hears && self.nodes[by].hears.remove(&of) {
-                    let heard = self.now.instant;
+                } else if !reaches && self.nodes[by].reaches.remove(&of) {
+                    let last_frame = self.now.instant;
                     // The end of a process is noticed at once, a blocked link after the session timeout.
                     let wait = if lives { SESSION_TIMEOUT } else { Duration::ZERO };
-                    self.after(wait, Happening::Silence { by, of, heard });
+                    self.after(wait, Happening::Silence { by, of, last_frame });
                 }
             }
         }

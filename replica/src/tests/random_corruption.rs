@@ -7,7 +7,7 @@ use millrace_protocol::BatchHeader;
 use millrace_storage::{CrashKind, Disk, LogConfig, Upkeep, intact_prefix};
 use millrace_types::{Instant, Offset};
 
-use super::damage::{bases, bytes, dir, is_healed, log_file, small_segments};
+use super::corruption::{bases, bytes, dir, is_healed, log_file, small_segments};
 use crate::call::{Acks, PartitionAnswer};
 use crate::testing::{Cluster, batch};
 

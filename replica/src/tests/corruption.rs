@@ -104,7 +104,7 @@ pub(super) type Harm = fn(&SimDisk, &Path, &[Offset]);
 /// The reaction of a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Found {
-    /// The log is truncated to it, and the replica recovers.
+    /// The log is truncated to it, and the replica is recovering.
     Truncated,
     /// The same, but only after a power loss. Otherwise flushed records are trusted.
     TruncatedAfterPowerLoss,
@@ -162,15 +162,15 @@ fn corruption_found_at_the_start_is_repaired_from_other_replicas() {
                 cluster.crash_after(at, kind, |disk| hurt(disk, &dir, harm));
                 cluster.start(at);
                 let recovers = cluster.replica(at).consensus().status().recovering;
-                let cuts =
+                let truncates =
                     found == Found::Truncated || (found == Found::TruncatedAfterPowerLoss && kind == CrashKind::Power);
-                assert_eq!(recovers, cuts, "{name} after {kind:?}");
+                assert_eq!(recovers, truncates, "{name} after {kind:?}");
                 let knows = !cluster.view(at).log.quarantined().is_empty();
                 assert_eq!(knows, found == Found::Kept, "{name} goes unnoticed after {kind:?}");
                 if !recovers && !knows {
                     continue;
                 }
-                assert!(recovers || cluster.view(at).log.log_end() == 14, "{name}: nothing is cut");
+                assert!(recovers || cluster.view(at).log.log_end() == 14, "{name}: nothing is truncated");
                 cluster.run_until(name, is_healed);
                 compare(&cluster, 14);
                 assert_eq!(write(&mut cluster, 14), 14);
@@ -238,20 +238,20 @@ fn records_that_no_replica_has_are_reported_as_lost() {
 fn two_of_three_hold_it() {
     let mut cluster = written(13, 10);
     let leader = cluster.leader().expect("a leader");
-    let (damaged, behind) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (corrupted, behind) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.isolate(behind, false);
     cluster.run(500);
     assert_eq!(write(&mut cluster, 10), 10, "held by two");
     cluster.run(100);
     let dir = dir(&cluster);
-    cluster.crash_after(damaged, CrashKind::Power, |disk| hurt(disk, &dir, HARMS[8].2));
+    cluster.crash_after(corrupted, CrashKind::Power, |disk| hurt(disk, &dir, HARMS[8].2));
     cluster.crash(leader, CrashKind::Power);
-    cluster.start(damaged);
-    cluster.nodes[damaged].hold = true;
-    cluster.work_once(damaged);
-    cluster.crash(damaged, CrashKind::Power);
+    cluster.start(corrupted);
+    cluster.nodes[corrupted].hold = true;
+    cluster.work_once(corrupted);
+    cluster.crash(corrupted, CrashKind::Power);
     cluster.isolate(behind, true);
-    cluster.start(damaged);
+    cluster.start(corrupted);
     cluster.run(5_000);
     cluster.start(leader);
     cluster.run_until("healed", is_healed);

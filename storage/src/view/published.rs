@@ -17,7 +17,7 @@ pub(crate) type Segments = Vec<Arc<Segment>>;
 
 /// The published state. Invariant, except while the owner changes them: `log start <= high watermark <= log end`.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct PublishedLog {
     pub(crate) segments: ArcSwap<Segments>,
     pub(crate) epochs: RwLock<EpochCache>,
     /// The corruption that a start has found, until the log is truncated to it.
@@ -36,7 +36,7 @@ pub(crate) struct Shared {
     max_message_bytes: AtomicUsize,
 }
 
-impl Shared {
+impl PublishedLog {
     pub(crate) fn new(segments: Segments, epochs: EpochCache, start: Offset, end: Offset) -> Arc<Self> {
         let size = segments.iter().map(|segment| segment.used()).sum();
         Arc::new(Self {
