@@ -22,7 +22,7 @@ pub struct Leader {
     pub in_sync: Arc<[BrokerId]>,
 }
 
-/// The image of the metadata, the views of all replicas hosted here, and what other brokers tell of those they lead.
+/// The metadata image, the views of all local replicas, and the leader hints of other brokers.
 #[derive(Debug)]
 pub struct Directory {
     image: ArcSwap<Image>,
@@ -46,7 +46,8 @@ impl Directory {
         }
     }
 
-    /// A number that has grown when anything has changed that Metadata tells: topics, brokers, who is heard, leaders, replicas.
+    /// A counter that grows whenever a Metadata response could change: topics, brokers, reachability, leaders or
+    /// replicas.
     #[must_use]
     pub fn generation(&self) -> u64 {
         self.generation.current()
@@ -64,23 +65,24 @@ impl Directory {
         &self.leaderless
     }
 
-    /// Has requests wait for the first leaders of new partitions. A leader may be known before the partition is: nothing would end that wait.
+    /// Makes requests wait for the first leaders of new partitions. It skips partitions whose leader is already known,
+    /// because nothing would end that wait.
     pub fn expect_leaders(&self, now: Instant, partitions: Vec<TopicPartition>) {
         let without = partitions.into_iter().filter(|partition| self.leader(partition).is_none());
         without.for_each(|partition| self.leaderless.begin(now, partition));
     }
 
-    /// The connection with a broker has ended: if it is taken for heard, who asks for leaders waits until the sessions have said what that
-    /// means.
+    /// Notes that a connection to `broker` has ended. If the broker still counts as reachable, requests for leaders
+    /// wait until the sessions report its state.
     pub fn doubt(&self, now: Instant, broker: BrokerId) {
-        if self.hints.hears(broker) {
+        if self.hints.is_reachable(broker) {
             self.leaderless.doubt(now, broker);
         }
     }
 
-    /// Looks whether a partition has a leader, after anything that may have changed that. The requests returned have waited for it, and
-    /// are to be answered.
-    #[must_use = "they wait for an answer"]
+    /// Updates the table of leaderless partitions after the partition's leader may have changed. Returns the requests
+    /// whose wait is over; the caller must answer them.
+    #[must_use = "the returned requests must be answered"]
     pub fn settle(&self, now: Instant, partition: &TopicPartition) -> Vec<ReplyTo> {
         let image = self.image();
         let exists =
@@ -92,20 +94,20 @@ impl Directory {
         self.leaderless.end(partition)
     }
 
-    /// Whether the broker can be sent to: it is this one, or it is heard.
+    /// Whether `broker` is this broker, or has a session with it.
     #[must_use]
     pub fn is_heard(&self, broker: BrokerId) -> bool {
-        self.image.load().local().broker == Some(broker) || self.hints.hears(broker)
+        self.image.load().local().broker == Some(broker) || self.hints.is_reachable(broker)
     }
 
-    /// The leader of a partition, by the replica here or by the hints of other brokers, whichever has the greater epoch. `None`
-    /// when no leader is known, or it is unreachable.
+    /// The leader of a partition, by the replica here or by the hints of other brokers, whichever has the greater
+    /// epoch. `None` when no leader is known, or it is unreachable.
     #[must_use]
     pub fn leader(&self, partition: &TopicPartition) -> Option<Leader> {
         let (view, hint) = (self.partition(partition), self.hints.get(partition));
         let known = view.as_ref().map_or(0, |view| view.epoch());
         let hint = hint.filter(|hint| hint.epoch >= known);
-        let told = |hint: Hint| Leader { broker: hint.leader, epoch: hint.epoch, in_sync: hint.in_sync };
+        let from_hint = |hint: Hint| Leader { broker: hint.leader, epoch: hint.epoch, in_sync: hint.in_sync };
         let seen = view.as_ref().and_then(|view| {
             let (broker, epoch) = view.leader()?;
             let own = view.leader_epoch().map(|_| view.in_sync_brokers()).filter(|brokers| !brokers.is_empty());
@@ -118,23 +120,23 @@ impl Directory {
             Some(Leader { broker, epoch, in_sync })
         });
         let leader = match (seen, hint) {
-            (Some(seen), Some(hint)) if hint.epoch > seen.epoch => told(hint),
+            (Some(seen), Some(hint)) if hint.epoch > seen.epoch => from_hint(hint),
             (Some(seen), _) => seen,
-            (None, Some(hint)) => told(hint),
+            (None, Some(hint)) => from_hint(hint),
             (None, None) => return None,
         };
         Some(leader).filter(|leader| self.is_heard(leader.broker))
     }
 
-    /// The replicas that the last leader of a partition had in sync, as far as this broker knows: itself, or another one that has
-    /// told. `None` when it has heard of none.
+    /// The in-sync replicas of the partition's last known leader, which may be this broker. `None` if no leader was
+    /// ever known.
     #[must_use]
     pub fn last_in_sync(&self, partition: &TopicPartition) -> Option<Arc<[BrokerId]>> {
         let view = self.partition(partition);
         let own = view.map(|view| (view.led_epoch(), view.in_sync_brokers()));
         let own = own.filter(|(epoch, brokers)| *epoch > 0 && !brokers.is_empty());
-        let told = self.hints.get(partition).map(|hint| (hint.epoch, hint.in_sync));
-        own.into_iter().chain(told).max_by_key(|(epoch, _)| *epoch).map(|(_, brokers)| brokers)
+        let from_hint = self.hints.get(partition).map(|hint| (hint.epoch, hint.in_sync));
+        own.into_iter().chain(from_hint).max_by_key(|(epoch, _)| *epoch).map(|(_, brokers)| brokers)
     }
 
     /// The newest metadata image.

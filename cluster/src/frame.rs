@@ -11,13 +11,13 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// A frame of nothing.
+    /// An empty frame.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a chunk behind the others; an empty one is left out.
+    /// Appends a chunk, unless it is empty.
     pub fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
             self.len += chunk.len();

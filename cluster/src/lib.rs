@@ -1,7 +1,8 @@
-//! Everything between the brokers of a cluster: the sessions that they have with each other, and who leads which partition.
+//! Everything between the brokers of a cluster: their sessions, and the table of partition leaders.
 //!
-//! [`sessions::Peers`] carries what replicas and metadata stores of different brokers tell each other, and says which brokers are
-//! heard. [`leaders::Leaders`] spreads who leads what. Both publish what they find in the [`Directory`], which any thread may read.
+//! [`sessions::Peers`] carries the messages of replicas and metadata stores between brokers, and reports which brokers
+//! are reachable. [`leaders::Leaders`] exchanges leader hints. It publishes leaders and reachability in the
+//! [`Directory`], which any thread may read.
 
 #![forbid(unsafe_code)]
 

@@ -1,36 +1,36 @@
 //! Rules of sessions that a test can break on purpose, to prove that the tests would notice.
 
-/// A rule that is broken. The rules are those of `docs/peer_protocol.md`.
+/// A way to break one of the rules in `docs/peer_protocol.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// A start is accepted although a later one is known.
+    /// A peer's process start is accepted although a later one is known.
     AcceptStale,
-    /// A hello need not tell the start that is remembered.
+    /// A hello is accepted although it lacks the stored start of its directory.
     IgnoreHistory,
-    /// A session begins before the start of the other broker is remembered durably.
+    /// A session begins before the peer's start is stored durably.
     UpBeforeDurable,
     /// A connection that was dialed earlier replaces a later one.
     AcceptOldConnection,
-    /// Messages are lost with a connection, and nobody is told.
+    /// Replicas are not notified when messages are lost with a connection.
     ForgetQueued,
-    /// Votes and acknowledgements go by the connections of records.
+    /// Votes and acknowledgements share connections with records.
     ShareControl,
-    /// A question is answered again while the answer is on its way.
+    /// A repeated fetch gets a second response while the first is in flight.
     AnswerTwice,
     /// A silent connection is kept.
     KeepSilent,
-    /// Only a whole frame counts as heard, however long it is on the way.
+    /// Only complete frames reset the session timeout, however slowly a frame arrives.
     HearWholeFrames,
-    /// A broker whose own loop lags does not wait longer for the others.
+    /// A broker whose own event loop lags does not extend the session timeout.
     IgnoreLag,
     /// All partitions that have lost their leader ask for votes at once.
     CampaignAtOnce,
-    /// What waits is not bounded.
+    /// Send queues are unbounded.
     QueueWithoutBound,
-    /// What waits is bounded by its number, too.
+    /// Send queues are bounded by the number of messages.
     BoundByNumber,
-    /// The catch-up shard has no rate.
+    /// The catch-up shard has no rate limit.
     IgnoreQuota,
 }
 

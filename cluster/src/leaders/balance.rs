@@ -1,9 +1,8 @@
-//! The preferred leader comes back: each broker asks for the partitions that it is meant to lead.
+//! Returns leadership to the preferred leader, as Kafka's controller does with `auto.leader.rebalance.enable`.
 //!
-//! Whoever is first in a partition's assignment, or in its target while it moves, leads it, or else, once it has been in sync
-//! without leading for a while, asks who does to hand over. The goal is the same for everybody who knows the assignment, so
-//! nothing is negotiated and nobody decides for others (`docs/internals/leaders.md`; what Kafka's controller does with
-//! `auto.leader.rebalance.enable`).
+//! The preferred leader is the first replica of the assignment, or of the target during a reassignment. After it has
+//! been an in-sync follower for a while, it asks the leader to hand over. All brokers derive the same goal from the
+//! assignment, so they need no coordination (`docs/internals/leaders.md`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,42 +13,42 @@ use super::codec::LeadersMessage;
 use super::event::LeadersEffect;
 use crate::directory::{Directory, Leader};
 
-/// The most partitions that are asked for at once: each stands still for as long as the successor takes to be elected.
-const MAX_ASKED: usize = 16;
-/// How often a broker looks, at most and at least.
+/// The maximum number of transfers requested at once. Each pauses its partition until the successor is elected.
+const MAX_TRANSFERS: usize = 16;
+/// The shortest and the longest interval between two checks.
 const PERIOD: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
-/// What this broker is meant to lead and does not.
+/// Tracks the partitions that prefer this broker but have another leader.
 #[derive(Debug)]
 pub(super) struct Balance {
     me: BrokerId,
-    /// For how long a replica is in sync before it asks; `None` when nobody is to ask.
-    patience: Option<Duration>,
-    /// Since when this broker could lead a partition that it is meant to lead.
+    /// How long a replica must be in sync before it requests a transfer. `None` disables rebalancing.
+    delay: Option<Duration>,
+    /// The time since which this broker has been an in-sync follower, for each partition that prefers it.
     since: BTreeMap<TopicPartition, Instant>,
     next: Instant,
 }
 
 impl Balance {
-    pub(super) const fn new(me: BrokerId, patience: Option<Duration>) -> Self {
-        Self { me, patience, since: BTreeMap::new(), next: Instant::NEVER }
+    pub(super) const fn new(me: BrokerId, delay: Option<Duration>) -> Self {
+        Self { me, delay, since: BTreeMap::new(), next: Instant::NEVER }
     }
 
-    /// When it looks next.
+    /// Returns the time of the next check, and schedules one if necessary.
     pub(super) fn due(&mut self, now: Instant) -> Instant {
-        if let (Some(patience), Instant::NEVER) = (self.patience, self.next) {
+        if let (Some(delay), Instant::NEVER) = (self.delay, self.next) {
             let (least, most) = PERIOD;
-            self.next = now.after((patience / 6).clamp(least, most));
+            self.next = now.after((delay / 6).clamp(least, most));
         }
         self.next
     }
 
-    /// Asks for what it could have led for long enough, if the time to look has come.
-    pub(super) fn look(&mut self, now: Instant, directory: &Directory, out: &mut Vec<LeadersEffect>) {
-        let Some(patience) = self.patience.filter(|_| self.next <= now) else { return };
+    /// If a check is due, requests leadership of the preferred partitions that have been in sync long enough.
+    pub(super) fn rebalance(&mut self, now: Instant, directory: &Directory, out: &mut Vec<LeadersEffect>) {
+        let Some(delay) = self.delay.filter(|_| self.next <= now) else { return };
         self.next = Instant::NEVER;
         let image = directory.image();
-        let (mut could, mut catches_up) = (BTreeMap::new(), false);
+        let (mut eligible, mut catches_up) = (BTreeMap::new(), false);
         let mut asked = Vec::new();
         for topic in image.topics() {
             for partition in topic.partitions_on(self.me) {
@@ -65,21 +64,26 @@ impl Balance {
                     continue;
                 }
                 let since = self.since.get(&partition).copied().unwrap_or(now);
-                could.insert(partition, since);
-                if since.after(patience) <= now {
+                eligible.insert(partition, since);
+                if since.after(delay) <= now {
                     asked.push((partition, leader));
                 }
             }
         }
-        self.since = could;
-        // A broker that has not caught up everywhere has no time to lead more.
+        self.since = eligible;
+        // A broker that is still catching up on any partition is too busy to lead more.
         if !catches_up {
-            out.extend(asked.into_iter().take(MAX_ASKED).map(|(partition, leader)| self.ask(partition, &leader)));
+            out.extend(
+                asked
+                    .into_iter()
+                    .take(MAX_TRANSFERS)
+                    .map(|(partition, leader)| self.request_transfer(partition, &leader)),
+            );
         }
     }
 
-    fn ask(&self, partition: TopicPartition, leader: &Leader) -> LeadersEffect {
-        tracing::debug!(%partition, leader = %leader.broker, "asks to lead, as the preferred replica");
+    fn request_transfer(&self, partition: TopicPartition, leader: &Leader) -> LeadersEffect {
+        tracing::debug!(%partition, leader = %leader.broker, "requesting leadership as the preferred replica");
         let message = LeadersMessage::Transfer { partition, to: self.me }.encode();
         LeadersEffect::Send { to: leader.broker, message }
     }

@@ -1,13 +1,13 @@
-//! What brokers say of leaders, byte for byte as `docs/peer_protocol.md` draws it.
+//! The wire format of messages about leaders, as specified in `docs/peer_protocol.md`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use millrace_types::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 
 use crate::sessions::{Fields, PeerWireError, Plane, PlaneMessage};
 
-/// The most entries of one message.
+/// The maximum number of entries of one message.
 pub const MAX_ENTRIES: usize = 1_024;
-/// The most in-sync replicas of an entry.
+/// The maximum number of in-sync replicas of an entry.
 pub const MAX_IN_SYNC: usize = 255;
 
 /// Bytes of the shortest entry: partition, flags, epoch.
@@ -15,59 +15,59 @@ const MIN_ENTRY_LEN: usize = 16 + 4 + 1 + 4;
 const LEADS: u8 = 1;
 const COMPLETE: u8 = 1;
 
-/// What the sender says of one partition.
+/// The sender's leadership of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Entry {
-    /// It leads.
+    /// The sender leads the partition.
     Leads {
         /// The epoch.
         epoch: LeaderEpoch,
         /// The in-sync replicas.
         in_sync: Vec<BrokerId>,
     },
-    /// It leads no longer, what it led was this epoch.
+    /// The sender no longer leads the partition.
     Left {
-        /// The epoch.
+        /// The last epoch that the sender led.
         epoch: LeaderEpoch,
     },
 }
 
-/// What brokers say of leaders.
+/// A message between the leader tables of two brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeadersMessage {
-    /// Entries of the sender.
+    /// Announces new and changed entries of the sender.
     Update {
-        /// Number of the stream: each session has another.
+        /// The number of the stream. Each session has a new one.
         stream: u64,
         /// Number of the message in its stream, from 0.
         number: u64,
-        /// Whether all that the sender led when the stream began has been told with it.
+        /// Whether this update completes the initial list of all partitions that the sender leads.
         complete: bool,
         /// The entries.
         entries: Vec<(TopicPartition, Entry)>,
     },
-    /// All updates of the stream up to this one have come.
-    Taken {
+    /// Acknowledges all updates of the stream up to and including `number`.
+    Ack {
         /// The stream.
         stream: u64,
-        /// The update.
+        /// The number of the last update received.
         number: u64,
     },
-    /// Who leads the partition is asked to hand it over.
+    /// Asks the partition's leader to hand leadership over.
     Transfer {
         /// The partition.
         partition: TopicPartition,
-        /// To whom.
+        /// The successor.
         to: BrokerId,
     },
 }
 
 impl LeadersMessage {
     const UPDATE: u8 = 1;
-    const TAKEN: u8 = 2;
+    const ACK: u8 = 2;
     const TRANSFER: u8 = 3;
 
-    /// The message as the sessions carry it.
+    /// Encodes the message for the sessions.
     #[must_use]
     pub fn encode(&self) -> PlaneMessage {
         let mut out = BytesMut::new();
@@ -81,8 +81,8 @@ impl LeadersMessage {
                 out.put_u32(u32::try_from(entries.len()).unwrap_or(0));
                 entries.iter().for_each(|(partition, entry)| put_entry(&mut out, *partition, entry));
             }
-            Self::Taken { stream, number } => {
-                out.put_u8(Self::TAKEN);
+            Self::Ack { stream, number } => {
+                out.put_u8(Self::ACK);
                 out.put_u64(*stream);
                 out.put_u64(*number);
             }
@@ -95,15 +95,15 @@ impl LeadersMessage {
         PlaneMessage { plane: Plane::Leaders, body: out.freeze() }
     }
 
-    /// Reads a message.
+    /// Decodes a message.
     ///
     /// # Errors
-    /// The bytes are no such message.
+    /// The bytes are not a valid message.
     pub fn decode(body: Bytes) -> Result<Self, PeerWireError> {
         let mut fields = Fields::new(body);
         let message = match fields.u8("the kind of a message about leaders")? {
             Self::UPDATE => read_update(&mut fields)?,
-            Self::TAKEN => Self::Taken { stream: fields.u64("stream")?, number: fields.u64("update")? },
+            Self::ACK => Self::Ack { stream: fields.u64("stream")?, number: fields.u64("update")? },
             Self::TRANSFER => {
                 Self::Transfer { partition: read_partition(&mut fields)?, to: BrokerId(fields.i32("successor")?) }
             }
@@ -183,19 +183,19 @@ mod tests {
         for message in [
             LeadersMessage::Update { stream: 1 << 40, number: 5, complete: true, entries },
             LeadersMessage::Update { stream: 0, number: 0, complete: false, entries: Vec::new() },
-            LeadersMessage::Taken { stream: 9, number: u64::MAX },
+            LeadersMessage::Ack { stream: 9, number: u64::MAX },
             LeadersMessage::Transfer { partition: tp(2), to: BrokerId(3) },
         ] {
             let body = message.encode().body;
             assert_eq!(LeadersMessage::decode(body.clone()), Ok(message));
-            for cut in 0..body.len() {
-                assert!(LeadersMessage::decode(body.slice(..cut)).is_err(), "cut at {cut}");
+            for length in 0..body.len() {
+                assert!(LeadersMessage::decode(body.slice(..length)).is_err(), "truncated to {length}");
             }
         }
     }
 
     #[test]
-    fn a_message_is_drawn_as_documented() {
+    fn a_message_is_encoded_as_documented() {
         let entries = vec![(tp(258), Entry::Leads { epoch: 3, in_sync: vec![BrokerId(4)] })];
         let update = LeadersMessage::Update { stream: 2, number: 1, complete: true, entries };
         let hex: String = update.encode().body.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -214,13 +214,13 @@ mod tests {
         assert_eq!(LeadersMessage::decode(out.freeze()), Err(PeerWireError::Impossible("entries")));
     }
 
-    /// What is taken for a message is written back to the same bytes.
+    /// Any input that decodes must encode to the same bytes.
     #[test]
     fn arbitrary_bytes_are_refused_or_read() {
         bolero::check!().with_iterations(8_000).with_type::<(u8, Vec<u8>)>().for_each(|(kind, rest)| {
             let body: Bytes = [kind % 5].iter().chain(rest).copied().collect();
             if let Ok(message) = LeadersMessage::decode(body.clone()) {
-                assert_eq!(message.encode().body, body, "one way to say one thing");
+                assert_eq!(message.encode().body, body, "the encoding is canonical");
             }
         });
     }

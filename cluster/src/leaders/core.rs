@@ -1,4 +1,4 @@
-//! The core: what this broker leads is told to those it hears, and what they tell is published.
+//! The core of the leader table: it announces local leaders to reachable brokers, and publishes their announcements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,20 +18,22 @@ use super::owned::Owned;
 use super::sender::Sender;
 use crate::directory::Directory;
 
-/// The most entries that are kept of one broker; beyond them it is not believed.
+/// The maximum number of entries kept for one broker. Further entries are ignored.
 const MAX_REMOTE: usize = 1_000_000;
 
-/// For how long clients are still told of a broker that has fallen silent, though of no partition that it leads. librdkafka gives up a broker
-/// that an answer names no longer, and a partition that the same answer moves away from it is then without a broker for up to a second.
-/// Within this time clients have moved their partitions.
-const NAMED: Duration = Duration::from_secs(5);
+/// How long an unreachable broker stays in the broker list of Metadata responses, without partitions.
+///
+/// librdkafka drops a broker that is missing from a response. A partition that the same response moves away from that
+/// broker then has no broker for up to a second. This delay lets clients move their partitions first.
+const LISTED_AFTER_LOSS: Duration = Duration::from_secs(5);
 
-/// What one broker has told.
+/// The entries that one other broker has announced.
 #[derive(Debug, Default)]
 struct Remote {
     entries: BTreeMap<TopicPartition, (LeaderEpoch, Arc<[BrokerId]>)>,
     stream: u64,
-    /// Entries of an earlier session that this one has not told again; `None` when it has told everything.
+    /// Entries of an earlier session that the current stream has not repeated yet. `None` once the initial list is
+    /// complete.
     unconfirmed: Option<BTreeSet<TopicPartition>>,
 }
 
@@ -42,10 +44,10 @@ pub struct Leaders {
     directory: Arc<Directory>,
     owned: Owned,
     remotes: BTreeMap<BrokerId, Remote>,
-    /// The brokers that are heard.
+    /// One stream of updates for each reachable broker.
     senders: BTreeMap<BrokerId, Sender>,
     next_stream: u64,
-    /// The brokers that have fallen silent a moment ago, and when that is long ago.
+    /// Brokers that recently became unreachable, and when each leaves the broker list.
     lost: BTreeMap<BrokerId, Instant>,
     elections: Elections,
     balance: Balance,
@@ -53,8 +55,8 @@ pub struct Leaders {
 }
 
 impl Leaders {
-    /// The table of broker `me`, which publishes to `directory`. After having been in sync for as long as `patience`, it asks to lead
-    /// what it is the preferred leader of; never with `None`.
+    /// Creates the table of broker `me`, which publishes to `directory`. The broker requests leadership of a partition
+    /// that prefers it after being in sync for `patience`. `None` disables these requests.
     #[must_use]
     pub fn new(me: BrokerId, directory: Arc<Directory>, patience: Option<Duration>) -> Self {
         Self {
@@ -71,7 +73,7 @@ impl Leaders {
         }
     }
 
-    /// A replica's view has changed: its entry follows, if this broker leads or led the partition.
+    /// Updates the partition's entry from the local replica's view, if this broker leads or led the partition.
     fn view(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
         let view = self.directory.partition(&partition);
         let led = view.as_ref().and_then(|view| view.leader_epoch().map(|epoch| (epoch, view.in_sync_brokers())));
@@ -86,13 +88,13 @@ impl Leaders {
             },
         };
         if self.owned.put(partition, entry) {
-            self.tell(out);
+            self.announce(out);
             self.forget_left();
         }
         self.settle(now, partition, out);
     }
 
-    fn tell(&mut self, out: &mut Vec<LeadersEffect>) {
+    fn announce(&mut self, out: &mut Vec<LeadersEffect>) {
         for sender in self.senders.values_mut() {
             sender.advance(&self.owned, out);
         }
@@ -103,7 +105,7 @@ impl Leaders {
         self.owned.forget_left(known);
     }
 
-    fn heard(&mut self, now: Instant, broker: BrokerId, out: &mut Vec<LeadersEffect>) {
+    fn peer_up(&mut self, now: Instant, broker: BrokerId, out: &mut Vec<LeadersEffect>) {
         if broker == self.me {
             return;
         }
@@ -120,10 +122,10 @@ impl Leaders {
         self.resolve(broker, out);
     }
 
-    fn silent(&mut self, now: Instant, broker: BrokerId, out: &mut Vec<LeadersEffect>) {
+    fn peer_down(&mut self, now: Instant, broker: BrokerId, out: &mut Vec<LeadersEffect>) {
         self.senders.remove(&broker);
         self.forget_left();
-        self.lost.insert(broker, now.after(NAMED));
+        self.lost.insert(broker, now.after(LISTED_AFTER_LOSS));
         self.directory.hints().set_just_lost(broker, true);
         self.directory.hints().set_heard(broker, false);
         let led: Vec<TopicPartition> =
@@ -134,7 +136,7 @@ impl Leaders {
         self.resolve(broker, out);
     }
 
-    /// Clients need not be told any longer of brokers that fell silent long ago.
+    /// Removes brokers from the clients' broker list once they have been unreachable for [`LISTED_AFTER_LOSS`].
     fn forget_lost(&mut self, now: Instant) {
         let over = self.lost.extract_if(.., |_, until| *until <= now).map(|(broker, _)| broker);
         for broker in over.collect::<Vec<_>>() {
@@ -142,7 +144,7 @@ impl Leaders {
         }
     }
 
-    /// Answers those who have waited to know whether a broker is heard.
+    /// Answers the requests that waited to learn whether `broker` is reachable.
     fn resolve(&self, broker: BrokerId, out: &mut Vec<LeadersEffect>) {
         let waiting = self.directory.leaderless().resolve(broker).into_iter();
         out.extend(waiting.map(|to| LeadersEffect::Elected { to, error: ErrorCode::None }));
@@ -153,22 +155,23 @@ impl Leaders {
         match LeadersMessage::decode(body) {
             Ok(LeadersMessage::Update { stream, number, complete, entries }) => {
                 self.update(now, from.key, (stream, number), (complete, entries), out);
-                let taken = LeadersMessage::Taken { stream, number };
-                out.push(LeadersEffect::Send { to: broker, message: taken.encode() });
+                let ack = LeadersMessage::Ack { stream, number };
+                out.push(LeadersEffect::Send { to: broker, message: ack.encode() });
             }
-            Ok(LeadersMessage::Taken { stream, number }) => {
+            Ok(LeadersMessage::Ack { stream, number }) => {
                 if let Some(sender) = self.senders.get_mut(&broker) {
-                    sender.taken(stream, number);
+                    sender.ack(stream, number);
                     sender.advance(&self.owned, out);
                     self.forget_left();
                 }
             }
             Ok(LeadersMessage::Transfer { partition, to }) => self.transfer(partition, to, out),
-            Err(error) => tracing::warn!(%broker, %error, "what a broker says of leaders is not understood"),
+            Err(error) => tracing::warn!(%broker, %error, "dropped a malformed message about leaders"),
         }
     }
 
-    /// Takes entries of `from` in. What an earlier session told and this one does not is over.
+    /// Applies an update of `from`. Once the initial list is complete, entries of earlier sessions that it lacks are
+    /// dropped.
     fn update(
         &mut self,
         now: Instant,
@@ -214,7 +217,7 @@ impl Leaders {
         }
     }
 
-    /// Publishes the entry of the greatest epoch; says whether it is another one.
+    /// Publishes the entry with the greatest epoch. Returns whether the published hint changed.
     fn publish(&self, partition: TopicPartition) -> bool {
         let entry = |(broker, remote): (&BrokerId, &Remote)| {
             let (epoch, in_sync) = remote.entries.get(&partition)?;
@@ -224,7 +227,7 @@ impl Leaders {
         self.directory.hints().put(partition, best)
     }
 
-    /// Tells the replica hosted here that `from` leads, unless it knows as much.
+    /// Notifies the local replica that `from` leads, unless the replica knows this leader or a later epoch.
     fn hint_replica(&self, partition: TopicPartition, from: ReplicaKey, out: &mut Vec<LeadersEffect>) {
         let hint = self.directory.hints().get(&partition).filter(|hint| hint.leader == from.broker);
         let view = self.directory.partition(&partition);
@@ -234,13 +237,13 @@ impl Leaders {
         }
     }
 
-    /// Number of entries that are told to others.
+    /// The number of entries that this broker announces.
     #[cfg(test)]
     pub(super) fn owned(&self) -> usize {
         self.owned.len()
     }
 
-    /// Answers those who have waited for what the partition's leader is now.
+    /// Answers the requests that waited for the partition's current leader.
     fn settle(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
         let waiting = self.directory.settle(now, &partition).into_iter();
         out.extend(waiting.map(|to| LeadersEffect::Elected { to, error: ErrorCode::None }));
@@ -249,7 +252,7 @@ impl Leaders {
         }
     }
 
-    /// Has the replica hosted here hand over, if it leads and the successor is in sync.
+    /// Makes the local replica hand leadership over, if it leads and the successor is in sync.
     fn transfer(&self, partition: TopicPartition, to: BrokerId, out: &mut Vec<LeadersEffect>) {
         let Some(view) = self.directory.partition(&partition).filter(|view| view.leader_epoch().is_some()) else {
             return;
@@ -304,15 +307,15 @@ impl Core for Leaders {
     fn step(&mut self, now: Now, event: LeadersEvent, out: &mut Vec<LeadersEffect>) {
         match event {
             LeadersEvent::View(partition) | LeadersEvent::Unhosted(partition) => self.view(now.instant, partition, out),
-            LeadersEvent::Heard(peer) => self.heard(now.instant, peer.key.broker, out),
-            LeadersEvent::Silent(broker) => self.silent(now.instant, broker, out),
+            LeadersEvent::Heard(peer) => self.peer_up(now.instant, peer.key.broker, out),
+            LeadersEvent::Silent(broker) => self.peer_down(now.instant, broker, out),
             LeadersEvent::Plane { from, body } => self.message(now.instant, from, body, out),
             LeadersEvent::Elect { from, partition, to, deadline } => self.elect((from, partition), to, deadline, out),
             LeadersEvent::Timer => {
                 self.timer = Instant::NEVER;
                 self.elections.expire(now.instant, out);
                 self.forget_lost(now.instant);
-                self.balance.look(now.instant, &self.directory, out);
+                self.balance.rebalance(now.instant, &self.directory, out);
             }
         }
         self.schedule(now.instant, out);

@@ -1,4 +1,4 @@
-//! Elections that wait until the preferred replica leads.
+//! ElectLeaders calls that wait until the preferred replica leads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
 
 use super::event::LeadersEffect;
 
-/// The most elections that wait. A client may ask for those of all partitions by one request, and each is a call.
+/// The maximum number of waiting calls. One request may name all partitions, and each partition is a call.
 pub const MAX_ELECTIONS: usize = 100_000;
 
 /// The waiting calls.
@@ -21,7 +21,7 @@ pub(super) struct Elections {
 }
 
 impl Elections {
-    /// Keeps a call; `false` when there is no room.
+    /// Registers a call. Returns `false` if the table is full or the call already waits.
     pub(super) fn wait(&mut self, from: ReplyTo, partition: TopicPartition, to: BrokerId, deadline: Instant) -> bool {
         if self.calls.len() >= MAX_ELECTIONS || self.calls.contains_key(&from) {
             return false;
@@ -32,9 +32,9 @@ impl Elections {
         true
     }
 
-    /// A broker leads the partition: whoever waited for it is answered.
+    /// Answers the calls that waited for `leader` to lead the partition.
     pub(super) fn led(&mut self, partition: TopicPartition, leader: BrokerId, out: &mut Vec<LeadersEffect>) {
-        // No caller comes before the first connection.
+        // The smallest possible `ReplyTo`, as the lower bound of the range.
         let first = ReplyTo { caller: Caller::Connection(ConnectionId(0)), token: 0 };
         let waiting = self.by_partition.range((partition, first)..).take_while(|(at, _)| *at == partition);
         let waits_for = |from: &ReplyTo| self.calls.get(from).is_some_and(|(_, to, _)| *to == leader);
@@ -44,14 +44,14 @@ impl Elections {
         }
     }
 
-    /// Gives up what has waited too long.
+    /// Answers overdue calls with `REQUEST_TIMED_OUT`.
     pub(super) fn expire(&mut self, now: Instant, out: &mut Vec<LeadersEffect>) {
         while let Some((_, from)) = self.by_deadline.first().copied().filter(|(deadline, _)| *deadline <= now) {
             self.answer(from, ErrorCode::RequestTimedOut, out);
         }
     }
 
-    /// When the next call has waited too long.
+    /// The earliest deadline of a waiting call.
     pub(super) fn deadline(&self) -> Instant {
         self.by_deadline.first().map_or(Instant::NEVER, |(deadline, _)| *deadline)
     }

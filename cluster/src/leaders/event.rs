@@ -1,4 +1,4 @@
-//! What can happen to the table of leaders, and what it asks of its host.
+//! The events and effects of the leader table.
 
 use bytes::Bytes;
 use millrace_raft::{ReplicaInstance, ReplicaKey};
@@ -7,70 +7,70 @@ use millrace_types::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicPartition};
 
 use crate::sessions::PlaneMessage;
 
-/// Everything that can happen to the table.
+/// An input of the leader table.
 #[derive(Debug, Clone)]
 pub enum LeadersEvent {
-    /// What the view of a replica hosted here says of its leader or its in-sync replicas has changed.
+    /// The leader or the in-sync replicas have changed in the view of a local replica.
     View(TopicPartition),
-    /// The replica is gone.
+    /// The local replica was removed.
     Unhosted(TopicPartition),
-    /// The broker is heard.
+    /// A broker has become reachable.
     Heard(ReplicaInstance),
-    /// The broker is heard no longer.
+    /// A broker has become unreachable.
     Silent(BrokerId),
-    /// A broker said something about leaders.
+    /// A message has arrived from the leader table of another broker.
     Plane {
-        /// Who.
+        /// The sender.
         from: ReplicaInstance,
-        /// What, as [`crate::sessions::PlaneMessage::body`] has it.
+        /// The encoded [`super::LeadersMessage`].
         body: Bytes,
     },
-    /// A call: have leadership of a partition handed over, whoever has it.
+    /// A call to transfer the leadership of a partition. The current leader may be on any broker.
     Elect {
         /// Where the answer goes.
         from: ReplyTo,
         /// The partition.
         partition: TopicPartition,
-        /// Who is to lead.
+        /// The intended leader.
         to: BrokerId,
         /// When to give up with `REQUEST_TIMED_OUT`.
         deadline: Instant,
     },
-    /// The time asked for by the latest `Timer` effect has come.
+    /// The timer of the latest `Timer` effect has fired.
     Timer,
 }
 
-/// Everything the table asks of its host.
+/// A request of the leader table to its host.
 #[derive(Debug, Clone)]
 pub enum LeadersEffect {
-    /// Say something to a broker.
+    /// Send a message to another broker.
     Send {
-        /// To whom.
+        /// The receiver.
         to: BrokerId,
-        /// What.
+        /// The encoded message.
         message: PlaneMessage,
     },
-    /// Tell the replica hosted here who leads ([`millrace_replica::ReplicaEvent::Hint`]).
+    /// Notify the local replica of its leader ([`millrace_replica::ReplicaEvent::Hint`]).
     Hint {
         /// The partition.
         partition: TopicPartition,
         /// The leader.
         leader: ReplicaKey,
-        /// Of this epoch.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
     },
-    /// Have the replica hosted here hand leadership over ([`millrace_replica::ReplicaEvent::Transfer`]).
+    /// Make the local replica hand leadership over ([`millrace_replica::ReplicaEvent::Transfer`]).
     Transfer {
         /// The partition.
         partition: TopicPartition,
-        /// To whom.
+        /// The successor.
         to: ReplicaKey,
     },
-    /// The answer to an `Elect`: no error when `to` leads. And to a request that waits until a partition has a leader at all.
+    /// Answer an `Elect` call, or wake a request that waited for the partition to have any leader.
     Elected {
-        /// To whom.
+        /// The caller.
         to: ReplyTo,
-        /// What came of it.
+        /// The result. An `Elect` call gets no error if the intended leader leads.
         error: ErrorCode,
     },
     /// Wake the table at this moment; replaces the timer asked for before.

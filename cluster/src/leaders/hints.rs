@@ -1,4 +1,4 @@
-//! The published side: what connections read.
+//! Leader hints and reachable brokers, published for connections to read.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -7,46 +7,47 @@ use millrace_replica::Generation;
 use millrace_types::{BrokerId, LeaderEpoch, TopicPartition};
 use parking_lot::RwLock;
 
-/// What a broker has told of a partition that it leads.
+/// A broker's announcement that it leads a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hint {
     /// The broker.
     pub leader: BrokerId,
     /// The epoch that it leads.
     pub epoch: LeaderEpoch,
-    /// The in-sync replicas, itself included.
+    /// The in-sync replicas, including the leader.
     pub in_sync: Arc<[BrokerId]>,
 }
 
-/// The entries that have won, and the brokers that are heard. Any thread reads it; the core alone writes.
+/// The hint with the greatest epoch for each partition, and the reachable brokers. Any thread reads them; only the
+/// leader table writes.
 #[derive(Debug)]
 pub struct Hints {
     entries: RwLock<HashMap<TopicPartition, Hint>>,
-    heard: RwLock<BTreeSet<BrokerId>>,
-    /// Brokers that have fallen silent a moment ago.
+    reachable: RwLock<BTreeSet<BrokerId>>,
+    /// Brokers that recently became unreachable.
     lost: RwLock<BTreeSet<BrokerId>>,
     generation: Generation,
 }
 
 impl Hints {
-    /// No entry, and no broker that is heard; each change advances `generation`.
+    /// Creates an empty table. Each later change advances `generation`.
     pub(crate) fn new(generation: Generation) -> Self {
-        Self { entries: RwLock::default(), heard: RwLock::default(), lost: RwLock::default(), generation }
+        Self { entries: RwLock::default(), reachable: RwLock::default(), lost: RwLock::default(), generation }
     }
 
-    /// The entry of a partition. Its leader may be a broker that is not heard.
+    /// The hint for a partition. Its leader may be unreachable.
     #[must_use]
     pub fn get(&self, partition: &TopicPartition) -> Option<Hint> {
         self.entries.read().get(partition).cloned()
     }
 
-    /// Whether the broker is heard.
+    /// Whether this broker has a session with `broker`.
     #[must_use]
-    pub fn hears(&self, broker: BrokerId) -> bool {
-        self.heard.read().contains(&broker)
+    pub fn is_reachable(&self, broker: BrokerId) -> bool {
+        self.reachable.read().contains(&broker)
     }
 
-    /// Whether the broker has fallen silent a moment ago: clients are not surprised yet to hear of it.
+    /// Whether the broker became unreachable so recently that Metadata responses still list it.
     #[must_use]
     pub fn has_just_lost(&self, broker: BrokerId) -> bool {
         self.lost.read().contains(&broker)
@@ -58,16 +59,17 @@ impl Hints {
         self.entries.read().len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Publishes an entry, or that there is none any more; says whether that is news. Called by [`super::Leaders`] alone, and by tests.
+    /// Publishes or removes a hint, and returns whether that changed anything. Only the leader table and tests call
+    /// this.
     pub fn put(&self, partition: TopicPartition, hint: Option<Hint>) -> bool {
         let mut entries = self.entries.write();
-        let is_news = match hint {
+        let changed = match hint {
             Some(hint) if entries.get(&partition) == Some(&hint) => false,
             Some(hint) => {
                 entries.insert(partition, hint);
@@ -75,24 +77,24 @@ impl Hints {
             }
             None => entries.remove(&partition).is_some(),
         };
-        if is_news {
+        if changed {
             self.generation.advance();
         }
-        is_news
+        changed
     }
 
-    /// Publishes whether a broker is heard. Called by [`super::Leaders`] alone, and by tests.
-    pub fn set_heard(&self, broker: BrokerId, is_heard: bool) {
-        let mut heard = self.heard.write();
-        if is_heard {
-            heard.insert(broker);
+    /// Publishes whether a broker is reachable. Only the leader table and tests call this.
+    pub fn set_heard(&self, broker: BrokerId, is_reachable: bool) {
+        let mut reachable = self.reachable.write();
+        if is_reachable {
+            reachable.insert(broker);
         } else {
-            heard.remove(&broker);
+            reachable.remove(&broker);
         }
         self.generation.advance();
     }
 
-    /// Publishes whether a broker has fallen silent a moment ago.
+    /// Publishes whether a broker recently became unreachable.
     pub(crate) fn set_just_lost(&self, broker: BrokerId, is_lost: bool) {
         let mut lost = self.lost.write();
         if is_lost {

@@ -1,8 +1,8 @@
-//! The partitions that have no leader at the moment, and the requests that wait until they have one.
+//! The partitions that currently have no leader, and the requests that wait for one.
 //!
-//! A client that is told `LEADER_NOT_AVAILABLE` asks again after its own pause, which is 0.1 to 5 seconds with the usual ones, and an
-//! election takes some milliseconds. So a request that asks who leads waits for an election under way. A partition that has had no
-//! leader for long is not waited for: it may have no majority, and every client of the cluster would become slow by it.
+//! After `LEADER_NOT_AVAILABLE`, common clients pause for 0.1 to 5 seconds, but an election takes milliseconds. So a
+//! request for a leader waits for an election in progress. Requests do not wait for a partition that has long been
+//! leaderless: it may lack a majority, and would slow down every client.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,49 +12,53 @@ use millrace_replica::ReplyTo;
 use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
 use parking_lot::Mutex;
 
-/// For how long an election is waited for, from the moment at which the leader is lost. Most take below 50 ms; one whose first
-/// candidate fails, or whose votes are split, takes some 300 ms more for each time.
+/// How long requests wait for an election, counted from the loss of the leader. Most elections take less than 50 ms.
+/// Each failed candidate or split vote adds about 300 ms.
 pub const ELECTION: Duration = Duration::from_secs(1);
 
-/// For how long the sessions are given to hear that a broker is gone whose connection has ended. They need well below a millisecond, but on
-/// a machine with too much to do.
-const DOUBT: Duration = Duration::from_millis(100);
+/// How long requests wait for the sessions to react to a closed connection. The sessions need far less than a
+/// millisecond, unless the machine is overloaded.
+const DISCONNECT_WAIT: Duration = Duration::from_millis(100);
 
-/// The most requests that wait; beyond them clients are answered at once.
+/// The maximum number of waiting requests. Further requests are answered at once.
 const MAX_WAITING: usize = 100_000;
 
 /// The partitions whose leaders a request asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Asked {
-    /// Those of every partition.
+    /// All partitions.
     All,
-    /// Those of all partitions of these topics.
+    /// All partitions of these topics.
     Topics(Vec<TopicId>),
-    /// Those of these partitions.
+    /// Only these partitions.
     Partitions(Vec<TopicPartition>),
 }
 
-/// The most partitions that are remembered to have had no leader for long. Some may be deleted; beyond the bound all are forgotten, and
-/// waited for once more.
+/// The maximum size of `State::given_up`, which may contain deleted partitions. At this size the set is cleared, so
+/// requests may wait for its partitions once more.
 const MAX_GIVEN_UP: usize = 1_000_000;
 
-/// The partitions without a leader. Any thread asks; who hosts the cores that learn of leaders tells.
+/// The partitions without a leader. Any thread may query them; the leader table and the hosts update them.
 #[derive(Debug, Default)]
 pub struct Leaderless {
-    /// When the last election is given up, in microseconds: most of the time none is under way, and nobody takes the lock.
+    /// The latest deadline of any wait, in microseconds. It lets readers skip the lock while no election is in
+    /// progress.
     until: AtomicU64,
     state: Mutex<State>,
 }
 
-/// Invariant: `waiting` is the number of requests in `open` and `doubted`; no partition is both open and given up; `order` holds the end of each open
-/// election.
+/// Invariants:
+/// - `waiting` is the number of requests in `open` and `disconnected`.
+/// - No partition is in both `open` and `given_up`.
+/// - `order` holds the deadline of each open election.
 #[derive(Debug, Default)]
 struct State {
     open: BTreeMap<TopicPartition, Election>,
     order: VecDeque<(Instant, TopicPartition)>,
     given_up: BTreeSet<TopicPartition>,
-    /// Brokers that may be gone: nobody is told before it is known which partitions they lead no more.
-    doubted: BTreeMap<BrokerId, Election>,
+    /// Brokers whose connection has ended. All requests for leaders wait until it is known which partitions lost their
+    /// leader.
+    disconnected: BTreeMap<BrokerId, Election>,
     waiting: usize,
 }
 
@@ -65,7 +69,7 @@ struct Election {
 }
 
 impl Leaderless {
-    /// The partition has no leader. Nothing changes when that was known.
+    /// Marks the partition as leaderless, unless it is marked already.
     pub fn begin(&self, now: Instant, partition: TopicPartition) {
         let mut state = self.state.lock();
         state.expire(now);
@@ -78,8 +82,8 @@ impl Leaderless {
         self.until.fetch_max(until.as_micros(), Ordering::AcqRel);
     }
 
-    /// The partition has a leader, or exists no more: who has waited for it.
-    #[must_use = "they wait for an answer"]
+    /// Notes that the partition has a leader or was deleted. Returns the requests that waited for it.
+    #[must_use = "the returned requests must be answered"]
     pub fn end(&self, partition: &TopicPartition) -> Vec<ReplyTo> {
         let mut state = self.state.lock();
         state.given_up.remove(partition);
@@ -88,18 +92,20 @@ impl Leaderless {
         waiting
     }
 
-    /// The connection with a broker has ended, and the sessions have not said what that means.
+    /// Notes that a connection to `broker` has ended, before the sessions have reported whether the broker is
+    /// reachable.
     pub fn doubt(&self, now: Instant, broker: BrokerId) {
-        let until = now.after(DOUBT);
-        self.state.lock().doubted.entry(broker).or_insert_with(|| Election { until, waiting: Vec::new() });
+        let until = now.after(DISCONNECT_WAIT);
+        self.state.lock().disconnected.entry(broker).or_insert_with(|| Election { until, waiting: Vec::new() });
         self.until.fetch_max(until.as_micros(), Ordering::AcqRel);
     }
 
-    /// The sessions have said whether the broker is heard: who has waited for that.
-    #[must_use = "they wait for an answer"]
+    /// Notes that the sessions have reported whether `broker` is reachable. Returns the requests that waited for this
+    /// report.
+    #[must_use = "the returned requests must be answered"]
     pub fn resolve(&self, broker: BrokerId) -> Vec<ReplyTo> {
         let mut state = self.state.lock();
-        let waiting = state.doubted.remove(&broker).map(|doubt| doubt.waiting).unwrap_or_default();
+        let waiting = state.disconnected.remove(&broker).map(|doubt| doubt.waiting).unwrap_or_default();
         state.waiting -= waiting.len();
         waiting
     }
@@ -116,8 +122,8 @@ impl Leaderless {
         now.as_micros() < self.until.load(Ordering::Acquire)
     }
 
-    /// Has `from` wait for one of the partitions asked for, if one is being elected a leader for; says until when at most. Who has been
-    /// answered asks again, for the next.
+    /// Makes `from` wait if one of the requested partitions is electing a leader, and returns the deadline. After the
+    /// answer, the caller calls again for the remaining partitions.
     #[must_use]
     pub fn wait(&self, now: Instant, asked: &Asked, from: ReplyTo) -> Option<Instant> {
         if !self.is_any(now) {
@@ -129,8 +135,8 @@ impl Leaderless {
             return None;
         }
         let partition = state.find(asked);
-        let State { open, doubted, .. } = &mut *state;
-        let election = doubted.values_mut().next().or_else(|| open.get_mut(&partition?))?;
+        let State { open, disconnected, .. } = &mut *state;
+        let election = disconnected.values_mut().next().or_else(|| open.get_mut(&partition?))?;
         election.waiting.push(from);
         let until = election.until;
         state.waiting += 1;
@@ -139,16 +145,16 @@ impl Leaderless {
 }
 
 impl State {
-    /// Gives up the elections that have taken too long. Who waits has the same deadline.
+    /// Drops overdue waits. Their requests need no answer, because they time out at the same deadline.
     fn expire(&mut self, now: Instant) {
         let waiting = &mut self.waiting;
-        self.doubted.retain(|_, doubt| {
+        self.disconnected.retain(|_, doubt| {
             let lasts = now < doubt.until;
             *waiting -= if lasts { 0 } else { doubt.waiting.len() };
             lasts
         });
         while let Some((until, partition)) = self.order.pop_front_if(|(until, _)| *until <= now) {
-            // A leader may have been elected, and lost, since.
+            // The deadline may belong to an earlier election of this partition.
             if self.open.get(&partition).is_some_and(|election| election.until == until) {
                 self.waiting -= self.open.remove(&partition).map_or(0, |election| election.waiting.len());
                 if self.given_up.len() >= MAX_GIVEN_UP {
@@ -159,7 +165,8 @@ impl State {
         }
     }
 
-    /// One that is asked for: the last, since elections begin with the first.
+    /// Finds a requested partition with an open election. In a range it picks the last, because elections run in
+    /// ascending order.
     fn find(&self, asked: &Asked) -> Option<TopicPartition> {
         match asked {
             Asked::All => self.open.last_key_value().map(|(partition, _)| *partition),
@@ -197,7 +204,7 @@ mod tests {
     #[test]
     fn an_election_is_waited_for_until_it_ends_or_has_taken_long() {
         let leaderless = Leaderless::default();
-        assert_eq!(leaderless.wait(at(0), &Asked::All, from(1)), None, "all are led");
+        assert_eq!(leaderless.wait(at(0), &Asked::All, from(1)), None, "all partitions have a leader");
         leaderless.begin(at(0), tp(1, 0));
         leaderless.begin(at(10), tp(1, 0));
         assert_eq!(leaderless.wait(at(20), &Asked::All, from(1)), Some(at(1_000)));
@@ -210,7 +217,7 @@ mod tests {
         assert_eq!(leaderless.end(&tp(1, 0)), [from(1), from(2)]);
         assert_eq!(leaderless.wait(at(20), &Asked::All, from(5)), None);
         leaderless.begin(at(500), tp(1, 0));
-        assert_eq!(leaderless.wait(at(1_200), &Asked::All, from(6)), Some(at(1_500)), "the next has its own time");
+        assert_eq!(leaderless.wait(at(1_200), &Asked::All, from(6)), Some(at(1_500)), "a new deadline");
         assert_eq!(leaderless.wait(at(1_500), &Asked::All, from(7)), None);
     }
 
@@ -218,7 +225,7 @@ mod tests {
     fn a_partition_that_has_had_no_leader_for_long_is_not_waited_for_again() {
         let leaderless = Leaderless::default();
         leaderless.begin(at(0), tp(1, 0));
-        // One that asks for votes again and again says each time that there is no leader.
+        // A replica reports the missing leader again each time that it requests votes.
         leaderless.begin(at(1_100), tp(1, 0));
         leaderless.begin(at(1_200), tp(1, 1));
         assert_eq!(leaderless.wait(at(1_300), &Asked::Partitions(vec![tp(1, 0)]), from(1)), None);
@@ -229,21 +236,21 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_of_leaders_while_a_broker_may_be_gone() {
+    fn requests_for_leaders_wait_while_a_broker_may_be_gone() {
         let leaderless = Leaderless::default();
         leaderless.doubt(at(0), BrokerId(2));
         leaderless.doubt(at(50), BrokerId(2));
         assert_eq!(leaderless.wait(at(50), &Asked::Topics(Vec::new()), from(1)), Some(at(100)));
         leaderless.begin(at(51), tp(1, 0));
         assert_eq!(leaderless.resolve(BrokerId(2)), [from(1)]);
-        assert_eq!(leaderless.wait(at(52), &Asked::All, from(2)), Some(at(1_051)), "now it is known for what");
+        assert_eq!(leaderless.wait(at(52), &Asked::All, from(2)), Some(at(1_051)), "waits for the election");
         leaderless.doubt(at(60), BrokerId(3));
-        assert_eq!(leaderless.wait(at(160), &Asked::Partitions(vec![tp(1, 1)]), from(3)), None, "the sessions go on");
+        assert_eq!(leaderless.wait(at(160), &Asked::Partitions(vec![tp(1, 1)]), from(3)), None, "the wait has expired");
         assert!(leaderless.resolve(BrokerId(3)).is_empty());
     }
 
     #[test]
-    fn beyond_the_bound_nobody_waits() {
+    fn requests_beyond_the_limit_do_not_wait() {
         let leaderless = Leaderless::default();
         leaderless.begin(at(0), tp(1, 0));
         for token in 0..MAX_WAITING as u64 {

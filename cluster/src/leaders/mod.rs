@@ -1,26 +1,28 @@
-//! Who leads which partition, as brokers tell each other: hints that clients are sent by.
+//! The leader table: brokers exchange hints about partition leaders, to direct clients to the right broker.
 //!
-//! Each broker owns the entries of the partitions that it leads, and alone changes them. It tells every broker that it
-//! hears: all of them when a session begins, then what changes. Of two entries for one partition the greater epoch wins.
-//! Nothing here is durable, and nothing that must be right rests on it: a wrong hint costs a client one
-//! `NOT_LEADER_OR_FOLLOWER`. What is said is in `docs/peer_protocol.md`, "Who leads".
+//! Each broker owns the entries of the partitions that it leads. It sends all of them to a peer when a session begins,
+//! and then each change. Of two entries for one partition, the greater epoch wins. Hints are not durable, and safety
+//! does not depend on them: a wrong hint costs a client one `NOT_LEADER_OR_FOLLOWER`. The messages are in
+//! `docs/peer_protocol.md`, "Leader hints".
 //!
-//! [`Leaders`] is the core; what it finds is published as [`Hints`] in the directory, where connections read it without
-//! asking an actor. It also carries elections of the preferred leader to the broker that leads, and asks for those of this broker itself.
+//! [`Leaders`] is the core. It publishes [`Hints`] in the directory, where connections read them without a message to
+//! an actor. It also forwards preferred leader elections to the current leader, and requests them for this broker.
 //!
-//! Of a partition that has just lost its leader, the requests that ask for it wait ([`Leaderless`]).
+//! Requests for a partition that has just lost its leader wait in [`Leaderless`].
 //!
 //! # The host's duties
 //!
-//! 1. [`LeadersEvent::View`] follows every change of what a replica's view says of its leader or its in-sync replicas
-//!    ([`PartitionView::changes`](millrace_replica::PartitionView::changes)); [`LeadersEvent::Unhosted`] when the view is withdrawn.
-//! 2. [`LeadersEvent::Heard`], [`LeadersEvent::Silent`] and [`LeadersEvent::Plane`] are what the sessions say, in their order.
-//! 3. A connection's call for an election comes as [`LeadersEvent::Elect`], and is answered by [`LeadersEffect::Elected`].
-//! 4. Requests begin to wait for the leaders of new partitions ([`Leaderless::begin`]) when the metadata store names these. With the
-//!    first of these duties the host also calls [`Directory::settle`](crate::Directory::settle), before the answers of the replica's step
-//!    can be read, and answers the requests that this returns.
-//! 5. [`LeadersEffect::Send`] goes to the sessions; [`LeadersEffect::Hint`] and [`LeadersEffect::Transfer`] to the replica, if
-//!    it is still hosted.
+//! 1. Send [`LeadersEvent::View`] after each change of the leader or the in-sync replicas in a replica's view
+//!    ([`PartitionView::changes`](millrace_replica::PartitionView::changes)). Send [`LeadersEvent::Unhosted`] when the
+//!    view is withdrawn.
+//! 2. Forward the effects of the sessions in order, as [`LeadersEvent::Heard`], [`LeadersEvent::Silent`] and
+//!    [`LeadersEvent::Plane`].
+//! 3. Deliver a connection's call for an election as [`LeadersEvent::Elect`]. [`LeadersEffect::Elected`] answers it.
+//! 4. Call [`Leaderless::begin`] when the metadata store announces new partitions. With duty 1, call
+//!    [`Directory::settle`](crate::Directory::settle) before the answers of the replica's step become visible, and
+//!    answer the requests that it returns.
+//! 5. Pass [`LeadersEffect::Send`] to the sessions. Pass [`LeadersEffect::Hint`] and [`LeadersEffect::Transfer`] to the
+//!    replica, if it is still hosted.
 
 mod balance;
 mod codec;

@@ -1,4 +1,5 @@
-//! The entries that this broker owns: of the partitions that it leads, or has led and somebody may not know yet.
+//! The entries that this broker announces: partitions that it leads, and lost leaderships that a peer may not know of
+//! yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,10 +7,12 @@ use millrace_types::TopicPartition;
 
 use super::codec::Entry;
 
-/// The entries, each under the version at which it was last changed.
+/// The entries, each with the version of its last change.
 ///
-/// Invariant: `by_version` and `entries` hold the same pairs, `left` the versions of those that say that this broker
-/// leads no longer, and no version is above `version`.
+/// Invariants:
+/// - `by_version` and `entries` hold the same pairs.
+/// - `left` holds the versions of all [`Entry::Left`] entries.
+/// - No version is above `version`.
 #[derive(Debug, Default)]
 pub(super) struct Owned {
     entries: BTreeMap<TopicPartition, (u64, Entry)>,
@@ -19,12 +22,11 @@ pub(super) struct Owned {
 }
 
 impl Owned {
-    /// What was told last of a partition.
     pub(super) fn get(&self, partition: TopicPartition) -> Option<&Entry> {
         self.entries.get(&partition).map(|(_, entry)| entry)
     }
 
-    /// Changes an entry; says whether it is another one.
+    /// Sets an entry, and returns whether it changed.
     pub(super) fn put(&mut self, partition: TopicPartition, entry: Entry) -> bool {
         if self.get(partition) == Some(&entry) {
             return false;
@@ -53,12 +55,12 @@ impl Owned {
     }
 
     /// Whether nothing was changed after `version`.
-    pub(super) fn is_told(&self, version: u64) -> bool {
+    pub(super) fn is_unchanged_since(&self, version: u64) -> bool {
         self.by_version.last_key_value().is_none_or(|(last, _)| *last <= version)
     }
 
-    /// Everybody who listens knows what was changed up to `version`: that a partition is led no longer need not be kept.
-    /// Who listens later is told all that is led, and takes the rest for over.
+    /// Drops the `Left` entries up to `version`, which all reachable brokers have acknowledged. A broker that connects
+    /// later gets the full list and discards all other entries.
     pub(super) fn forget_left(&mut self, version: u64) {
         while let Some(at) = self.left.first().copied().filter(|at| *at <= version) {
             self.left.remove(&at);
@@ -68,7 +70,6 @@ impl Owned {
         }
     }
 
-    /// Number of entries.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         debug_assert_eq!(self.entries.len(), self.by_version.len());

@@ -1,7 +1,7 @@
-//! What one broker is told: everything when its session begins, then what changes, a few messages at a time.
+//! The stream of updates to one broker: all entries when the session begins, then each change.
 //!
-//! Full set and changes are one stream: the entries in the order of their versions, from 0 on. A receiver that is slow
-//! is told less often and more at once, and what is on the way to it has a bound.
+//! Both are sent the same way, as entries in the order of their versions, starting at 0. The number of updates in
+//! flight is bounded, so a slow receiver gets fewer and larger updates.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use super::codec::{LeadersMessage, MAX_ENTRIES};
 use super::event::LeadersEffect;
 use super::owned::Owned;
 
-/// Updates on the way to one broker.
+/// The maximum number of unacknowledged updates to one broker.
 const WINDOW: usize = 4;
 
 /// The stream to one broker.
@@ -25,24 +25,24 @@ pub(super) struct Sender {
     sent: u64,
     /// The version up to which the receiver has everything.
     known: u64,
-    /// Whether the receiver was told that it has everything.
+    /// Whether the update that completes the initial list was sent.
     complete: bool,
     next: u64,
-    /// Updates on the way: number, and the version up to which everything was sent with it.
-    under_way: VecDeque<(u64, u64)>,
+    /// Unacknowledged updates: the number of each, and the last version that it covers.
+    in_flight: VecDeque<(u64, u64)>,
 }
 
 impl Sender {
     pub(super) const fn new(to: BrokerId, stream: u64) -> Self {
-        Self { to, stream, sent: 0, known: 0, complete: false, next: 0, under_way: VecDeque::new() }
+        Self { to, stream, sent: 0, known: 0, complete: false, next: 0, in_flight: VecDeque::new() }
     }
 
-    /// The receiver has all updates up to `number`.
-    pub(super) fn taken(&mut self, stream: u64, number: u64) {
+    /// Records that the receiver has acknowledged all updates up to `number`.
+    pub(super) fn ack(&mut self, stream: u64, number: u64) {
         if stream != self.stream {
             return;
         }
-        while let Some((_, upto)) = self.under_way.pop_front_if(|(first, _)| *first <= number) {
+        while let Some((_, upto)) = self.in_flight.pop_front_if(|(first, _)| *first <= number) {
             self.known = upto;
         }
     }
@@ -52,15 +52,15 @@ impl Sender {
         self.known
     }
 
-    /// Sends what there is room for.
+    /// Sends pending entries until the window is full.
     pub(super) fn advance(&mut self, owned: &Owned, out: &mut Vec<LeadersEffect>) {
-        while self.under_way.len() < WINDOW && !(self.complete && owned.is_told(self.sent)) {
+        while self.in_flight.len() < WINDOW && !(self.complete && owned.is_unchanged_since(self.sent)) {
             let (entries, upto) = owned.since(self.sent, MAX_ENTRIES);
             self.sent = upto;
-            let complete = !self.complete && owned.is_told(upto);
+            let complete = !self.complete && owned.is_unchanged_since(upto);
             self.complete |= complete;
             let update = LeadersMessage::Update { stream: self.stream, number: self.next, complete, entries };
-            self.under_way.push_back((self.next, upto));
+            self.in_flight.push_back((self.next, upto));
             self.next += 1;
             out.push(LeadersEffect::Send { to: self.to, message: update.encode() });
         }

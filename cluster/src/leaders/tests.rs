@@ -1,4 +1,4 @@
-//! Tables of several brokers: sessions that come and go, elections by any broker, and that all agree in the end.
+//! Tests of the leader tables of several brokers: session losses, forwarded elections, and convergence.
 
 mod fleet;
 
@@ -23,8 +23,8 @@ use super::{Asked, Leaders, LeadersEffect, LeadersEvent, LeadersMessage, MAX_ENT
 use crate::directory::Directory;
 
 const BROKERS: i32 = 4;
-/// For how long a preferred leader is in sync before it asks.
-const PATIENCE: Duration = Duration::from_secs(6);
+/// How long a preferred leader is in sync before it requests a transfer.
+const REBALANCE_DELAY: Duration = Duration::from_secs(6);
 
 fn tp(number: i32) -> TopicPartition {
     TopicPartition::new(TopicId(Uuid::from_u128(7)), number)
@@ -59,7 +59,7 @@ fn image(broker: i32) -> Image {
         let planned = plan(&image, &mut TopicIds::new(1), Command::RegisterBroker(broker));
         apply(&mut image, &planned.entry.expect("an entry")).expect("applies");
     }
-    // Broker 2 is meant to lead 40 partitions, broker 3 another.
+    // Broker 2 is the preferred leader of 40 partitions, and broker 3 of one.
     let assigned = |first: i32| Assignment::new([first, 1].map(BrokerId).to_vec());
     let partitions = (0..=40).map(|number| assigned(if number == 40 { 3 } else { 2 })).collect();
     let topic = TopicRecord { id: tp(0).topic, name: "topic".to_owned(), partitions, overrides: BTreeMap::new() };
@@ -67,17 +67,17 @@ fn image(broker: i32) -> Image {
     image
 }
 
-/// A broker's table, and what it asked of its replicas and callers.
+/// A broker's leader table and its recorded effects.
 struct Side {
     core: Leaders,
     directory: Arc<Directory>,
     transfers: Vec<(TopicPartition, ReplicaKey)>,
-    told: Vec<(TopicPartition, ReplicaKey, LeaderEpoch)>,
+    hints: Vec<(TopicPartition, ReplicaKey, LeaderEpoch)>,
     elected: Vec<(u64, ErrorCode)>,
     timer: Instant,
 }
 
-/// Brokers, and what is on its way between those that hear each other.
+/// The brokers, and the messages in flight between them.
 struct Net {
     sides: BTreeMap<i32, Side>,
     links: BTreeMap<(i32, i32), VecDeque<Bytes>>,
@@ -88,9 +88,9 @@ impl Net {
     fn new() -> Self {
         let side = |broker: i32| {
             let directory = Arc::new(Directory::new(image(broker)));
-            let core = Leaders::new(BrokerId(broker), Arc::clone(&directory), Some(PATIENCE));
-            let (transfers, told, elected) = Default::default();
-            (broker, Side { core, directory, transfers, told, elected, timer: Instant::NEVER })
+            let core = Leaders::new(BrokerId(broker), Arc::clone(&directory), Some(REBALANCE_DELAY));
+            let (transfers, hints, elected) = Default::default();
+            (broker, Side { core, directory, transfers, hints, elected, timer: Instant::NEVER })
         };
         Self { sides: (1..=BROKERS).map(side).collect(), links: BTreeMap::new(), log: log_view() }
     }
@@ -117,7 +117,7 @@ impl Net {
                         link.push_back(message.body);
                     }
                 }
-                LeadersEffect::Hint { partition, leader, epoch } => side.told.push((partition, leader, epoch)),
+                LeadersEffect::Hint { partition, leader, epoch } => side.hints.push((partition, leader, epoch)),
                 LeadersEffect::Transfer { partition, to } => side.transfers.push((partition, to)),
                 LeadersEffect::Elected { to, error } => side.elected.push((to.token, error)),
                 LeadersEffect::Timer(due) => side.timer = due,
@@ -138,7 +138,7 @@ impl Net {
         }
     }
 
-    /// The session ends, with what is on its way.
+    /// Ends the session of two brokers, and drops its messages in flight.
     fn part(&mut self, a: i32, b: i32) {
         for (by, of) in [(a, b), (b, a)] {
             if self.links.remove(&(by, of)).is_some() {
@@ -165,7 +165,7 @@ impl Net {
         self.view_of(at, tp(number), leadership, in_sync);
     }
 
-    /// What the replica on `at` says of the leader.
+    /// Sets the leader and the in-sync replicas in the view of the replica on broker `at`.
     fn view_of(&mut self, at: i32, partition: TopicPartition, leadership: (LeaderEpoch, Option<i32>), in_sync: &[i32]) {
         let directory = Arc::clone(&self.sides[&at].directory);
         let view = directory.partition(&partition).unwrap_or_else(|| {
@@ -188,12 +188,12 @@ impl Net {
     }
 }
 
-fn asks(number: u64) -> ReplyTo {
+fn caller(number: u64) -> ReplyTo {
     ReplyTo { caller: Caller::Connection(ConnectionId(3)), token: number }
 }
 
 #[test]
-fn what_a_broker_leads_is_known_to_all_who_hear_it() {
+fn leaders_are_announced_to_all_reachable_brokers() {
     let mut net = Net::new();
     net.view(1, 0, (5, Some(1)), &[1, 2]);
     net.join(1, 2);
@@ -202,12 +202,12 @@ fn what_a_broker_leads_is_known_to_all_who_hear_it() {
     for at in 1..=3 {
         assert_eq!(net.leader(at, 0), Some((1, 5, vec![1, 2])), "at {at}");
     }
-    assert_eq!(net.leader(4, 0), None, "it hears nobody");
+    assert_eq!(net.leader(4, 0), None, "broker 4 has no session");
     net.view(1, 0, (5, Some(1)), &[1, 2, 3]);
     net.settle();
-    assert_eq!(net.leader(3, 0), Some((1, 5, vec![1, 2, 3])), "changes follow");
+    assert_eq!(net.leader(3, 0), Some((1, 5, vec![1, 2, 3])), "changes are announced");
     net.part(1, 3);
-    assert_eq!(net.leader(3, 0), None, "a leader that is not heard is none");
+    assert_eq!(net.leader(3, 0), None, "an unreachable leader is not reported");
     assert_eq!(net.leader(2, 0), Some((1, 5, vec![1, 2, 3])));
 }
 
@@ -219,23 +219,23 @@ fn the_greater_epoch_wins_whatever_comes_first() {
     net.view(2, 0, (6, Some(2)), &[2]);
     net.settle();
     assert_eq!(net.leader(3, 0), Some((2, 6, vec![2])));
-    // Who was paused says late what it led; nobody goes back.
+    // The previous leader was paused and announces its old epoch late. The newer epoch still wins.
     net.view(1, 0, (5, Some(1)), &[1, 4]);
     net.settle();
     assert_eq!(net.leader(3, 0), Some((2, 6, vec![2])));
     net.part(2, 3);
-    assert_eq!(net.leader(3, 0), None, "an older epoch is no answer while the newer leader is not heard");
+    assert_eq!(net.leader(3, 0), None, "an older epoch does not replace an unreachable leader");
 }
 
-/// Pitfall 23: the epochs of a topic that was made again under the same name begin anew, so a hint of its namesake, which is late
-/// and has the greater epoch, must not win over it.
+/// Pitfall 23: a topic that is recreated with the same name restarts its epochs. A late hint for the deleted topic has
+/// a greater epoch, but must not win.
 #[test]
-fn hole_23_hints_of_a_topic_say_nothing_of_its_namesake() {
+fn hole_23_hints_of_a_deleted_topic_do_not_apply_to_a_recreated_one() {
     let mut net = Net::joined();
     let again = TopicPartition::new(TopicId(Uuid::from_u128(8)), 0);
     net.view_of(3, again, (1, Some(3)), &[3, 4]);
     net.settle();
-    // The replica of the deleted topic has not heard yet that it is deleted.
+    // The replica of the deleted topic does not know of the deletion yet.
     net.view(2, 0, (9, Some(2)), &[2]);
     net.settle();
     for at in 1..=BROKERS {
@@ -244,24 +244,24 @@ fn hole_23_hints_of_a_topic_say_nothing_of_its_namesake() {
     }
     net.view_of(3, again, (1, None), &[]);
     net.settle();
-    assert!((1..=BROKERS).all(|at| net.sides[&at].directory.leader(&again).is_none()), "nor does it stand in for it");
+    assert!((1..=BROKERS).all(|at| net.sides[&at].directory.leader(&again).is_none()), "the old hint is no fallback");
 }
 
 #[test]
-fn a_replica_is_told_of_a_leader_it_does_not_know() {
+fn a_replica_gets_a_hint_about_an_unknown_leader() {
     let mut net = Net::joined();
     net.view(2, 0, (4, None), &[]);
     net.view(1, 0, (5, Some(1)), &[1]);
     net.settle();
-    assert_eq!(net.sides[&2].told, [(tp(0), peer(1).key, 5)]);
-    assert!(net.sides[&3].told.is_empty(), "nothing is hosted there");
+    assert_eq!(net.sides[&2].hints, [(tp(0), peer(1).key, 5)]);
+    assert!(net.sides[&3].hints.is_empty(), "nothing is hosted there");
     assert_eq!(net.leader(2, 0), Some((1, 5, vec![1])));
     net.view(2, 0, (7, None), &[]);
     assert_eq!(net.leader(2, 0), None, "the replica knows that the epoch is over");
 }
 
 #[test]
-fn who_leads_no_longer_is_named_no_longer() {
+fn a_former_leader_is_not_reported() {
     let mut net = Net::joined();
     net.view(1, 0, (5, Some(1)), &[1]);
     net.settle();
@@ -272,7 +272,7 @@ fn who_leads_no_longer_is_named_no_longer() {
 }
 
 #[test]
-fn what_is_led_no_longer_is_forgotten_when_all_know() {
+fn left_entries_are_dropped_once_all_peers_acknowledge_them() {
     let mut net = Net::joined();
     for number in 0..3_000 {
         net.view(1, number, (1, Some(1)), &[1]);
@@ -285,7 +285,7 @@ fn what_is_led_no_longer_is_forgotten_when_all_know() {
     net.settle();
     assert_eq!(net.sides[&1].core.owned(), 0);
     assert!((2..=4).all(|at| net.sides[&at].directory.hints().is_empty()));
-    // Nobody listens: nothing is kept.
+    // Without a reachable peer, the entry is dropped at once.
     let mut alone = Net::new();
     alone.view(1, 0, (1, Some(1)), &[1]);
     alone.view(1, 0, (2, None), &[]);
@@ -293,7 +293,7 @@ fn what_is_led_no_longer_is_forgotten_when_all_know() {
 }
 
 #[test]
-fn what_was_over_while_nobody_listened_is_swept() {
+fn a_new_session_removes_outdated_entries() {
     let mut net = Net::joined();
     net.view(1, 0, (5, Some(1)), &[1]);
     net.settle();
@@ -301,7 +301,7 @@ fn what_was_over_while_nobody_listened_is_swept() {
     // Broker 1 starts again and leads nothing.
     let directory = Arc::new(Directory::new(image(1)));
     let side = net.sides.get_mut(&1).expect("broker 1");
-    (side.core, side.directory) = (Leaders::new(BrokerId(1), Arc::clone(&directory), Some(PATIENCE)), directory);
+    (side.core, side.directory) = (Leaders::new(BrokerId(1), Arc::clone(&directory), Some(REBALANCE_DELAY)), directory);
     net.join(1, 3);
     net.settle();
     assert_eq!(net.leader(3, 0), None);
@@ -330,10 +330,10 @@ fn an_election_is_carried_to_the_leader_and_answered_when_it_is_done() {
     net.settle();
     let deadline = at_ms(500).instant;
     for (at, number) in [(1, 10), (4, 40)] {
-        net.step(at, LeadersEvent::Elect { from: asks(number), partition: tp(0), to: BrokerId(2), deadline });
+        net.step(at, LeadersEvent::Elect { from: caller(number), partition: tp(0), to: BrokerId(2), deadline });
     }
     net.settle();
-    assert_eq!(net.sides[&1].transfers, [(tp(0), peer(2).key); 2], "asked here, and asked elsewhere");
+    assert_eq!(net.sides[&1].transfers, [(tp(0), peer(2).key); 2], "one local and one forwarded request");
     assert!(net.sides[&4].elected.is_empty());
     net.view(2, 0, (6, Some(2)), &[2, 1]);
     net.view(1, 0, (6, Some(2)), &[]);
@@ -348,9 +348,9 @@ fn an_election_that_does_not_come_times_out() {
     net.view(1, 0, (5, Some(1)), &[1]);
     net.settle();
     let deadline = at_ms(500).instant;
-    net.step(4, LeadersEvent::Elect { from: asks(1), partition: tp(0), to: BrokerId(2), deadline });
-    net.step(4, LeadersEvent::Elect { from: asks(2), partition: tp(9), to: BrokerId(2), deadline });
-    net.step(4, LeadersEvent::Elect { from: asks(3), partition: tp(0), to: BrokerId(1), deadline });
+    net.step(4, LeadersEvent::Elect { from: caller(1), partition: tp(0), to: BrokerId(2), deadline });
+    net.step(4, LeadersEvent::Elect { from: caller(2), partition: tp(9), to: BrokerId(2), deadline });
+    net.step(4, LeadersEvent::Elect { from: caller(3), partition: tp(0), to: BrokerId(1), deadline });
     net.settle();
     assert!(net.sides[&1].transfers.is_empty(), "broker 2 is not in sync");
     assert_eq!(net.sides[&4].elected, [(2, ErrorCode::LeaderNotAvailable), (3, ErrorCode::None)]);
@@ -360,17 +360,17 @@ fn an_election_that_does_not_come_times_out() {
 }
 
 #[test]
-fn what_is_not_understood_changes_nothing() {
+fn malformed_and_stale_messages_are_ignored() {
     let mut net = Net::joined();
     net.step(1, LeadersEvent::Plane { from: peer(2), body: Bytes::from_static(&[9, 9]) });
-    let stale = LeadersMessage::Taken { stream: 77, number: 3 };
+    let stale = LeadersMessage::Ack { stream: 77, number: 3 };
     net.step(1, LeadersEvent::Plane { from: peer(2), body: stale.encode().body });
     net.view(1, 0, (1, Some(1)), &[1]);
     net.settle();
     assert_eq!(net.leader(2, 0), Some((1, 1, vec![1])));
 }
 
-/// Leaders move, sessions break with what is on their way; when all hear each other again, all know the same.
+/// Leaders move, and sessions break and lose messages. Once all sessions are up again, all tables agree.
 #[test]
 fn tables_agree_when_sessions_hold() {
     for seed in 0..200 {
@@ -420,8 +420,8 @@ fn tables_agree_when_sessions_hold() {
     }
 }
 
-/// Has broker `at` look at its partitions at these moments, in milliseconds, and delivers what it says.
-fn look(net: &mut Net, at: i32, moments: impl IntoIterator<Item = u64>) {
+/// Fires the timer of broker `at` at these times, in milliseconds, and delivers the resulting messages.
+fn rebalance(net: &mut Net, at: i32, moments: impl IntoIterator<Item = u64>) {
     for ms in moments {
         net.step_at(ms, at, LeadersEvent::Timer);
         net.settle();
@@ -433,35 +433,35 @@ fn a_preferred_leader_asks_once_it_has_been_in_sync_for_a_while() {
     let mut net = Net::joined();
     net.view(1, 0, (5, Some(1)), &[1]);
     net.settle();
-    look(&mut net, 2, (1..=10).map(|seconds| seconds * 1_000));
+    rebalance(&mut net, 2, (1..=10).map(|seconds| seconds * 1_000));
     assert!(net.sides[&1].transfers.is_empty(), "broker 2 has not caught up");
     net.view(1, 0, (5, Some(1)), &[1, 2]);
     net.settle();
-    look(&mut net, 2, (11..=16).map(|seconds| seconds * 1_000));
+    rebalance(&mut net, 2, (11..=16).map(|seconds| seconds * 1_000));
     assert!(net.sides[&1].transfers.is_empty(), "in sync for five seconds");
-    look(&mut net, 2, [17_000]);
+    rebalance(&mut net, 2, [17_000]);
     assert_eq!(net.sides[&1].transfers, [(tp(0), peer(2).key)]);
     net.view(2, 0, (6, Some(2)), &[1, 2]);
     net.view(1, 0, (6, Some(2)), &[]);
     net.settle();
-    look(&mut net, 2, (18..=30).map(|seconds| seconds * 1_000));
-    assert_eq!(net.sides[&1].transfers.len(), 1, "it leads");
+    rebalance(&mut net, 2, (18..=30).map(|seconds| seconds * 1_000));
+    assert_eq!(net.sides[&1].transfers.len(), 1, "broker 2 already leads");
 }
 
 #[test]
-fn the_while_begins_again_when_the_preferred_leader_falls_behind() {
+fn the_delay_restarts_when_the_preferred_leader_falls_behind() {
     let mut net = Net::joined();
     net.view(1, 0, (5, Some(1)), &[1, 2]);
     net.settle();
-    look(&mut net, 2, (1..=5).map(|seconds| seconds * 1_000));
+    rebalance(&mut net, 2, (1..=5).map(|seconds| seconds * 1_000));
     net.view(1, 0, (5, Some(1)), &[1]);
     net.settle();
-    look(&mut net, 2, [6_000]);
+    rebalance(&mut net, 2, [6_000]);
     net.view(1, 0, (5, Some(1)), &[1, 2]);
     net.settle();
-    look(&mut net, 2, (7..=12).map(|seconds| seconds * 1_000));
+    rebalance(&mut net, 2, (7..=12).map(|seconds| seconds * 1_000));
     assert!(net.sides[&1].transfers.is_empty());
-    look(&mut net, 2, [13_000]);
+    rebalance(&mut net, 2, [13_000]);
     assert_eq!(net.sides[&1].transfers.len(), 1);
 }
 
@@ -472,40 +472,40 @@ fn a_few_partitions_are_asked_for_at_once_and_none_while_others_catch_up() {
         net.view(1, number, (5, Some(1)), if number == 39 { &[1] } else { &[1, 2] });
     }
     net.settle();
-    look(&mut net, 2, (1..=20).map(|seconds| seconds * 1_000));
+    rebalance(&mut net, 2, (1..=20).map(|seconds| seconds * 1_000));
     assert!(net.sides[&1].transfers.is_empty(), "one of the forty catches up");
     net.view(1, 39, (5, Some(1)), &[1, 2]);
     net.settle();
-    look(&mut net, 2, [21_000]);
+    rebalance(&mut net, 2, [21_000]);
     assert_eq!(net.sides[&1].transfers.len(), 16);
     assert!(net.sides[&3].transfers.is_empty() && net.sides[&4].transfers.is_empty());
 }
 
 #[test]
-fn nobody_else_asks() {
+fn only_the_preferred_leader_requests_a_transfer() {
     let mut net = Net::joined();
     net.view(4, 40, (5, Some(4)), &[1, 2, 4]);
     net.settle();
     for at in 1..=4 {
-        look(&mut net, at, (1..=20).map(|seconds| seconds * 1_000));
+        rebalance(&mut net, at, (1..=20).map(|seconds| seconds * 1_000));
     }
     assert!(net.sides[&4].transfers.is_empty(), "broker 1 has a replica too, and broker 3 is not in sync");
 }
 
 #[test]
-fn who_waits_for_a_leader_is_answered_by_the_news_of_it() {
+fn a_waiting_request_is_answered_when_a_leader_is_known() {
     let mut net = Net::joined();
     net.view(1, 0, (5, Some(1)), &[1, 2]);
     net.settle();
     let wait = |net: &Net, at: i32, token| {
         let asked = Asked::Partitions(vec![tp(0)]);
-        net.sides[&at].directory.leaderless().wait(at_ms(0).instant, &asked, asks(token))
+        net.sides[&at].directory.leaderless().wait(at_ms(0).instant, &asked, caller(token))
     };
-    assert_eq!(wait(&net, 3, 1), None, "it is led");
+    assert_eq!(wait(&net, 3, 1), None, "the partition has a leader");
     net.part(1, 3);
     net.part(1, 4);
     assert!(wait(&net, 3, 2).is_some() && wait(&net, 4, 3).is_some());
-    // Broker 2 leads now, and broker 4 hears the old leader again before it hears of that.
+    // Broker 4 reaches the old leader again before it learns that broker 2 leads.
     net.join(1, 4);
     assert_eq!(net.sides[&4].elected, [(3, ErrorCode::None)]);
     net.view(2, 0, (6, Some(2)), &[2]);
@@ -515,19 +515,19 @@ fn who_waits_for_a_leader_is_answered_by_the_news_of_it() {
 }
 
 #[test]
-fn clients_are_told_for_a_moment_of_a_broker_that_fell_silent() {
+fn an_unreachable_broker_stays_listed_for_five_seconds() {
     let mut net = Net::joined();
-    let is_named = |net: &Net| net.sides[&3].directory.hints().has_just_lost(BrokerId(1));
+    let is_listed = |net: &Net| net.sides[&3].directory.hints().has_just_lost(BrokerId(1));
     net.part(1, 3);
-    assert!(is_named(&net));
+    assert!(is_listed(&net));
     let due = net.sides[&3].timer;
     assert!(due <= at_ms(5_000).instant, "{due:?}");
     net.step_at(4_999, 3, LeadersEvent::Timer);
-    assert!(is_named(&net));
+    assert!(is_listed(&net));
     net.step_at(5_000, 3, LeadersEvent::Timer);
-    assert!(!is_named(&net));
+    assert!(!is_listed(&net));
     net.join(1, 3);
     net.part(1, 3);
     net.join(1, 3);
-    assert!(!is_named(&net), "it is heard");
+    assert!(!is_listed(&net), "broker 1 is reachable again");
 }

@@ -1,7 +1,7 @@
-//! Elections after the loss of a broker, a few at a time: thousands of candidates at once would only time each other out.
+//! Limits concurrent elections after the loss of a broker: thousands of candidates at once would time each other out.
 //!
-//! A replica campaigns when it is told that its leader's session is down. So who tells them asks here whom to tell next,
-//! the most important partitions first, and says when a partition has a leader again, or gives up.
+//! A replica campaigns as soon as it learns that its leader is unreachable. So the sessions notify replicas in slices,
+//! the most important partitions first. A slice ends when all its partitions have a leader, or when it times out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -11,27 +11,26 @@ use millrace_types::{Instant, TopicPartition};
 
 use crate::sessions::settings::PeerSettings;
 
-/// A slice that is not decided after this long makes room for the next: its partitions may have no majority.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// After this time an unfinished slice makes room for the next, because its partitions may lack a majority.
+const SLICE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The elections of one broker.
 #[derive(Debug)]
 pub(super) struct Campaigns {
-    /// Partitions of a slice.
+    /// The maximum number of partitions in a slice.
     slice: usize,
-    /// Slices under way.
+    /// The maximum number of slices in progress.
     in_flight: usize,
     waiting: VecDeque<TopicPartition>,
     /// Invariant: a partition waits at most once, and `queued` holds those that wait.
     queued: BTreeSet<TopicPartition>,
-    /// By number of the slice: what is not decided, and when it is given up.
+    /// The deadline and the still leaderless partitions of each slice in progress, by slice number.
     slices: BTreeMap<u64, (Instant, BTreeSet<TopicPartition>)>,
-    of: BTreeMap<TopicPartition, u64>,
+    slice_of: BTreeMap<TopicPartition, u64>,
     next: u64,
 }
 
 impl Campaigns {
-    /// No elections yet. As many slices as the settings say are under way at a time, of so many partitions.
     pub(super) const fn new(settings: &PeerSettings) -> Self {
         Self {
             slice: settings.slice,
@@ -39,26 +38,26 @@ impl Campaigns {
             waiting: VecDeque::new(),
             queued: BTreeSet::new(),
             slices: BTreeMap::new(),
-            of: BTreeMap::new(),
+            slice_of: BTreeMap::new(),
             next: 0,
         }
     }
 
-    /// Adds partitions that have lost their leader, the most important first, behind those that wait.
+    /// Queues partitions that have lost their leader. The caller passes the most important first.
     pub(super) fn add(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) {
         for partition in partitions {
-            if !self.of.contains_key(&partition) && self.queued.insert(partition) {
+            if !self.slice_of.contains_key(&partition) && self.queued.insert(partition) {
                 self.waiting.push_back(partition);
             }
         }
     }
 
-    /// The next slice of partitions to tell, if one may start.
+    /// Starts the next slice and returns its partitions, if the limit allows another slice.
     pub(super) fn next(&mut self, now: Instant) -> Option<Vec<TopicPartition>> {
         let overdue: Vec<u64> = self.slices.iter().filter(|(_, slice)| slice.0 <= now).map(|(at, _)| *at).collect();
         for number in overdue {
             let given_up = self.slices.remove(&number).map(|slice| slice.1).unwrap_or_default();
-            self.of.retain(|partition, _| !given_up.contains(partition));
+            self.slice_of.retain(|partition, _| !given_up.contains(partition));
         }
         if self.is_full() || self.waiting.is_empty() {
             return None;
@@ -67,24 +66,24 @@ impl Campaigns {
         self.next += 1;
         for partition in &slice {
             self.queued.remove(partition);
-            self.of.insert(*partition, self.next);
+            self.slice_of.insert(*partition, self.next);
         }
-        self.slices.insert(self.next, (now.after(PATIENCE), slice.iter().copied().collect()));
+        self.slices.insert(self.next, (now.after(SLICE_TIMEOUT), slice.iter().copied().collect()));
         Some(slice)
     }
 
-    /// No more slices are under way than the settings allow.
+    /// Whether the maximum number of slices is in progress.
     #[mutation(CampaignAtOnce => false)]
     fn is_full(&self) -> bool {
         self.slices.len() >= self.in_flight
     }
 
-    /// The partition has a leader, or its leader is heard again: it need not campaign, or is done.
+    /// Removes a partition that has a new leader, or whose leader is reachable again.
     pub(super) fn done(&mut self, partition: TopicPartition) {
         if self.queued.remove(&partition) {
             self.waiting.retain(|waiting| *waiting != partition);
         }
-        let Some(number) = self.of.remove(&partition) else { return };
+        let Some(number) = self.slice_of.remove(&partition) else { return };
         if let Some(slice) = self.slices.get_mut(&number) {
             slice.1.remove(&partition);
             if slice.1.is_empty() {
@@ -93,7 +92,8 @@ impl Campaigns {
         }
     }
 
-    /// When [`Campaigns::next`] may have another slice without anything being done; never when none waits.
+    /// The time at which [`Campaigns::next`] returns a slice even if no election finishes. `NEVER` if no partition
+    /// waits.
     pub(super) fn deadline(&self) -> Instant {
         if self.waiting.is_empty() {
             return Instant::NEVER;
@@ -104,7 +104,7 @@ impl Campaigns {
         self.slices.values().map(|slice| slice.0).min().unwrap_or(Instant::NEVER)
     }
 
-    /// Partitions that wait for their turn.
+    /// The number of partitions that wait for a slice.
     pub(super) fn waiting(&self) -> usize {
         self.waiting.len()
     }
@@ -141,7 +141,7 @@ mod tests {
         assert_eq!(campaigns.next(now), None);
         assert_eq!(campaigns.waiting(), 3_000 - 5 * 512);
         let at_once = with_broken(Some(Mutation::CampaignAtOnce), || campaigns.next(now));
-        assert!(at_once.is_some(), "the rule is what holds them back");
+        assert!(at_once.is_some(), "only the limit holds the next slice back");
         println!("noticed {:?}: four_slices_are_under_way", Mutation::CampaignAtOnce);
     }
 

@@ -1,4 +1,4 @@
-//! What can happen to the sessions with all brokers, and what they ask of their host.
+//! The events and effects of the sessions.
 
 use std::time::Duration;
 
@@ -11,72 +11,74 @@ use crate::frame::Frame;
 use crate::sessions::codec::{PeerMessage, PlaneMessage, Refusal, Start};
 use crate::sessions::peer::{LinkId, PeerEvent, Remembered};
 
-/// Everything that can happen to the sessions.
+/// An input of the sessions.
 #[derive(Debug, Clone)]
 pub enum PeersEvent {
-    /// Begin.
+    /// The first event: the core begins to dial.
     Start,
-    /// Something has happened to the connections with a broker, or a start of it is remembered.
+    /// The host reports the result of I/O for one peer.
     Peer {
-        /// The broker.
+        /// The peer.
         broker: BrokerId,
-        /// What. Of these events the host sends `Connected`, `DialFailed`, `Frame`, `Progress`, `Written`, `Closed` and `Remembered`.
+        /// The result.
         event: PeerEvent,
     },
-    /// Somebody has dialed, and this is the first frame, without its length.
+    /// The host has accepted a connection and read its first frame.
     Accepted {
         /// The connection.
         connection: LinkId,
-        /// The frame.
+        /// The frame, without its length prefix.
         frame: Bytes,
     },
-    /// A replica has something to say to another of its partition.
+    /// A local replica sends a message to another replica of its partition.
     Send {
         /// The partition.
         partition: TopicPartition,
-        /// To whom.
+        /// The receiving replica.
         to: ReplicaKey,
-        /// What.
+        /// The message.
         message: Message,
-        /// Record batches that go with a fetch response, else nothing.
+        /// The record batches of a fetch or repair response; otherwise empty.
         records: Bytes,
         /// Whether the response is for a follower that is far behind.
         catch_up: bool,
     },
-    /// Something to say to a broker that is not of a partition.
+    /// The metadata store or the leader table sends a message to a peer.
     SendPlane {
-        /// To whom.
+        /// The receiver.
         to: BrokerId,
-        /// What.
+        /// The message.
         message: PlaneMessage,
     },
-    /// The host's turn ends: what was sent in it leaves.
+    /// The host has delivered all sends of this turn, so the core writes the queued messages as frames.
     TurnEnded,
-    /// A replica of this partition was made here.
+    /// A replica of this partition was created on this broker.
     Hosted(TopicPartition),
-    /// The replica is gone.
+    /// The local replica was removed.
     Unhosted(TopicPartition),
-    /// What the replica's view says of its leader has changed.
+    /// The leader has changed in the view of the local replica.
     Leader(TopicPartition),
-    /// By how much the host's loop was late.
+    /// The delay of the host's event loop. The host reports it about once per keepalive interval, and before a late
+    /// timer.
     Lag(Duration),
-    /// The time asked for by the latest `Timer` effect has come; what came until this moment is delivered before.
+    /// The timer of the latest `Timer` effect has fired. The host has delivered all input up to the given time, so
+    /// timeouts are checked against that time.
     Timer(Instant),
 }
 
-/// What replicas are told of a session.
+/// A notification about a session, for local replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum News {
-    /// Frames come from this broker again, or for the first time.
+    /// A session with this peer has begun.
     Up(ReplicaInstance),
-    /// No frames come from the broker any more.
+    /// The session with a peer has ended.
     Down {
         /// The broker.
         broker: BrokerId,
-        /// When the last bytes came.
+        /// The time at which its last bytes arrived.
         heard: Instant,
     },
-    /// Messages of the leader, or to it, were lost.
+    /// Messages from or to the leader were lost, so the replica must fetch again.
     Refetch,
 }
 
@@ -90,23 +92,24 @@ impl From<News> for ReplicaEvent {
     }
 }
 
-/// Everything the sessions ask of their host, to be carried out in order.
+/// A request of the sessions to their host. The host carries effects out in order.
 #[derive(Debug, Clone)]
 pub enum PeersEffect {
-    /// Open a connection: `Connected` or `DialFailed` follows, or nothing.
+    /// Open a connection. The host reports `Connected` or `DialFailed`; without a report the attempt times out.
     Dial {
-        /// To this broker.
+        /// The peer.
         broker: BrokerId,
-        /// The shard it is for.
+        /// The shard that will use the connection.
         shard: u8,
-        /// Number of the dial.
+        /// The number of the connection attempt.
         attempt: u64,
     },
-    /// Write the frame behind all earlier ones, and say `Written` as its bytes leave.
+    /// Write the frame after all earlier ones, and report progress as `Written`. At most the window plus one frame is
+    /// outstanding.
     Write {
         /// The connection.
         connection: LinkId,
-        /// The frame with its length.
+        /// The frame, with its length prefix.
         frame: Frame,
     },
     /// Send a keepalive at once and then at this interval, until the connection ends.
@@ -116,66 +119,67 @@ pub enum PeersEffect {
         /// The interval.
         every: Duration,
     },
-    /// Close the connection; frames written before may still leave.
+    /// Close the connection. Earlier frames may still be sent, and the host need not report `Closed`.
     Close {
         /// The connection.
         connection: LinkId,
-        /// Why, for the log.
+        /// The reason, for the log.
         why: &'static str,
     },
-    /// Make durable that this start was seen; completes as [`PeerEvent::Remembered`].
+    /// Store a peer's process start durably, then report [`PeerEvent::Remembered`].
     Remember {
-        /// Number of the effect, for the core of `seen.broker`.
+        /// Identifies the write among those for `seen.broker`.
         token: u64,
-        /// What to remember.
+        /// The start. It replaces the stored start of the same directory.
         seen: Remembered,
     },
-    /// Note durably, behind everything else, that the broker remembers this start of the own directory; nothing waits for it.
+    /// Record durably, after all earlier writes, that a peer has stored this broker's start. The core does not wait for
+    /// the write.
     Told {
-        /// The broker.
+        /// The peer.
         broker: BrokerId,
-        /// The start.
+        /// The start of this process.
         start: Start,
     },
-    /// Tell these replicas.
+    /// Notify local replicas of a change in a session.
     Tell {
-        /// Whom.
+        /// The partitions of the replicas.
         partitions: Vec<TopicPartition>,
-        /// What.
+        /// The change.
         news: News,
     },
-    /// Messages for replicas, in the order they were sent; see [`replica_event`].
+    /// Deliver messages to local replicas, in this order; see [`replica_event`].
     Deliver {
-        /// Who speaks.
+        /// The sender.
         from: ReplicaInstance,
         /// The messages.
         messages: Vec<PeerMessage>,
     },
-    /// A message that is not of a partition.
+    /// Deliver a message to the metadata store or the leader table.
     Plane {
-        /// Who speaks.
+        /// The sender.
         from: ReplicaInstance,
-        /// What.
+        /// The message.
         message: PlaneMessage,
     },
-    /// The broker is heard: for those that are not replicas.
+    /// Notify the metadata store and the leader table that a peer has become reachable.
     Heard(ReplicaInstance),
-    /// The broker is heard no longer.
+    /// Notify the metadata store and the leader table that a peer has become unreachable.
     Silent(BrokerId),
-    /// A hello was not accepted; worth an alarm when [`Refusal::is_lasting`].
+    /// Report a refused hello. It needs an operator's attention if [`Refusal::is_lasting`].
     Refused {
-        /// The broker.
+        /// The peer.
         broker: BrokerId,
-        /// Whether it is that broker that has refused this one.
+        /// `true` if the peer refused this broker, `false` if this broker refused the peer.
         by_remote: bool,
-        /// Why.
+        /// The reason for the refusal.
         reason: Refusal,
     },
     /// Wake the sessions at this moment; replaces the timer asked for before.
     Timer(Instant),
 }
 
-/// A message that came for a replica of `broker`, as that replica takes it.
+/// Converts a received message into the event for its replica on the local `broker`.
 #[must_use]
 pub fn replica_event(from: ReplicaInstance, broker: BrokerId, message: PeerMessage) -> (TopicPartition, ReplicaEvent) {
     let PeerMessage { partition, to, message, records } = message;

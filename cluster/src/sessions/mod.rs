@@ -1,44 +1,47 @@
-//! Sessions with the other brokers: what replicas and metadata stores of different brokers tell each other, and which brokers are
-//! reachable.
+//! Sessions with the other brokers, the *peers*. They carry the messages of replicas and metadata stores, and detect
+//! which peers are reachable.
 //!
-//! [`Peers`] is the core. It holds one [`Peer`] for each other broker, which dials or accepts the connections, checks who is at the
-//! other end, and batches the messages of all partitions into frames. [`Peers`] routes: a replica's message goes to the [`Peer`] of the
-//! receiver's broker, an arriving message to the replica that it is for. It also decides when a replica learns that its leader is
-//! unreachable: thousands that campaigned at once would only time each other out (`campaigns.rs`).
+//! [`Peers`] is the core. For each peer, it dials or accepts connections, checks the peer's identity, and batches the
+//! messages of all partitions into frames (`peer/`). It also notifies local replicas when a session begins or ends, and
+//! limits how many of them campaign at once (`campaigns.rs`).
 //!
-//! The frames and the rules P1 to P9 are in `docs/peer_protocol.md`; the reason for a protocol beside Kafka's Fetch is in
+//! The frames and the rules P1 to P9 are in `docs/peer_protocol.md`. The reason for not using Kafka's Fetch is in
 //! `docs/adr/0025-sessions-of-our-own-between-brokers.md`.
 //!
 //! # The host's duties
 //!
-//! One core for as long as the process runs. The host carries out effects in order, beside the duties of [`millrace_replica::Core`]:
+//! The host keeps one core for the lifetime of the process, and carries out its effects in order. It has these duties
+//! in addition to those of [`millrace_replica::Core`]:
 //!
-//! 1. *Connections.* It opens, reads and writes sockets. It draws a [`LinkId`] for each that is never used again. Of an accepted
-//!    connection it reads the first frame, at most [`MAX_GREETING`] bytes and within a time of its own, and hands it over as
+//! 1. *Connections.* Open, read and write the sockets, and give each a [`LinkId`] that is never reused. Read the first
+//!    frame of an accepted connection, with a timeout and at most [`MAX_GREETING`] bytes. Deliver it as
 //!    [`PeersEvent::Accepted`].
-//! 2. *Frames.* Behind each length, checked by [`frame_size`], it reads a frame and delivers it whole. Arrived bytes are reported as
-//!    [`PeerEvent::Progress`] before the next event, without waking anybody for them: a frame may take its time. In place of
-//!    keepalives behind the first ([`is_keepalive`]) that is enough. Nothing else is dropped: a host that cannot keep up stops reading.
-//! 3. *Writes.* Frames of a connection leave in order, and [`PeerEvent::Written`] reports that soon, but for the last
-//!    [`UNREPORTED_BYTES`]: an urgent message waits behind what was handed over. Frames must not wait long in the kernel.
-//! 4. *Keepalives.* From [`PeersEffect::Keepalives`] on, a thread that never touches a disk writes [`keepalive_frame`] at once, then at
-//!    each interval, between two frames. It needs nothing of the core, and stops when the connection is closed.
-//! 5. *Memory.* [`PeersEffect::Remember`] goes to the write-ahead store; its records become durable in their order. The content of the
-//!    store at the start is the argument `seen` of [`Peers::new`]. The process's own start is durable before the first hello.
-//! 6. *Turns.* Messages that replicas send in a turn are handed over as [`PeersEvent::Send`], and [`PeersEvent::TurnEnded`] ends the turn.
-//! 7. *Replicas.* [`PeersEvent::Hosted`] names a replica before any of its messages is handed over, [`PeersEvent::Unhosted`] one that
-//!    is gone. [`PeersEvent::Leader`] follows every change of the leader in a replica's view. [`PeersEffect::Tell`] and
-//!    [`PeersEffect::Deliver`] reach each replica in the order of the effects.
-//! 8. *Time.* [`PeersEvent::Timer`] comes at the moment asked for, behind the frames that came before it. When it comes late, the host
-//!    reports by how much first, as [`PeersEvent::Lag`].
+//! 2. *Frames.* Check each length prefix with [`frame_size`], and deliver the complete frame. A frame may arrive
+//!    slowly, so report received bytes as [`PeerEvent::Progress`] before the next event; they need not wake the core.
+//!    That report may replace all keepalives but the first ([`is_keepalive`]). Drop nothing else: under overload, stop
+//!    reading.
+//! 3. *Writes.* Write the frames of a connection in order. Report all but the last [`UNREPORTED_BYTES`] promptly as
+//!    [`PeerEvent::Written`]. Keep little unsent data in the kernel, because an urgent message waits behind it.
+//! 4. *Keepalives.* After [`PeersEffect::Keepalives`], write a [`keepalive_frame`] at once and then at each interval,
+//!    between two frames, until the connection closes. Use a thread that waits neither for a disk nor for the core.
+//! 5. *Starts.* Append [`PeersEffect::Remember`] to the write-ahead log, whose records become durable in order. At
+//!    startup, pass the stored starts to [`Peers::new`] as `seen`. Make this process's own start durable before the
+//!    first hello.
+//! 6. *Turns.* Deliver the messages that replicas send in one turn as [`PeersEvent::Send`], followed by
+//!    [`PeersEvent::TurnEnded`].
+//! 7. *Replicas.* Send [`PeersEvent::Hosted`] before a replica's first message, and [`PeersEvent::Unhosted`] when it is
+//!    removed. Send [`PeersEvent::Leader`] after each change of the leader in its view. Pass [`PeersEffect::Tell`] and
+//!    [`PeersEffect::Deliver`] to each replica in the order of the effects.
+//! 8. *Time.* Send [`PeersEvent::Timer`] at the requested time, after the frames that arrived before it. If the timer
+//!    is late, first report the delay as [`PeersEvent::Lag`].
 
 mod campaigns;
 mod codec;
 mod event;
+mod lost_leaders;
 mod peer;
 mod peers;
 mod settings;
-mod silence;
 #[cfg(test)]
 mod tests;
 

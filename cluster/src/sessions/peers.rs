@@ -9,7 +9,7 @@ use millrace_raft::{FetchResponse, Message, ReplicaInstance};
 use millrace_replica::Core;
 use millrace_types::{BrokerId, DirectoryId, Instant, Now, Random, TopicPartition};
 
-use super::silence::Silence;
+use super::lost_leaders::LostLeaders;
 use super::{News, PeersEffect, PeersEvent};
 use crate::directory::Directory;
 use crate::frame::Frame;
@@ -35,7 +35,7 @@ pub struct Peers {
     me: DirectoryId,
     directory: Arc<Directory>,
     hosted: BTreeSet<TopicPartition>,
-    silence: Silence,
+    silence: LostLeaders,
     /// When the host was last asked to call.
     timer: Instant,
     /// Kept between steps, so that each needs no allocation.
@@ -43,8 +43,8 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// The sessions of `local` with `brokers`. `seen` is what the write-ahead store remembers of directories, `seed` a number drawn at
-    /// random.
+    /// The sessions of `local` with `brokers`. `seen` is what the write-ahead store remembers of directories, `seed` a
+    /// number drawn at random.
     #[must_use]
     pub fn new(
         local: &LocalBroker,
@@ -66,7 +66,7 @@ impl Peers {
             me: local.directory,
             directory,
             hosted: BTreeSet::new(),
-            silence: Silence::new(settings),
+            silence: LostLeaders::new(settings),
             timer: Instant::NEVER,
             effects: Vec::new(),
         }
@@ -117,7 +117,7 @@ impl Peers {
             PeerEffect::Close { connection, why } => out.push(PeersEffect::Close { connection, why }),
             PeerEffect::Remember { token, seen } => out.push(PeersEffect::Remember { token, seen }),
             PeerEffect::SessionUp(peer) => self.up(now, peer, out),
-            PeerEffect::SessionDown { heard, .. } => self.down(now, broker, heard, out),
+            PeerEffect::SessionDown { last_received: heard, .. } => self.down(now, broker, heard, out),
             PeerEffect::Deliver { from, messages } => self.arrived(now, from, messages, out),
             PeerEffect::Plane { from, message } => out.push(PeersEffect::Plane { from, message }),
             PeerEffect::Refetch(lost) => self.refetch(broker, lost, out),
@@ -131,8 +131,8 @@ impl Peers {
         }
     }
 
-    /// Messages came. Who asks for records of a replica that is not here is told that it does not lead: the session lives, so
-    /// nothing else would tell.
+    /// Messages came. Who asks for records of a replica that is not here is told that it does not lead: the session
+    /// lives, so nothing else would tell.
     fn arrived(&mut self, now: Now, from: ReplicaInstance, messages: Vec<PeerMessage>, out: &mut Vec<PeersEffect>) {
         let broker = from.key.broker;
         let mut refusals = Vec::new();
@@ -199,8 +199,8 @@ impl Peers {
         view.leader().map(|(broker, _epoch)| broker)
     }
 
-    /// Has those fetch again whose leader was asked in vain. What a witness follows nobody but itself knows; it fetches once
-    /// too often.
+    /// Has those fetch again whose leader was asked in vain. What a witness follows nobody but itself knows; it fetches
+    /// once too often.
     fn refetch(&self, broker: BrokerId, lost: Lost, out: &mut Vec<PeersEffect>) {
         let follows = |partition: &TopicPartition| match self.directory.partition(partition) {
             Some(view) => view.leader().is_some_and(|(leader, _epoch)| leader == broker),
@@ -246,14 +246,14 @@ impl Peers {
     }
 
     /// Wakes the sessions that asked for it.
-    fn wake(&mut self, now: Now, heard_until: Instant, out: &mut Vec<PeersEffect>) {
+    fn wake(&mut self, now: Now, delivered_until: Instant, out: &mut Vec<PeersEffect>) {
         let is_due = |(broker, sessions): (&BrokerId, &Sessions)| (sessions.timer <= now.instant).then_some(*broker);
         let due: Vec<BrokerId> = self.sessions.iter().filter_map(is_due).collect();
         for broker in due {
             if let Some(sessions) = self.sessions.get_mut(&broker) {
                 sessions.timer = Instant::NEVER;
             }
-            self.peer(now, broker, PeerEvent::Timer(heard_until), out);
+            self.peer(now, broker, PeerEvent::Timer(delivered_until), out);
         }
         self.campaign(now, out);
     }
@@ -299,9 +299,9 @@ impl Core for Peers {
             }
             PeersEvent::Leader(partition) => self.leader_changed(now, partition, out),
             PeersEvent::Lag(lag) => self.each(now, &PeerEvent::Lag(lag), out),
-            PeersEvent::Timer(heard_until) => {
+            PeersEvent::Timer(delivered_until) => {
                 self.timer = Instant::NEVER;
-                self.wake(now, heard_until, out);
+                self.wake(now, delivered_until, out);
             }
         }
         self.schedule(out);

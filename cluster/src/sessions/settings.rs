@@ -1,4 +1,4 @@
-//! What a session with another broker is tuned by.
+//! The identity of this broker and the settings of its sessions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,23 +7,23 @@ use millrace_types::{BrokerId, DirectoryId};
 
 use super::Start;
 
-/// Partitions of a slice, unless the settings say otherwise: their votes share a frame and a flush at each voter.
+/// The default number of partitions in a slice. Their votes share a frame, and a flush at each voter.
 pub(crate) const SLICE: usize = 512;
-/// Slices under way in one broker, unless the settings say otherwise.
+/// The default number of slices whose elections a broker runs at once.
 pub(crate) const SLICES_IN_FLIGHT: usize = 4;
 
-/// Who this broker is, for as long as the process runs.
+/// The identity of this broker process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalBroker {
     /// Id of the cluster, at most 255 bytes.
     pub cluster_id: String,
-    /// Its id.
+    /// The broker's id.
     pub broker: BrokerId,
-    /// Its data directory.
+    /// The id of the broker's data directory.
     pub directory: DirectoryId,
-    /// The last starts of that directory, the oldest first; the last one is this process, and it is durable.
+    /// The most recent process starts of the directory, oldest first. The last is this process, and must be durable.
     pub starts: Vec<Start>,
-    /// The newest start of it that other brokers are known to remember.
+    /// For each peer, the newest start of this directory that the peer is known to have stored.
     pub told: BTreeMap<BrokerId, Start>,
     /// Generation of the metadata log.
     pub generation: u32,
@@ -32,35 +32,36 @@ pub struct LocalBroker {
 /// Times, bounds and rates of the sessions with one broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSettings {
-    /// `num.replica.fetchers`: connections that carry partitions, control and the catch-up shard apart; 1 to 64. Counts at the broker
-    /// that dials.
+    /// `num.replica.fetchers`: the number of shards besides control and catch-up, 1 to 64. The value of the dialing
+    /// broker applies.
     pub shards: u8,
-    /// A connection that brings nothing for so long is given up, and with the control connection the session.
+    /// A connection is closed after receiving nothing for this long. Closing the control connection ends the session.
     pub session_timeout: Duration,
-    /// A keepalive leaves on each connection so often.
+    /// The interval between keepalives on each connection.
     pub keepalive: Duration,
-    /// A dial or a handshake that takes longer is given up, and so is a session one of whose shards is missing for longer.
+    /// The time limit of a dial or a handshake. A session also ends if one of its shards is disconnected for this long.
     pub handshake_timeout: Duration,
     /// The first pause between two dials; it doubles with each failure. Half of it is drawn at random.
     pub backoff_min: Duration,
     /// The longest pause between two dials.
     pub backoff_max: Duration,
-    /// The pause after a refusal, which is not over soon.
+    /// The pause before dialing again after a refused hello. It is long because the cause usually persists.
     pub refused_pause: Duration,
     /// `replica.catch.up.bytes.per.second`: bytes per second of the catch-up shard, 1 or more.
     pub catch_up_rate: u64,
-    /// Bytes that a connection may have handed to its socket and not seen leave: what the most urgent message waits for.
+    /// The limit of bytes passed to a socket but not yet written. Even the most urgent message waits behind these
+    /// bytes.
     pub window: usize,
-    /// Bytes in a frame; a single message may be longer.
+    /// The maximum bytes in a frame. A single message may exceed it.
     pub frame_bytes: usize,
-    /// Messages in a frame, at most [`super::MAX_MESSAGES`].
+    /// The maximum number of messages in a frame, at most [`super::MAX_MESSAGES`].
     pub frame_messages: usize,
-    /// Memory for what waits for a connection, records included; a single message may take more. It has room for several messages of
-    /// each partition that two brokers share: else a session would end as soon as all of them speak.
+    /// The memory limit of a connection's send queue, including records. A single message may exceed it. It must fit
+    /// several messages of each shared partition, or the session would end whenever all partitions send at once.
     pub queue_bytes: usize,
-    /// Partitions whose elections begin together when a broker falls silent, 1 or more.
+    /// The number of partitions whose elections begin together when a peer becomes unreachable, at least 1.
     pub slice: usize,
-    /// Slices of them whose elections are under way at a time, 1 or more.
+    /// The number of slices whose elections run at once, at least 1.
     pub slices_in_flight: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Two brokers whose sessions are joined by a perfect network, and what replicas are told.
+//! Tests of routing and of notifications to replicas, with two brokers on a perfect network.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -49,11 +49,11 @@ fn log_view() -> LogView {
     open_log().view()
 }
 
-/// A broker and what its replicas were told.
+/// A broker, and the notifications and messages that it has delivered.
 struct Side {
     core: Peers,
     directory: Arc<Directory>,
-    told: Vec<(Vec<TopicPartition>, News)>,
+    notified: Vec<(Vec<TopicPartition>, News)>,
     delivered: Vec<(TopicPartition, ReplicaEventName)>,
     planes: Vec<PlaneMessage>,
 }
@@ -74,7 +74,7 @@ impl Side {
         let directory = Arc::new(Directory::new(image));
         let brokers = [1, 2].map(BrokerId);
         let core = Peers::new(&local, brokers, &[], &PeerSettings::default(), Arc::clone(&directory), 7);
-        Self { core, directory, told: Vec::new(), delivered: Vec::new(), planes: Vec::new() }
+        Self { core, directory, notified: Vec::new(), delivered: Vec::new(), planes: Vec::new() }
     }
 
     fn lead(&self, partition: TopicPartition, leader: Option<i32>, epoch: i32, log: &LogView) {
@@ -84,13 +84,13 @@ impl Side {
     }
 }
 
-/// Both sides, and what is on its way: to which side, and what.
+/// Two brokers, and the events in flight to each.
 struct Pair {
     now: Now,
     sides: BTreeMap<i32, Side>,
     mail: VecDeque<(i32, PeersEvent)>,
     timers: BTreeMap<i32, Instant>,
-    /// By number: an even connection belongs to broker 1, the odd one after it to broker 2.
+    /// The last connection id of broker 1. Its ids are even, and broker 2 uses the next odd id for the other end.
     links: u64,
     refused: Vec<Refusal>,
 }
@@ -150,7 +150,7 @@ impl Pair {
                     let event = PeerEvent::Remembered { token };
                     self.mail.push_back((side, PeersEvent::Peer { broker: seen.broker, event }));
                 }
-                PeersEffect::Tell { partitions, news } => at.told.push((partitions, news)),
+                PeersEffect::Tell { partitions, news } => at.notified.push((partitions, news)),
                 PeersEffect::Deliver { from, messages } => {
                     for message in messages {
                         let (partition, event) = replica_event(from, BrokerId(side), message);
@@ -180,7 +180,7 @@ impl Pair {
         }
     }
 
-    /// Lets time pass: less than what makes a session silent, since nobody says that he lives but once.
+    /// Advances time. A live session needs `time` below its timeout, because this host sends only one keepalive.
     fn pass(&mut self, time: Duration) {
         let until = self.now.instant.after(time);
         while let Some((&side, &at)) = self.timers.iter().min_by_key(|(_, at)| **at).filter(|(_, at)| **at <= until) {
@@ -202,8 +202,8 @@ impl Pair {
         self.settle();
     }
 
-    fn told(&mut self) -> Vec<(Vec<TopicPartition>, News)> {
-        std::mem::take(&mut self.sides.get_mut(&1).expect("broker 1 stays").told)
+    fn notified(&mut self) -> Vec<(Vec<TopicPartition>, News)> {
+        std::mem::take(&mut self.sides.get_mut(&1).expect("broker 1 stays").notified)
     }
 }
 
@@ -212,15 +212,18 @@ fn is_down(news: News) -> bool {
 }
 
 #[test]
-fn a_replica_that_is_made_later_is_told_who_is_heard() {
+fn a_new_replica_is_notified_of_existing_sessions() {
     let mut pair = Pair::new();
-    assert_eq!(pair.told(), [], "nobody is hosted");
+    assert_eq!(pair.notified(), [], "no replica is hosted");
     pair.step(1, PeersEvent::Hosted(tp(0)));
-    let told = pair.told();
-    assert!(matches!(told.as_slice(), [(to, News::Up(peer))] if *to == [tp(0)] && peer.key == key(2)), "{told:?}");
+    let notified = pair.notified();
+    assert!(
+        matches!(notified.as_slice(), [(to, News::Up(peer))] if *to == [tp(0)] && peer.key == key(2)),
+        "{notified:?}"
+    );
     pair.step(1, PeersEvent::Unhosted(tp(0)));
     pair.crash();
-    assert_eq!(pair.told(), [], "nobody is left to be told");
+    assert_eq!(pair.notified(), [], "a removed replica is not notified");
 }
 
 #[test]
@@ -247,7 +250,7 @@ fn messages_reach_the_replica_they_are_for_in_their_order() {
 }
 
 #[test]
-fn who_asks_a_replica_that_is_not_there_is_told_so() {
+fn a_fetch_from_a_missing_replica_gets_not_leader() {
     let mut pair = Pair::new();
     let epoch = 3;
     let request = FetchRequest {
@@ -265,7 +268,7 @@ fn who_asks_a_replica_that_is_not_there_is_told_so() {
         pair.step(2, PeersEvent::Send { partition: tp(4), to, message, records, catch_up: false });
         pair.step(2, PeersEvent::TurnEnded);
         pair.settle();
-        std::mem::take(&mut pair.sides.get_mut(&2).expect("lives").delivered)
+        std::mem::take(&mut pair.sides.get_mut(&2).expect("the broker runs").delivered)
     };
     let answers = ask(&mut pair, key(1));
     assert!(matches!(&answers[..], [(at, text)] if *at == tp(4) && text.contains("NotLeader")), "{answers:?}");
@@ -276,14 +279,14 @@ fn who_asks_a_replica_that_is_not_there_is_told_so() {
 }
 
 #[test]
-fn who_follows_the_broker_asks_again_and_so_does_a_witness() {
+fn followers_and_witnesses_fetch_again_after_a_loss() {
     let (mut pair, log) = (Pair::new(), log_view());
     pair.sides[&1].lead(tp(0), Some(2), 1, &log);
     pair.sides[&1].lead(tp(1), Some(1), 1, &log);
-    // The third has no log, hence no view: it is a witness.
+    // The third replica is a witness: it has no log, and so no view.
     (0..3).for_each(|number| pair.step(1, PeersEvent::Hosted(tp(number))));
-    pair.told();
-    // The first connection is that of the session itself.
+    pair.notified();
+    // Close all connections but the first, which is control.
     for link in (4..=pair.links).step_by(2) {
         for (side, other) in [(1, 2), (2, 1)] {
             let event = PeerEvent::Closed { connection: link + u64::from(side == 2) };
@@ -293,12 +296,12 @@ fn who_follows_the_broker_asks_again_and_so_does_a_witness() {
     pair.settle();
     pair.pass(Duration::from_millis(300));
     let asked = |(to, news): (Vec<TopicPartition>, News)| (news == News::Refetch).then_some(to);
-    let asked: BTreeSet<TopicPartition> = pair.told().into_iter().filter_map(asked).flatten().collect();
+    let asked: BTreeSet<TopicPartition> = pair.notified().into_iter().filter_map(asked).flatten().collect();
     assert_eq!(asked, BTreeSet::from([tp(0), tp(2)]));
 }
 
 #[test]
-fn who_was_written_to_last_hears_first_of_a_lost_leader() {
+fn recently_written_partitions_campaign_first() {
     let (mut pair, idle) = (Pair::new(), log_view());
     let written = [5, 9].map(|wall| {
         let mut log = open_log();
@@ -311,14 +314,14 @@ fn who_was_written_to_last_hears_first_of_a_lost_leader() {
         pair.sides[&1].lead(tp(number), Some(2), 1, log);
         pair.step(1, PeersEvent::Hosted(tp(number)));
     }
-    pair.told();
+    pair.notified();
     pair.crash();
-    let told: Vec<_> = pair.told().into_iter().flat_map(|(partitions, _)| partitions).collect();
-    assert_eq!(told, [3, 1, 0, 2].map(tp));
+    let notified: Vec<_> = pair.notified().into_iter().flat_map(|(partitions, _)| partitions).collect();
+    assert_eq!(notified, [3, 1, 0, 2].map(tp));
 }
 
 #[test]
-fn replicas_hear_of_a_lost_leader_slice_by_slice() {
+fn replicas_learn_of_a_lost_leader_slice_by_slice() {
     const LED: usize = 3_000;
     let (mut pair, log) = (Pair::new(), log_view());
     for number in 0..LED + 10 {
@@ -326,39 +329,39 @@ fn replicas_hear_of_a_lost_leader_slice_by_slice() {
         pair.sides[&1].lead(tp(number), Some(leader), 1, &log);
         pair.step(1, PeersEvent::Hosted(tp(number)));
     }
-    pair.told();
+    pair.notified();
     pair.crash();
-    let told = pair.told();
-    let (others, slices) = told.split_first().expect("all is told");
+    let notified = pair.notified();
+    let (others, slices) = notified.split_first().expect("there are notifications");
     assert!(
         others.0 == (LED..LED + 10).map(tp).collect::<Vec<_>>() && is_down(others.1),
-        "who is not led by it, at once"
+        "replicas with another leader are notified at once"
     );
     assert_eq!(slices.iter().map(|(to, _)| to.len()).collect::<Vec<_>>(), [SLICE; SLICES_IN_FLIGHT]);
     assert!(slices.iter().all(|(_, news)| is_down(*news)));
-    // One that waits hears of a leader from somebody else: it is told of the silence all the same.
+    // A waiting replica learns of a new leader from another broker. It is still notified that the session ended.
     pair.sides[&1].lead(tp(LED - 1), Some(1), 2, &log);
     pair.step(1, PeersEvent::Leader(tp(LED - 1)));
-    assert!(matches!(pair.told().as_slice(), [(to, news)] if *to == [tp(LED - 1)] && is_down(*news)));
-    // A slice is decided: the next follows.
+    assert!(matches!(pair.notified().as_slice(), [(to, news)] if *to == [tp(LED - 1)] && is_down(*news)));
+    // When all elections of a slice finish, the next slice starts.
     for number in 0..SLICE {
         pair.sides[&1].lead(tp(number), None, 1, &log);
         pair.step(1, PeersEvent::Leader(tp(number)));
-        assert_eq!(pair.told(), [], "that the old leader is none is no decision");
+        assert_eq!(pair.notified(), [], "losing the old leader does not finish the election");
         pair.sides[&1].lead(tp(number), Some(1), 2, &log);
         pair.step(1, PeersEvent::Leader(tp(number)));
     }
-    let told = pair.told();
-    assert!(matches!(told.as_slice(), [(to, news)] if to.len() == SLICE && is_down(*news)), "{}", told.len());
+    let notified = pair.notified();
+    assert!(matches!(notified.as_slice(), [(to, news)] if to.len() == SLICE && is_down(*news)), "{}", notified.len());
     assert_eq!(pair.sides[&1].core.waiting(), LED - 5 * SLICE - 1);
-    // The others are not decided in time: they make room.
+    // The other slices time out, which makes room for the remaining partitions.
     pair.pass(Duration::from_secs(1));
-    assert_eq!(pair.told().iter().map(|(to, _)| to.len()).sum::<usize>(), LED - 5 * SLICE - 1);
+    assert_eq!(pair.notified().iter().map(|(to, _)| to.len()).sum::<usize>(), LED - 5 * SLICE - 1);
     assert_eq!(pair.sides[&1].core.waiting(), 0);
 }
 
 #[test]
-fn who_waits_is_told_of_the_silence_before_the_return() {
+fn a_waiting_replica_gets_session_down_before_session_up() {
     const LED: usize = SLICE * SLICES_IN_FLIGHT + 100;
     let (mut pair, log) = (Pair::new(), log_view());
     for number in 0..LED {
@@ -366,19 +369,19 @@ fn who_waits_is_told_of_the_silence_before_the_return() {
         pair.step(1, PeersEvent::Hosted(tp(number)));
     }
     pair.crash();
-    pair.told();
+    pair.notified();
     pair.sides.insert(2, Side::new(2, 2));
     pair.step(2, PeersEvent::Start);
     pair.pass(Duration::from_millis(300));
-    let told = pair.told();
-    let [(late, down), (all, News::Up(peer)), ..] = told.as_slice() else { panic!("{}", told.len()) };
+    let notified = pair.notified();
+    let [(late, down), (all, News::Up(peer)), ..] = notified.as_slice() else { panic!("{}", notified.len()) };
     assert!(is_down(*down));
     assert_eq!((late.len(), all.len(), peer.incarnation), (100, LED, 2));
     assert_eq!(pair.sides[&1].core.waiting(), 0);
 }
 
 #[test]
-fn a_stranger_is_refused() {
+fn an_unknown_broker_is_refused() {
     let mut pair = Pair::new();
     let hello = crate::sessions::codec::Hello {
         cluster_id: CLUSTER.to_owned(),
@@ -393,7 +396,7 @@ fn a_stranger_is_refused() {
         attempt: 1,
     };
     let mut out = Vec::new();
-    let side = pair.sides.get_mut(&2).expect("lives");
+    let side = pair.sides.get_mut(&2).expect("the broker runs");
     let frame = hello_frame(&hello).slice(LENGTH_LEN..);
     side.core.step(at_ms(1), PeersEvent::Accepted { connection: 99, frame }, &mut out);
     let [PeersEffect::Write { connection: 99, frame }, PeersEffect::Close { connection: 99, .. }] = out.as_slice()

@@ -1,4 +1,4 @@
-//! The table of each broker beside real replicas of one partition: elections, deaths, and what everybody is told.
+//! Tests of leader tables together with real replicas of one partition, through elections and crashes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{BrokerId, DirectoryId, ErrorCode, Instant, TopicPartition};
 
 use super::super::{Leaders, LeadersEffect, LeadersEvent};
-use super::asks;
+use super::caller;
 use crate::directory::Directory;
 
 fn id(at: usize) -> BrokerId {
@@ -134,16 +134,16 @@ impl Fleet {
         }
     }
 
-    /// The leader that all brokers which run agree on, with the number of its in-sync replicas.
+    /// The leader that all running brokers agree on, and the number of its in-sync replicas.
     fn agreed(&self) -> Option<(usize, usize)> {
-        let told: Vec<_> = self.sides.iter().filter(|side| side.runs).collect();
-        let told: Option<Vec<_>> = told.iter().map(|side| side.directory.leader(&self.partition)).collect();
-        let (first, rest) = told.as_deref()?.split_first()?;
+        let known: Vec<_> = self.sides.iter().filter(|side| side.runs).collect();
+        let known: Option<Vec<_>> = known.iter().map(|side| side.directory.leader(&self.partition)).collect();
+        let (first, rest) = known.as_deref()?.split_first()?;
         let same = rest.iter().all(|other| (other.broker, other.epoch) == (first.broker, first.epoch));
         same.then(|| (usize::try_from(first.broker.0).expect("an index"), first.in_sync.len()))
     }
 
-    /// Runs until all agree on another leader than `old`; returns it and how long that took.
+    /// Runs until all brokers agree on a leader other than `old`. Returns that leader and the elapsed milliseconds.
     fn next_leader(&mut self, old: usize) -> (usize, u64) {
         for ms in 0..5_000 {
             if let Some((leader, _)) = self.agreed().filter(|(leader, _)| *leader != old) {
@@ -156,7 +156,7 @@ impl Fleet {
 }
 
 #[test]
-fn everybody_is_told_of_the_next_leader_within_an_election() {
+fn all_brokers_learn_the_next_leader_within_a_second() {
     for seed in 0..10 {
         let mut fleet = Fleet::new(seed);
         let (old, in_sync) = fleet.agreed().expect("all know the leader");
@@ -182,11 +182,11 @@ fn any_broker_moves_leadership_to_any_replica_in_sync() {
             let (leader, _) = fleet.agreed().expect("all know the leader");
             let to = (leader + 1) % 3;
             let deadline = fleet.cluster.now.instant.after(std::time::Duration::from_secs(3));
-            let from = asks(asked as u64);
+            let from = caller(asked as u64);
             fleet.step(asked, LeadersEvent::Elect { from, partition: fleet.partition, to: id(to), deadline });
             let (next, took) = fleet.next_leader(leader);
             assert_eq!(next, to, "asked at {asked}, seed {seed}");
-            assert!(took < 500, "{took} ms: nobody is missed");
+            assert!(took < 500, "{took} ms: a transfer waits for no timeout");
             fleet.run(300);
             assert_eq!(fleet.elected.pop(), Some((asked as u64, ErrorCode::None)), "seed {seed}");
         }

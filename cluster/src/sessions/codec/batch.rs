@@ -1,4 +1,4 @@
-//! A frame of messages while it is put together: heads in one buffer, records where they lie.
+//! Builds a frame of messages. Message headers share one buffer, and records are referenced without a copy.
 
 use bytes::{BufMut, BytesMut};
 
@@ -6,7 +6,7 @@ use super::frame::{CRC_END, Kind, begin, checksum, seal};
 use super::{Encoded, LENGTH_LEN};
 use crate::frame::Frame;
 
-/// Position of the number of messages.
+/// The position of the message count in the frame.
 const COUNT_AT: usize = CRC_END + 2;
 
 /// Messages that go into one frame.
@@ -20,14 +20,12 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// A frame without messages.
     pub(crate) fn new() -> Self {
         let mut heads = begin(Kind::MESSAGES);
         heads.put_u32(0);
         Self { heads, records: Vec::new(), records_len: 0, count: 0 }
     }
 
-    /// Adds a message behind the others.
     pub(crate) fn push(&mut self, message: Encoded) {
         self.count += 1;
         self.heads.put_slice(&message.head);
@@ -37,7 +35,7 @@ impl Batch {
         }
     }
 
-    /// The frame, its length included.
+    /// The frame, with its length prefix.
     pub(crate) fn finish(mut self) -> Frame {
         for (place, byte) in self.heads.iter_mut().skip(COUNT_AT).zip(self.count.to_be_bytes()) {
             *place = byte;
@@ -57,7 +55,7 @@ impl Batch {
         frame
     }
 
-    /// What the checksum covers, in the order of sending.
+    /// The bytes that the checksum covers, in wire order.
     fn parts(&self) -> impl Iterator<Item = &[u8]> {
         let begins = std::iter::once(CRC_END).chain(self.records.iter().map(|(end, _)| *end));
         let ends = self.records.iter().map(|(end, _)| *end).chain(std::iter::once(self.heads.len()));

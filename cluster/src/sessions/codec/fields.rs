@@ -1,4 +1,4 @@
-//! Reading and writing the fields of a frame: big-endian, bounded, nothing allocated for a length.
+//! Reads and writes the big-endian fields of a frame. Reads are bounds-checked and allocate nothing.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use millrace_raft::ReplicaKey;
@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::PeerWireError;
 
-/// What is left of a frame.
+/// A cursor over the unread bytes of a frame.
 #[derive(Debug)]
 pub(crate) struct Fields {
     rest: Bytes,
@@ -18,7 +18,6 @@ impl Fields {
         Self { rest: frame }
     }
 
-    /// What is not read yet.
     pub(crate) fn rest(&self) -> &[u8] {
         &self.rest
     }
@@ -53,7 +52,7 @@ impl Fields {
         self.array(field).map(u64::from_be_bytes)
     }
 
-    /// A number of 32 bits that is not negative.
+    /// Reads a 32-bit integer, and rejects negative values.
     pub(crate) fn i32(&mut self, field: &'static str) -> Result<i32, PeerWireError> {
         let number = self.array(field).map(i32::from_be_bytes)?;
         (number >= 0).then_some(number).ok_or(PeerWireError::Impossible(field))
@@ -82,7 +81,7 @@ impl Fields {
         (flags & !known == 0).then_some(flags).ok_or(PeerWireError::Impossible(field))
     }
 
-    /// A number of elements of at least `size` bytes each; refused when so many cannot follow.
+    /// Reads an element count. Fails unless that many elements of `size` bytes fit into the rest of the frame.
     pub(crate) fn count(&mut self, size: usize, field: &'static str) -> Result<usize, PeerWireError> {
         let count = usize::try_from(self.u32(field)?).unwrap_or(usize::MAX);
         let fits = count.checked_mul(size).is_some_and(|bytes| bytes <= self.rest.len());
@@ -99,7 +98,7 @@ impl Fields {
     }
 }
 
-/// Writes a count; one beyond 32 bits reads as one that cannot be.
+/// Writes a count. A count beyond 32 bits becomes `u32::MAX`, which the reader rejects.
 pub(crate) fn put_count(out: &mut BytesMut, count: usize) {
     out.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
 }
@@ -109,7 +108,7 @@ pub(crate) fn put_key(out: &mut BytesMut, key: ReplicaKey) {
     out.put_slice(key.directory.0.as_bytes());
 }
 
-/// A byte with bit `i` set where `bits[i]` is.
+/// Packs flags into a byte: bit `i` is `bits[i]`.
 pub(crate) fn flags<const N: usize>(bits: [bool; N]) -> u8 {
     bits.iter().rev().fold(0, |byte, bit| (byte << 1) | u8::from(*bit))
 }

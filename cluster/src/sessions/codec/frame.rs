@@ -9,16 +9,16 @@ use super::fields::Fields;
 use super::message::read_messages;
 use super::{Hello, PeerMessage, Refusal};
 
-/// The protocol that this build speaks, and the only one.
+/// The only protocol version that this build supports.
 pub const PROTOCOL: u16 = 2;
 /// Bytes of the length in front of each frame; the length does not count them.
 pub const LENGTH_LEN: usize = 4;
-/// The longest frame, its length apart: room for the longest record batch.
+/// The maximum size of a frame without its length prefix. The largest record batch fits.
 pub const MAX_FRAME: usize = 128 << 20;
 const _: () = assert!(MAX_BATCH + (1 << 20) < MAX_FRAME, "a response with the longest batch fits in a frame");
-/// The most messages in a frame: what they take in memory is a multiple of what they take in the frame.
+/// The maximum number of messages in a frame. Decoded messages take several times their wire size in memory.
 pub const MAX_MESSAGES: usize = 65_536;
-/// The longest first frame of a connection: who speaks is not known yet.
+/// The maximum size of a connection's first frame. It is small because the sender is still unidentified.
 pub const MAX_GREETING: usize = 4 << 10;
 
 /// Version of the layout of frames; hello and refusal keep version 1 for ever.
@@ -27,39 +27,39 @@ const LAYOUT: u8 = 1;
 const HEADER_LEN: usize = 6;
 pub(super) const CRC_END: usize = LENGTH_LEN + 4;
 
-/// What brokers tell each other.
+/// A decoded frame between two brokers.
 #[derive(Debug, Clone)]
 pub enum PeerFrame {
     /// The first frame of a connection, and the answer to it.
     Hello(Hello),
     /// The answer to a hello that is not accepted; the connection ends with it.
     HelloRefused(Refusal),
-    /// The sender lives.
+    /// Shows that the sender is alive.
     Keepalive {
-        /// Grows as the sender's threads go on; what it counts is the sender's matter.
+        /// A counter that grows while the sender runs. The sender chooses its unit.
         tick: u64,
     },
     /// Messages of replicas of many partitions, in the order they were sent.
     Messages(Vec<PeerMessage>),
-    /// Something that is not of a partition.
+    /// A message for the metadata store or the leader table.
     Plane(PlaneMessage),
 }
 
-/// What a message that is not of a partition is about.
+/// The subsystem that receives a [`PlaneMessage`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Plane {
-    /// The metadata log: what its cores say.
+    /// The metadata log.
     Metadata,
-    /// Who leads: hints.
+    /// The leader table.
     Leaders,
 }
 
-/// A message that is not of a partition. It goes by the control connection.
+/// A message that belongs to no partition. It uses the control connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlaneMessage {
-    /// What it is about.
+    /// The receiving subsystem.
     pub plane: Plane,
-    /// What it says, in the form of its plane.
+    /// The payload, in the format of that subsystem.
     pub body: Bytes,
 }
 
@@ -74,7 +74,7 @@ impl PlaneMessage {
         Ok(Self { plane, body: fields.take(length, "the body")? })
     }
 
-    /// The frame, its length included.
+    /// The frame, with its length prefix.
     #[must_use]
     pub fn frame(&self) -> Bytes {
         let mut out = begin(Kind::PLANE);
@@ -87,52 +87,52 @@ impl PlaneMessage {
     }
 }
 
-/// Why a frame is not taken. The connection it came by is of no use any more.
+/// The reason why a frame is invalid. Its connection must be closed.
 #[derive(Debug, Clone, Copy, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PeerWireError {
-    /// The length cannot be right.
-    #[error("a frame of {length} bytes, where {max} are allowed")]
+    /// The length prefix is out of range.
+    #[error("invalid frame length of {length} bytes (the maximum is {max})")]
     Length {
-        /// As read.
+        /// The length received.
         length: u64,
-        /// The bound that holds here.
+        /// The maximum length of this frame.
         max: usize,
     },
-    /// The bytes are not those that were sent.
-    #[error("the frame's checksum is {actual:#010x}, it says {expected:#010x}")]
+    /// The checksum does not match.
+    #[error("frame checksum mismatch: computed {actual:#010x}, expected {expected:#010x}")]
     Crc {
-        /// As the frame says.
+        /// The checksum stored in the frame.
         expected: u32,
-        /// Of the bytes that came.
+        /// The checksum computed from the received bytes.
         actual: u32,
     },
-    /// The layout is of another protocol.
-    #[error("layout {0} is not known")]
+    /// The layout version is unknown.
+    #[error("unknown frame layout {0}")]
     Layout(u8),
-    /// There is no such kind.
-    #[error("{what} of kind {kind} is not known")]
+    /// A kind byte has an unknown value.
+    #[error("{what} has the unknown kind {kind}")]
     Kind {
-        /// Of what.
+        /// The item that the kind byte belongs to.
         what: &'static str,
-        /// As read.
+        /// The value received.
         kind: u8,
     },
     /// The frame ends in the middle of a field.
     #[error("the frame ends inside {0}")]
     Truncated(&'static str),
-    /// A field has a value that it cannot have.
-    #[error("{0} has an impossible value")]
+    /// A field has an invalid value.
+    #[error("invalid value for {0}")]
     Impossible(&'static str),
-    /// There is something behind the last field.
-    #[error("{0} bytes behind the last field")]
+    /// Bytes remain after the last field.
+    #[error("{0} unexpected bytes after the last field")]
     Trailing(usize),
 }
 
-/// Bytes to read behind a frame's length; `greeted` is whether the connection has brought a hello already.
+/// Returns the number of bytes that follow a length prefix. `greeted` is whether the connection has received a hello.
 ///
 /// # Errors
-/// When no such frame can be.
+/// The length is out of range.
 pub fn frame_size(length: [u8; LENGTH_LEN], greeted: bool) -> Result<usize, PeerWireError> {
     let max = if greeted { MAX_FRAME } else { MAX_GREETING };
     let length = u32::from_be_bytes(length);
@@ -143,10 +143,10 @@ pub fn frame_size(length: [u8; LENGTH_LEN], greeted: bool) -> Result<usize, Peer
     Err(PeerWireError::Length { length: length.into(), max })
 }
 
-/// Reads a frame, which begins behind its length.
+/// Decodes a frame without its length prefix.
 ///
 /// # Errors
-/// When it is not one, as a whole and to the last byte.
+/// The bytes are not exactly one valid frame.
 pub fn decode(frame: Bytes) -> Result<PeerFrame, PeerWireError> {
     if frame.len() > MAX_FRAME {
         return Err(PeerWireError::Length { length: frame.len() as u64, max: MAX_FRAME });
@@ -175,7 +175,7 @@ pub fn decode(frame: Bytes) -> Result<PeerFrame, PeerWireError> {
     }
 }
 
-/// The frame of a hello, its length included.
+/// The frame of a hello, with its length prefix.
 #[must_use]
 pub fn hello_frame(hello: &Hello) -> Bytes {
     let mut out = begin(Kind::HELLO);
@@ -183,7 +183,7 @@ pub fn hello_frame(hello: &Hello) -> Bytes {
     finish(out)
 }
 
-/// The frame of a refusal, its length included.
+/// The frame of a refusal, with its length prefix.
 #[must_use]
 pub fn refused_frame(refusal: Refusal) -> Bytes {
     let mut out = begin(Kind::REFUSED);
@@ -191,7 +191,7 @@ pub fn refused_frame(refusal: Refusal) -> Bytes {
     finish(out)
 }
 
-/// The frame of a keepalive, its length included: for the thread that sends them.
+/// Encodes a keepalive with its length prefix. The host sends keepalives without the core.
 #[must_use]
 pub fn keepalive_frame(tick: u64) -> Bytes {
     let mut out = begin(Kind::KEEPALIVE);
@@ -199,7 +199,7 @@ pub fn keepalive_frame(tick: u64) -> Bytes {
     finish(out)
 }
 
-/// Whether the frame, which begins behind its length, is a whole keepalive.
+/// Whether the frame, given without its length prefix, is a valid keepalive.
 #[must_use]
 pub fn is_keepalive(frame: &Bytes) -> bool {
     frame.len() == HEADER_LEN + size_of::<u64>() && matches!(decode(frame.clone()), Ok(PeerFrame::Keepalive { .. }))
@@ -241,8 +241,8 @@ pub(super) fn seal(out: &mut [u8], length: usize, sum: u32) {
     }
 }
 
-/// CRC-32C of byte strings one after another.
-#[allow(clippy::cast_possible_truncation, reason = "the library answers a 32-bit sum in the low half of 64 bits")]
+/// The CRC-32C of the concatenated parts.
+#[allow(clippy::cast_possible_truncation, reason = "the library returns the 32-bit checksum in a u64")]
 pub(super) fn checksum<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u32 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     for part in parts {

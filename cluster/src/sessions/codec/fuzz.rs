@@ -1,15 +1,16 @@
-//! Arbitrary bytes at the decoder: nothing panics, and what is taken for a frame is written back to the same bytes.
+//! Fuzz tests of the decoder: it never panics, and any input that decodes must encode to the same bytes.
 
 use bytes::{Bytes, BytesMut};
 
 use super::tests::sealed;
 use super::{Batch, LENGTH_LEN, PeerFrame, decode, encode_message, hello_frame, keepalive_frame, refused_frame};
 
-/// Reads a frame; if it is one, writing it must give the bytes back.
+/// Checks that a frame that decodes also encodes to the same bytes.
 fn read(frame: Bytes) {
     let written = match decode(frame.clone()) {
         Ok(PeerFrame::Hello(hello)) => hello_frame(&hello),
-        // The protocol of who refuses, and what is beside a reason that has nothing beside it, are not kept.
+        // A refusal does not round-trip: decoding drops the protocol version, and an incarnation that the reason does
+        // not use.
         Ok(PeerFrame::HelloRefused(refusal)) => return assert!(!refused_frame(refusal).is_empty()),
         Ok(PeerFrame::Keepalive { tick }) => keepalive_frame(tick),
         Ok(PeerFrame::Messages(messages)) => {
@@ -20,7 +21,7 @@ fn read(frame: Bytes) {
         Ok(PeerFrame::Plane(message)) => message.frame(),
         Err(_) => return,
     };
-    assert_eq!(written.slice(LENGTH_LEN..), frame, "one way to say one thing");
+    assert_eq!(written.slice(LENGTH_LEN..), frame, "the encoding is canonical");
 }
 
 #[test]
@@ -35,7 +36,7 @@ fn arbitrary_fields_under_a_right_checksum_are_refused_or_read() {
     });
 }
 
-/// A messages frame whose count and head are plausible, so that the bodies are reached.
+/// Uses a valid count and message header, so that the fuzzer reaches the message bodies.
 #[test]
 fn arbitrary_messages_are_refused_or_read() {
     bolero::check!().with_iterations(8_000).with_type::<(u8, Vec<u8>)>().for_each(|(kind, body)| {

@@ -1,4 +1,4 @@
-//! Frames drawn by a seed.
+//! Generates random frames from a seed.
 
 use bytes::Bytes;
 use millrace_raft::{
@@ -13,10 +13,10 @@ use uuid::Uuid;
 use super::{Hello, PeerMessage, Refusal, Start};
 use crate::frame::Frame;
 
-/// Kinds of messages; the bodies of a fetch response count one by one.
+/// The number of message kinds. Each body of a fetch response counts as a kind.
 pub(crate) const KINDS: u64 = 13;
 
-/// A number of which small and very large ones are as likely as others.
+/// A random number, biased towards small and very large values.
 fn number(dice: &mut Dice) -> u64 {
     match dice.roll(4) {
         0 => 0,
@@ -135,7 +135,7 @@ fn fetch_response(dice: &mut Dice, body: FetchBody) -> FetchResponse {
     }
 }
 
-/// Whole batches to the codec: bytes, in some chunks.
+/// Random chunks in place of record batches, which the codec does not parse.
 fn records(dice: &mut Dice) -> Frame {
     let mut records = Frame::new();
     for _ in 0..dice.roll(4) {
@@ -183,14 +183,14 @@ pub(crate) fn message(dice: &mut Dice, kind: u64) -> PeerMessage {
 
 pub(crate) fn hello(dice: &mut Dice) -> Hello {
     let first = dice.roll(1 << 40);
-    let told = dice.roll(9);
+    let count = dice.roll(9);
     Hello {
         cluster_id: "c".repeat(usize::try_from(dice.roll(256)).expect("small")),
         protocol: u16::try_from(dice.roll(1 << 16)).expect("16 bits"),
         broker: BrokerId(epoch(dice)),
         to: BrokerId(epoch(dice)),
         directory: DirectoryId(uuid(dice)),
-        starts: (0..told).map(|start| Start { incarnation: first + start, nonce: number(dice) }).collect(),
+        starts: (0..count).map(|start| Start { incarnation: first + start, nonce: number(dice) }).collect(),
         generation: u32::try_from(number(dice) >> 31).expect("32 bits"),
         shard: u8::try_from(dice.roll(256)).expect("a byte"),
         shards: u8::try_from(dice.roll(256)).expect("a byte"),

@@ -1,4 +1,4 @@
-//! Who speaks on a connection, and why it may not.
+//! The hello, which identifies the sender of a connection, and the reasons to refuse it.
 
 use bytes::{BufMut, BytesMut};
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
@@ -6,31 +6,31 @@ use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use super::fields::{Fields, put_count};
 use super::{PROTOCOL, PeerWireError};
 
-/// The most starts that a hello tells. Hosts tell the eight that the write-ahead store keeps.
+/// The maximum number of starts in a hello. Hosts send those that the write-ahead log keeps, which are fewer.
 pub const MAX_STARTS: usize = 64;
 /// The longest cluster id, in bytes.
 const MAX_CLUSTER_ID: usize = 255;
 const START_LEN: usize = 16;
 
-/// A process start of a data directory: its number, and a number drawn at random that tells copies apart.
+/// One start of a broker process on a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Start {
-    /// Its number.
+    /// The sequence number of the start.
     pub incarnation: Incarnation,
-    /// Its random number.
+    /// A random number that distinguishes copies of the directory.
     pub nonce: u64,
 }
 
-/// The first frame in both directions. All frames behind it inherit what it says.
+/// The first frame in each direction. It identifies the sender of all later frames on the connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
     /// Id of the cluster, at most 255 bytes.
     pub cluster_id: String,
-    /// The newest protocol that the sender speaks.
+    /// The newest protocol version that the sender supports.
     pub protocol: u16,
     /// The sender.
     pub broker: BrokerId,
-    /// Whom the sender believes to speak to.
+    /// The intended receiver.
     pub to: BrokerId,
     /// The sender's data directory.
     pub directory: DirectoryId,
@@ -38,11 +38,13 @@ pub struct Hello {
     pub starts: Vec<Start>,
     /// Generation of the metadata log.
     pub generation: u32,
-    /// The shard whose messages the connection carries: control is 0, then those of partitions, then the catch-up shard.
+    /// The shard whose messages the connection carries: control is 0, then those of partitions, then the catch-up
+    /// shard.
     pub shard: u8,
-    /// Shards of the session that carry partitions; who dials decides.
+    /// The number of shards besides control and catch-up. The dialing broker decides it.
     pub shards: u8,
-    /// Number of the dial among those of the shard in this incarnation of who dials; the answer repeats it.
+    /// The number of the connection attempt, counted per shard and incarnation of the dialer. The answering hello
+    /// repeats it.
     pub attempt: u64,
 }
 
@@ -50,21 +52,20 @@ pub struct Hello {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// It is of another cluster.
+    /// The sender belongs to another cluster.
     Cluster,
-    /// It is for another broker, or from another than was dialed.
+    /// The sender or the receiver is not the expected broker.
     Broker,
-    /// There is no protocol that both speak.
+    /// The brokers have no protocol version in common.
     Protocol,
-    /// It is of another generation of the metadata log.
+    /// The sender has another generation of the metadata log.
     Generation,
-    /// The process has been started again since.
+    /// A later start of the sender's directory is known.
     Stale {
         /// The newest incarnation known.
         known: Incarnation,
     },
-    /// The last known start of the directory is not among those it tells: an older state of the disk was restored, or
-    /// the disk was copied.
+    /// The hello lacks the last known start of its directory: the disk was copied, or restored to an older state.
     History {
         /// The start that is missing.
         known: Incarnation,
@@ -75,7 +76,7 @@ pub enum Refusal {
     Taken,
     /// The fields contradict each other.
     Malformed,
-    /// A reason of a later protocol.
+    /// A reason code of a later protocol version.
     Other(u8),
 }
 
@@ -86,9 +87,9 @@ impl Hello {
         self.starts.last().copied()
     }
 
-    /// Whether the fields fit each other.
+    /// Whether the starts are non-empty and ascending, and the shard exists.
     #[must_use]
-    pub fn is_sound(&self) -> bool {
+    pub fn is_well_formed(&self) -> bool {
         let grow = self.starts.is_sorted_by(|one, next| one.incarnation < next.incarnation);
         grow && !self.starts.is_empty() && self.shards > 0 && u16::from(self.shard) <= u16::from(self.shards) + 1
     }
@@ -102,9 +103,9 @@ impl Hello {
         out.put_i32(self.broker.0);
         out.put_i32(self.to.0);
         out.put_slice(self.directory.0.as_bytes());
-        let told = self.starts.get(self.starts.len().saturating_sub(MAX_STARTS)..).unwrap_or_default();
-        put_count(out, told.len());
-        for start in told {
+        let starts = self.starts.get(self.starts.len().saturating_sub(MAX_STARTS)..).unwrap_or_default();
+        put_count(out, starts.len());
+        for start in starts {
             out.put_u64(start.incarnation);
             out.put_u64(start.nonce);
         }
@@ -158,7 +159,7 @@ impl Refusal {
         }
     }
 
-    /// Its name, for metrics.
+    /// The reason as a metric label.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -175,28 +176,28 @@ impl Refusal {
         }
     }
 
-    /// What it means for who runs the brokers, and what ends it.
+    /// Explains the cause and the remedy to an operator.
     #[must_use]
     pub const fn explain(self) -> &'static str {
         match self {
-            Self::Cluster => "the brokers are of different clusters: `cluster_id` has to be the same",
-            Self::Broker => "another broker than the cluster file names has this address",
+            Self::Cluster => "the brokers belong to different clusters: `cluster_id` must be the same",
+            Self::Broker => "the broker at this address is not the one that the cluster file names",
             Self::Protocol => "the brokers' versions have no protocol in common",
-            Self::Generation => "the metadata of one of them was recovered without the other",
-            Self::Stale { .. } => "its process has been started again since",
+            Self::Generation => "the metadata of one broker was recovered without the other broker",
+            Self::Stale { .. } => "a newer process has started on the same data directory",
             Self::History { .. } => {
-                "the data directory is a copy, or an older state, of one that was heard later: start on an empty directory"
+                "the data directory was copied or restored to an older state: start on an empty directory"
             }
             Self::Cloned => {
                 "two brokers run on copies of one data directory: stop one, and start it on an empty directory"
             }
-            Self::Taken => "another broker with the same number is heard: give one of them another number",
-            Self::Malformed => "what it says cannot be understood",
-            Self::Other(_) => "a later version gives a reason that this one does not know",
+            Self::Taken => "another broker with the same id is connected: give one of them another id",
+            Self::Malformed => "the handshake message is malformed",
+            Self::Other(_) => "the other broker runs a newer version and gave an unknown reason",
         }
     }
 
-    /// Whether only an operator can end it: it is worth an alarm.
+    /// Whether the refusal persists until an operator acts, and so deserves an alert.
     #[must_use]
     pub const fn is_lasting(self) -> bool {
         !matches!(self, Self::Stale { .. } | Self::Taken)

@@ -1,4 +1,4 @@
-//! Messages of replicas: which partition, which replica, and what it is told.
+//! The wire format of messages between replicas.
 
 mod fetch;
 mod repair;
@@ -21,15 +21,15 @@ const KEY_LEN: usize = 20;
 pub struct PeerMessage {
     /// The partition.
     pub partition: TopicPartition,
-    /// Directory of the replica it is for; the broker is the one at the other end.
+    /// The directory of the receiving replica. The connection implies its broker.
     pub to: DirectoryId,
-    /// What it is told. The spans of a fetch response do not travel: its receiver reads them off the records.
+    /// The Raft message. The spans of a fetch response are not sent: the receiver derives them from the records.
     pub message: Message,
     /// Records of a fetch or repair response, whole batches; empty for every other message.
     pub records: Frame,
 }
 
-/// A message as it is sent.
+/// A message in wire format.
 #[derive(Debug, Clone)]
 pub(crate) struct Encoded {
     pub(crate) head: Bytes,
@@ -43,7 +43,7 @@ impl Encoded {
     }
 }
 
-/// Writes a message; `scratch` is kept by the caller, so that many share an allocation.
+/// Encodes a message. The caller reuses `scratch`, so that many messages share an allocation.
 pub(crate) fn encode_message(scratch: &mut BytesMut, message: PeerMessage) -> Encoded {
     scratch.put_slice(message.partition.topic.0.as_bytes());
     scratch.put_i32(message.partition.partition);
@@ -67,7 +67,7 @@ pub(crate) fn encode_message(scratch: &mut BytesMut, message: PeerMessage) -> En
             return Encoded { head: scratch.split().freeze(), records: message.records };
         }
     }
-    debug_assert!(message.records.is_empty(), "records travel with responses");
+    debug_assert!(message.records.is_empty(), "only responses carry records");
     Encoded { head: scratch.split().freeze(), records: Frame::new() }
 }
 

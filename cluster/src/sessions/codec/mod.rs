@@ -1,7 +1,7 @@
-//! Frames between brokers, byte for byte as `docs/peer_protocol.md` draws them.
+//! The wire format of frames between brokers, as specified in `docs/peer_protocol.md`.
 //!
-//! A length that a frame names is compared with what is there before anything is allocated for it, and records are
-//! slices of the frame they came in, or of the mapping they were read from: no copy either way.
+//! Each length is checked against the remaining bytes before memory is allocated. Records are never copied: they are
+//! slices of the received frame, or of the mapped segment.
 
 mod batch;
 mod fields;

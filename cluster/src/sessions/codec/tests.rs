@@ -1,4 +1,4 @@
-//! What is written is read, its bytes are the documented ones, and what is no frame is refused.
+//! Tests of the codec: round trips, golden bytes, and invalid frames.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use millrace_raft::{
@@ -17,7 +17,7 @@ use crate::frame::Frame;
 /// One line for each kind: a name, and the frame in hexadecimal.
 const GOLDEN: &str = include_str!("golden.txt");
 
-/// The frame behind its length, which is checked.
+/// Checks the length prefix, and returns the frame without it.
 fn body(frame: &Frame) -> Bytes {
     let mut bytes = frame.to_bytes();
     let length = bytes.split_to(LENGTH_LEN);
@@ -95,12 +95,12 @@ fn records_are_neither_copied_out_nor_in() {
 }
 
 #[test]
-fn every_cut_and_every_flipped_bit_is_noticed() {
+fn every_truncation_and_every_flipped_bit_is_detected() {
     let mut dice = Dice::new(3);
     let messages: Vec<_> = (0..generate::KINDS).map(|kind| generate::message(&mut dice, kind)).collect();
     let whole = body(&frame_of(&messages));
-    for cut in 0..whole.len() {
-        assert!(decode(whole.slice(..cut)).is_err(), "{cut}");
+    for length in 0..whole.len() {
+        assert!(decode(whole.slice(..length)).is_err(), "{length}");
     }
     for at in 0..whole.len() {
         let mut bytes = whole.to_vec();
@@ -120,19 +120,19 @@ pub(crate) fn sealed(layout: u8, kind: u8, fields: &[u8]) -> Bytes {
 }
 
 #[test]
-fn lengths_that_lie_are_refused_before_anything_is_allocated() {
+fn invalid_lengths_are_refused_before_anything_is_allocated() {
     let many = sealed(1, 4, &[0xff; 4]);
     assert_eq!(decode(many).unwrap_err(), PeerWireError::Truncated("messages"));
     let mut crowd = 65_537_u32.to_be_bytes().to_vec();
     crowd.extend(vec![0; 65_537 * 37]);
     assert_eq!(decode(sealed(1, 4, &crowd)).unwrap_err(), PeerWireError::Impossible("messages"));
     let limits = |length: u32, greeted| frame_size(length.to_be_bytes(), greeted).is_ok();
-    assert!(limits(4_096, false) && !limits(4_097, false), "a stranger gets little room");
+    assert!(limits(4_096, false) && !limits(4_097, false), "the first frame has a small limit");
     assert!(limits(128 << 20, true) && !limits((128 << 20) + 1, true) && !limits(5, true));
 }
 
 #[test]
-fn what_is_not_known_is_refused_by_name() {
+fn errors_name_the_invalid_field() {
     assert_eq!(decode(sealed(2, 3, &[0; 8])).unwrap_err(), PeerWireError::Layout(2));
     assert_eq!(decode(sealed(1, 9, &[])).unwrap_err(), PeerWireError::Kind { what: "a frame", kind: 9 });
     assert_eq!(decode(sealed(1, 3, &[0; 9])).unwrap_err(), PeerWireError::Trailing(1));
@@ -249,7 +249,7 @@ fn golden() -> Vec<(&'static str, Bytes)> {
     frames
 }
 
-/// A change of these bytes is another layout, or a mistake.
+/// Any intended change of these bytes needs a new layout version.
 #[test]
 fn the_bytes_are_those_of_the_document() {
     let hex = |bytes: &Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();

@@ -1,4 +1,4 @@
-//! The core of the sessions with one broker: what happens, and to whom it matters.
+//! The state kept for one peer, the queueing of messages to it, and its deadlines.
 
 use bytes::BytesMut;
 use millrace_mutation::mutation;
@@ -6,41 +6,41 @@ use millrace_raft::{Message, ReplicaInstance, ReplicaKey};
 use millrace_replica::Core;
 use millrace_types::{BrokerId, DirectoryId, Instant, Now};
 
-use super::answers::question;
+use super::known_starts::KnownStarts;
 use super::link::{Link, LinkState};
-use super::memory::Memory;
 use super::pace::{Health, Jitter, Quota};
 use super::queue::is_response;
+use super::responses::fetch_key;
 use super::shard::{CONTROL, MAX_SHARDS, shard_of};
 use super::{Outgoing, PeerEffect, PeerEvent, Remembered};
 use crate::sessions::codec::{MAX_MESSAGES, PlaneMessage, Start};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
 
-/// Who is at the other end.
+/// The identity of the peer's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Remote {
     pub(crate) directory: DirectoryId,
     pub(crate) start: Start,
 }
 
-/// What metrics tell about the sessions with a broker. Counters count from the start of the process.
+/// The metrics of one peer. Counters count from the start of this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PeerStatus {
-    /// The broker's replica and incarnation while a session is up.
+    /// The peer's directory and incarnation, while a session is up.
     pub session: Option<ReplicaInstance>,
     /// Connections that carry messages.
     pub open: usize,
     /// Messages that wait for a connection.
     pub queued_messages: usize,
-    /// Their bytes, records included.
+    /// The bytes of the queued messages, including records.
     pub queued_bytes: usize,
     /// Sessions that have begun.
     pub sessions: u64,
-    /// Connections that carried messages and were lost or given up.
+    /// Open connections that were lost or closed.
     pub resets: u64,
-    /// Messages that were given up, with a connection or for want of a session.
+    /// Messages dropped because their connection was lost or no session was up.
     pub dropped: u64,
-    /// Answers that were not sent because one to the same question was on its way.
+    /// Responses suppressed because a response to the same fetch was in flight.
     pub repeated: u64,
     /// Hellos that were not accepted, by either broker.
     pub refused: u64,
@@ -48,34 +48,32 @@ pub struct PeerStatus {
     pub overflows: u64,
 }
 
-/// The sessions with one broker. A process has one such core for each, for as long as it runs: numbers of dials must not
-/// begin anew.
+/// The state kept for one other broker. It lives as long as the process, because attempt numbers must never restart.
 #[derive(Debug)]
 pub struct Peer {
     pub(crate) local: LocalBroker,
     pub(crate) broker: BrokerId,
     pub(crate) settings: PeerSettings,
-    pub(crate) memory: Memory,
+    pub(crate) known_starts: KnownStarts,
     /// The control shard, the shards that carry partitions, and the catch-up shard.
     pub(crate) links: Vec<Link>,
-    /// Whose hello was last accepted.
+    /// The sender of the last accepted hello.
     pub(crate) remote: Option<Remote>,
-    /// Whether replicas were told that the broker is heard.
+    /// Whether a session is up.
     pub(crate) up: bool,
-    /// When the last bytes of the session came.
-    pub(crate) heard: Instant,
+    /// The time at which the last bytes arrived, on any connection of the session.
+    pub(crate) last_received: Instant,
     pub(crate) jitter: Jitter,
     pub(crate) health: Health,
     pub(crate) quota: Quota,
     pub(crate) counters: PeerStatus,
     pub(crate) scratch: BytesMut,
-    /// When the host was last asked to call.
+    /// The time at which this peer needs its next timer call.
     timer: Instant,
 }
 
 impl Peer {
-    /// The sessions of `local` with `broker`. `seen` is what the write-ahead store remembers of directories, `seed` a
-    /// number drawn at random, which spreads the pauses between dials.
+    /// `seen` holds the starts stored in the write-ahead log. `seed` randomizes the pauses between dials.
     #[must_use]
     pub fn new(
         mut local: LocalBroker,
@@ -86,15 +84,15 @@ impl Peer {
     ) -> Self {
         settings.shards = settings.shards.clamp(1, MAX_SHARDS);
         settings.frame_messages = settings.frame_messages.min(MAX_MESSAGES);
-        tell_what_is_remembered(&mut local, broker);
+        prepend_reported_start(&mut local, broker);
         let mut peer = Self {
-            memory: Memory::new(broker, seen),
+            known_starts: KnownStarts::new(broker, seen),
             local,
             broker,
             links: Vec::new(),
             remote: None,
             up: false,
-            heard: Instant::ZERO,
+            last_received: Instant::ZERO,
             jitter: Jitter::new(seed),
             health: Health::default(),
             quota: Quota::default(),
@@ -113,7 +111,6 @@ impl Peer {
         self.local.broker < self.broker
     }
 
-    /// What metrics tell.
     #[must_use]
     pub fn status(&self) -> PeerStatus {
         PeerStatus {
@@ -125,12 +122,11 @@ impl Peer {
         }
     }
 
-    /// Shards that carry partitions.
+    /// The number of shards besides control and catch-up.
     pub(crate) fn shards(&self) -> u8 {
         u8::try_from(self.links.len().saturating_sub(2)).unwrap_or(MAX_SHARDS)
     }
 
-    /// The last shard.
     pub(crate) fn catch_up_shard(&self) -> u8 {
         self.shards() + 1
     }
@@ -145,7 +141,7 @@ impl Peer {
         self.links.get_mut(usize::from(shard))
     }
 
-    /// The shard that the connection belongs to; none when it was replaced or given up.
+    /// The shard of a connection, or `None` if the connection was replaced or closed.
     pub(crate) fn shard_of_connection(&self, connection: u64) -> Option<u8> {
         let at = self.links.iter().position(|link| link.connection() == Some(connection))?;
         u8::try_from(at).ok()
@@ -162,30 +158,30 @@ impl Peer {
             self.counters.dropped += 1;
             return;
         }
-        // Nobody waits for a repair, and it may be long.
+        // A repair response is not urgent, and may be large.
         let catch_up = catch_up || matches!(message.message, Message::RepairResponse(_));
-        let shard = if goes_by_control(&message.message) {
+        let shard = if uses_control(&message.message) {
             CONTROL
         } else if catch_up {
             self.catch_up_shard()
         } else {
             shard_of(message.partition, self.shards())
         };
-        let answer = question(&message);
+        let answer = fetch_key(&message);
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
-        link.answers.settle(now, link.unwritten, self.settings.session_timeout);
-        if answer.is_some_and(|(asker, question)| link.answers.is_under_way(&asker, question)) {
+        link.responses.settle(now, link.unwritten, self.settings.session_timeout);
+        if answer.is_some_and(|(follower, fetch_key)| link.responses.is_in_flight(&follower, fetch_key)) {
             self.counters.repeated += 1;
             return;
         }
-        link.answers.queued(answer);
+        link.responses.queued(answer);
         let encoded = crate::sessions::codec::encode_message(&mut self.scratch, message);
         if link.queue.push(encoded, &self.settings).is_err() {
             self.overflow(now, shard, out);
         }
     }
 
-    /// Sends what is not of a partition by the control connection.
+    /// Queues a message for the peer's metadata store or leader table on the control connection.
     fn send_plane(&mut self, now: Instant, message: &PlaneMessage, out: &mut Vec<PeerEffect>) {
         let Some(link) = self.links.first_mut().filter(|_| self.up) else {
             self.counters.dropped += 1;
@@ -196,35 +192,35 @@ impl Peer {
         }
     }
 
-    /// The queue of a shard is full: everything in it is given up, and said to be lost.
+    /// Drops all messages of a full queue, and closes a connection so that both brokers notice the loss.
     fn overflow(&mut self, now: Instant, shard: u8, out: &mut Vec<PeerEffect>) {
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
-        tracing::warn!(broker = %self.broker, shard, "the queue is full: its messages are given up");
+        tracing::warn!(broker = %self.broker, shard, "the send queue is full: dropping its messages");
         self.counters.overflows += 1;
         self.counters.dropped += 1 + link.queue.clear() as u64;
-        // The other end learns of the loss by the end of the shard's connection, or of the session if there is none.
-        let has_way = matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
-        self.lose(now, if has_way { shard } else { CONTROL }, "the queue is full", true, out);
+        // If the shard has no connection to close, only the end of the session signals the loss to the peer.
+        let is_connected = matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
+        self.lose(now, if is_connected { shard } else { CONTROL }, "the queue is full", true, out);
     }
 
     fn written(&mut self, now: Instant, connection: u64, bytes: usize, out: &mut Vec<PeerEffect>) {
         let Some(shard) = self.shard_of_connection(connection) else { return };
-        let patience = self.settings.session_timeout;
+        let timeout = self.settings.session_timeout;
         if let Some(link) = self.link(shard) {
             link.unwritten = link.unwritten.saturating_sub(bytes);
-            link.answers.settle(now, link.unwritten, patience);
+            link.responses.settle(now, link.unwritten, timeout);
         }
         self.write_queued(now, shard, out);
     }
 
-    /// The next moment at which something is due without an event.
+    /// The earliest time at which a timeout, a dial or a rate-limited write is due.
     fn deadline(&self, now: Instant) -> Instant {
         let timeout = self.health.timeout(&self.settings);
         let links = self.links.iter().zip(0_u8..).map(|(link, shard)| match link.state {
             LinkState::Open { .. } => {
-                // What the rate allows already leaves with the end of the turn.
+                // A write that the rate limit already allows needs no timer: it happens at the end of the turn.
                 let ready = Some(self.quota_ready(shard)).filter(|ready| *ready > now);
-                link.heard.after(timeout).min(ready.unwrap_or(Instant::NEVER))
+                link.last_received.after(timeout).min(ready.unwrap_or(Instant::NEVER))
             }
             LinkState::Idle { again } => self.due(shard, again).min(self.missing_until(shard)),
             _ => link.until().min(self.missing_until(shard)),
@@ -232,12 +228,12 @@ impl Peer {
         links.min().unwrap_or(Instant::NEVER)
     }
 
-    /// When the shard is to be dialed: other shards follow the control connection.
+    /// The time at which to dial the shard. Shards other than control are dialed only while the session is up.
     pub(crate) fn due(&self, shard: u8, again: Instant) -> Instant {
         if self.dials() && (shard == CONTROL || self.up) { again } else { Instant::NEVER }
     }
 
-    /// When a session that lacks this shard is given up.
+    /// The time at which the session ends if this shard stays disconnected.
     pub(crate) fn missing_until(&self, shard: u8) -> Instant {
         match self.links.get(usize::from(shard)) {
             Some(link) if self.up && link.open().is_none() => link.missing_since.after(self.settings.handshake_timeout),
@@ -245,7 +241,6 @@ impl Peer {
         }
     }
 
-    /// Asks for a timer when something is due before the one asked for.
     fn schedule(&mut self, now: Instant, out: &mut Vec<PeerEffect>) {
         let deadline = self.deadline(now);
         if deadline < self.timer {
@@ -257,24 +252,24 @@ impl Peer {
     fn check(&self) {
         debug_assert!(self.links.len() >= 3, "control, a shard and the catch-up shard");
         let control = self.links.first().and_then(Link::open);
-        debug_assert_eq!(self.up, control.is_some(), "the control connection stands for the session");
+        debug_assert_eq!(self.up, control.is_some(), "the session is up exactly while control is open");
         debug_assert!(self.up || self.links.iter().all(|link| link.open().is_none() && link.queue.is_empty()));
         debug_assert!(self.remote.is_some() || self.links.iter().all(|link| !link.is_greeted()));
     }
 }
 
-/// Votes, questions and acknowledgements have a connection of their own: records never stand in their way.
+/// Votes, fetches and acknowledgements use the control connection, so that they never wait behind records.
 #[mutation(ShareControl => false)]
-fn goes_by_control(message: &Message) -> bool {
+fn uses_control(message: &Message) -> bool {
     !is_response(message)
 }
 
-/// Puts the start that `broker` is known to remember before the others, if they do not reach back to it: however often this
-/// directory has been started since, the hello tells that start.
-fn tell_what_is_remembered(local: &mut LocalBroker, broker: BrokerId) {
+/// Prepends the start that `broker` is known to have stored, if it is older than all recent starts. So the hello
+/// contains that start after any number of restarts.
+fn prepend_reported_start(local: &mut LocalBroker, broker: BrokerId) {
     let oldest = local.starts.first().map_or(0, |start| start.incarnation);
-    let told = local.told.get(&broker).filter(|told| told.incarnation < oldest);
-    local.starts.splice(..0, told.copied());
+    let reported = local.told.get(&broker).filter(|reported| reported.incarnation < oldest);
+    local.starts.splice(..0, reported.copied());
 }
 
 impl Core for Peer {
@@ -298,14 +293,14 @@ impl Core for Peer {
                     self.lose(now, shard, "closed by the other end", false, out);
                 }
             }
-            PeerEvent::Remembered { token } => self.memory.durable_up_to(token),
+            PeerEvent::Remembered { token } => self.known_starts.durable_up_to(token),
             PeerEvent::Send(messages) => messages.into_iter().for_each(|message| self.send(now, message, out)),
             PeerEvent::SendPlane(message) => self.send_plane(now, &message, out),
             PeerEvent::TurnEnded => (0..=self.catch_up_shard()).for_each(|shard| self.write_queued(now, shard, out)),
             PeerEvent::Lag(lag) => self.health.observe(lag),
-            PeerEvent::Timer(heard_until) => {
+            PeerEvent::Timer(delivered_until) => {
                 self.timer = Instant::NEVER;
-                self.expire(now, heard_until, out);
+                self.expire(now, delivered_until, out);
                 self.write_queued(now, self.catch_up_shard(), out);
             }
         }

@@ -10,7 +10,7 @@ use super::Lost;
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, PeerMessage, PlaneMessage, Refusal, Start};
 
-/// Number of a connection, which the host draws: never used again while the process runs.
+/// The id of a connection. The host assigns it, and never reuses it while the process runs.
 pub type LinkId = u64;
 
 /// A message to send.
@@ -22,27 +22,27 @@ pub struct Outgoing {
     pub catch_up: bool,
 }
 
-/// Everything that can happen to the sessions with a broker.
+/// The result of the host's I/O for one peer: on a connection, or in the write-ahead log.
 #[derive(Debug, Clone)]
 pub enum PeerEvent {
     /// Begin.
     Start,
-    /// A dial has come through.
+    /// A dial has succeeded.
     Connected {
-        /// The shard, as in the effect.
+        /// The shard of the `Dial` effect.
         shard: u8,
-        /// Number of the dial, as in the effect.
+        /// The attempt number of the `Dial` effect.
         attempt: u64,
         /// The connection.
         connection: LinkId,
     },
     /// A dial has failed.
     DialFailed {
-        /// The shard, as in the effect.
+        /// The shard of the `Dial` effect.
         shard: u8,
-        /// Number of the dial, as in the effect.
+        /// The attempt number of the `Dial` effect.
         attempt: u64,
-        /// Whether the other machine answered that nobody listens: then the process is gone.
+        /// Whether the peer's machine refused the connection, which means that the process is gone.
         refused: bool,
     },
     /// The broker has dialed, and its first frame, which the host has read, is a hello.
@@ -52,34 +52,34 @@ pub enum PeerEvent {
         /// The frame.
         hello: Hello,
     },
-    /// A frame came, without its length.
+    /// A complete frame has arrived.
     Frame {
         /// The connection.
         connection: LinkId,
-        /// The frame.
+        /// The frame, without its length prefix.
         frame: Bytes,
     },
-    /// Bytes came: part of a frame, or a keepalive behind the connection's first. The host need not say so at once, but before the next
-    /// event.
+    /// Bytes have arrived: a part of a frame, or a keepalive other than the first. The host may delay this report until
+    /// just before the next event.
     Progress {
         /// The connection.
         connection: LinkId,
-        /// When the last of them came.
+        /// The time at which the last byte arrived.
         at: Instant,
     },
-    /// Bytes of `Write` effects have left for the socket.
+    /// Bytes of `Write` effects were written to the socket.
     Written {
         /// The connection.
         connection: LinkId,
-        /// How many since the last such event.
+        /// The number of bytes since the previous report.
         bytes: usize,
     },
-    /// A connection was reset or closed from outside.
+    /// A connection was reset or closed, other than by a `Close` effect.
     Closed {
         /// The connection.
         connection: LinkId,
     },
-    /// What a `Remember` effect named is durable.
+    /// The write of a `Remember` effect is durable.
     Remembered {
         /// Token of the effect.
         token: u64,
@@ -90,15 +90,15 @@ pub enum PeerEvent {
     SendPlane(PlaneMessage),
     /// The host's turn ends: what was sent in it leaves.
     TurnEnded,
-    /// By how much the host's loop was late, measured by the host; reported about once per keepalive interval, and before
-    /// a timer that is late itself.
+    /// By how much the host's loop was late, measured by the host; reported about once per keepalive interval, and
+    /// before a timer that is late itself.
     Lag(Duration),
-    /// The time asked for by the latest `Timer` effect has come. What came until this moment is delivered before: nobody is
-    /// taken for silent at a later one.
+    /// The time asked for by the latest `Timer` effect has come. What came until this moment is delivered before:
+    /// nobody is taken for silent at a later one.
     Timer(Instant),
 }
 
-/// A start of a remote directory, to be made durable.
+/// A process start of a peer, as stored in the write-ahead log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Remembered {
     /// The broker.
@@ -119,8 +119,8 @@ pub enum PeerEffect {
         /// Number of the dial.
         attempt: u64,
     },
-    /// Write the frame behind all earlier ones, and say `Written` as its bytes leave. Never more than the window and a frame
-    /// are under way.
+    /// Write the frame behind all earlier ones, and say `Written` as its bytes leave. Never more than the window and a
+    /// frame are under way.
     Write {
         /// The connection.
         connection: LinkId,
@@ -149,14 +149,14 @@ pub enum PeerEffect {
         /// What to remember; it replaces what is known of the directory.
         seen: Remembered,
     },
-    /// The broker is heard: tell every replica that has a peer there.
+    /// The broker is last_received: tell every replica that has a peer there.
     SessionUp(ReplicaInstance),
-    /// It is heard no longer: tell every such replica.
+    /// It is last_received no longer: tell every such replica.
     SessionDown {
         /// The broker.
         broker: BrokerId,
         /// When its last bytes came.
-        heard: Instant,
+        last_received: Instant,
     },
     /// Messages came; each belongs to the replica of its partition, if its directory is this broker's.
     Deliver {
@@ -172,7 +172,8 @@ pub enum PeerEffect {
         /// What.
         message: PlaneMessage,
     },
-    /// Note durably, behind everything else, that the broker remembers this start of the own directory; nothing waits for it.
+    /// Note durably, behind everything else, that the broker remembers this start of the own directory; nothing waits
+    /// for it.
     Told(Start),
     /// Messages were lost, and the way is open again: tell the replicas concerned to ask again.
     Refetch(Lost),

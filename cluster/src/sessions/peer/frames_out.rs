@@ -1,4 +1,4 @@
-//! Frames out: many messages in one, and never more under way than the window and a frame.
+//! Batches queued messages into frames. A connection has at most its window plus one frame outstanding.
 
 use millrace_mutation::mutation;
 use millrace_types::Instant;
@@ -9,12 +9,12 @@ use crate::frame::Frame;
 use crate::sessions::codec::Batch;
 
 impl Peer {
-    /// Hands the shard's socket as much as it may have.
+    /// Writes queued messages of the shard, as far as its window and rate limit allow.
     pub(crate) fn write_queued(&mut self, now: Instant, shard: u8, out: &mut Vec<PeerEffect>) {
-        let patience = self.settings.session_timeout;
+        let timeout = self.settings.session_timeout;
         loop {
             if let Some(link) = self.links.get_mut(usize::from(shard)) {
-                link.answers.settle(now, link.unwritten, patience);
+                link.responses.settle(now, link.unwritten, timeout);
             }
             if self.quota_ready(shard) > now && self.quota_ready(shard) != Instant::NEVER {
                 return;
@@ -34,13 +34,13 @@ impl Peer {
         }
     }
 
-    /// When the shard's rate allows the next frame; never when there is no need to wait for that.
+    /// The time at which the rate limit allows the shard's next frame. `NEVER` if no message waits for the limit.
     pub(crate) fn quota_ready(&self, shard: u8) -> Instant {
         let waits = |link: &super::link::Link| !link.queue.is_empty() && link.unwritten < self.settings.window;
         if self.has_rate(shard) && self.links.last().is_some_and(waits) { self.quota.ready() } else { Instant::NEVER }
     }
 
-    /// Records for followers that are far behind leave at a rate, so that all others find room.
+    /// Only the catch-up shard has a rate limit. It leaves bandwidth for the followers that are not far behind.
     #[mutation(IgnoreQuota => false)]
     fn has_rate(&self, shard: u8) -> bool {
         shard == self.catch_up_shard()
@@ -49,7 +49,7 @@ impl Peer {
     pub(crate) fn write(&mut self, shard: u8, connection: LinkId, frame: Frame, out: &mut Vec<PeerEffect>) {
         if let Some(link) = self.link(shard) {
             link.unwritten += frame.len();
-            link.answers.wrote(frame.len(), link.queue.len());
+            link.responses.wrote(frame.len(), link.queue.len());
         }
         out.push(PeerEffect::Write { connection, frame });
     }

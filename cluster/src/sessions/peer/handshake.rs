@@ -1,4 +1,4 @@
-//! Hellos: who is at the other end, and whether it may be.
+//! The handshake: exchanges hellos, and accepts or refuses the peer's identity.
 
 use millrace_mutation::mutation;
 use millrace_types::Instant;
@@ -11,7 +11,7 @@ use crate::frame::Frame;
 use crate::sessions::codec::{Hello, PROTOCOL, Refusal, hello_frame, refused_frame};
 
 impl Peer {
-    /// A dial has come through: say hello.
+    /// Sends the hello after a successful dial.
     pub(crate) fn connected(
         &mut self,
         now: Instant,
@@ -24,9 +24,9 @@ impl Peer {
         match self.link(shard) {
             Some(link) if link.attempt == attempt && matches!(link.state, LinkState::Dialing { .. }) => {
                 link.state = LinkState::Greeting { connection, until };
-                self.say_hello(shard, out);
+                self.send_hello(shard, out);
             }
-            _ => out.push(PeerEffect::Close { connection, why: "the dial was given up" }),
+            _ => out.push(PeerEffect::Close { connection, why: "the dial was abandoned" }),
         }
     }
 
@@ -44,14 +44,14 @@ impl Peer {
         }
         self.lose(now, shard, "the dial failed", false, out);
         if refused && self.up {
-            self.lose(now, CONTROL, "nobody listens any more", true, out);
+            self.lose(now, CONTROL, "the peer refuses connections", true, out);
         }
     }
 
-    /// The other broker has dialed and said hello.
+    /// Handles the hello on a connection that the peer has dialed.
     pub(crate) fn accepted(&mut self, now: Instant, connection: LinkId, hello: &Hello, out: &mut Vec<PeerEffect>) {
-        let judged = if self.dials() { Err(Refusal::Malformed) } else { self.vet(hello) };
-        let remote = match judged.and_then(|()| self.admit(now, hello, out)) {
+        let checked = if self.dials() { Err(Refusal::Malformed) } else { self.validate(hello) };
+        let remote = match checked.and_then(|()| self.admit(now, hello, out)) {
             Ok(remote) => remote,
             Err(reason) => return self.refuse(now, connection, hello, reason, out),
         };
@@ -72,24 +72,24 @@ impl Peer {
         }
     }
 
-    /// The shard's connection is that of the latest dial: one that was dialed before never takes its place.
+    /// Whether the shard has seen this attempt or a later one. An earlier connection never replaces a later one (P3).
     #[mutation(AcceptOldConnection => false)]
     fn has_later_connection(&self, hello: &Hello) -> bool {
         let latest = self.links.get(usize::from(hello.shard)).map_or(u64::MAX, |link| link.attempt);
         hello.attempt <= latest
     }
 
-    /// The other broker answers the hello.
+    /// Handles the peer's hello on a connection that this broker has dialed.
     pub(crate) fn answered(&mut self, now: Instant, shard: u8, hello: &Hello, out: &mut Vec<PeerEffect>) {
         let shards = self.shards();
         let Some(link) = self.links.get(usize::from(shard)) else { return };
         let LinkState::Greeting { connection, until } = link.state else { return };
         let ours = (hello.shard, hello.shards, hello.attempt) == (shard, shards, link.attempt);
-        let judged = if ours { self.vet(hello) } else { Err(Refusal::Malformed) };
-        match judged.and_then(|()| self.admit(now, hello, out)) {
+        let checked = if ours { self.validate(hello) } else { Err(Refusal::Malformed) };
+        match checked.and_then(|()| self.admit(now, hello, out)) {
             Ok(remote) => {
                 self.remember(remote, out);
-                // A new start of the other broker has ended the session, and with it this connection, but for control's.
+                // If the peer has restarted, `admit` has closed this connection, unless it is the control connection.
                 if let Some(link) = self.link(shard).filter(|link| link.connection() == Some(connection)) {
                     link.state = LinkState::Waiting { connection, until };
                 }
@@ -97,22 +97,22 @@ impl Peer {
             Err(reason) => {
                 out.push(PeerEffect::Write { connection, frame: Frame::from(refused_frame(reason)) });
                 self.note_refusal(false, reason, out);
-                self.lose(now, shard, "the answer to the hello is refused", true, out);
+                self.lose(now, shard, "the peer's hello was refused", true, out);
                 self.end_cloned(now, hello, reason, out);
                 self.pause(now, shard);
             }
         }
     }
 
-    /// The other broker refuses the hello.
+    /// Handles the peer's refusal of this broker's hello.
     pub(crate) fn refused(&mut self, now: Instant, shard: u8, reason: Refusal, out: &mut Vec<PeerEffect>) {
         self.note_refusal(true, reason, out);
-        self.lose(now, shard, "the hello is refused", true, out);
+        self.lose(now, shard, "the hello was refused", true, out);
         self.pause(now, shard);
     }
 
-    /// Whether the hello is meant for this broker and can be understood.
-    fn vet(&self, hello: &Hello) -> Result<(), Refusal> {
+    /// Checks that the hello is well-formed, compatible, and meant for this broker.
+    fn validate(&self, hello: &Hello) -> Result<(), Refusal> {
         if hello.cluster_id != self.local.cluster_id {
             return Err(Refusal::Cluster);
         }
@@ -125,23 +125,23 @@ impl Peer {
         if hello.generation != self.local.generation {
             return Err(Refusal::Generation);
         }
-        if !hello.is_sound() || hello.shards > MAX_SHARDS {
+        if !hello.is_well_formed() || hello.shards > MAX_SHARDS {
             return Err(Refusal::Malformed);
         }
         Ok(())
     }
 
-    /// Whether the sender may be who it says. A later start ends what an earlier one has begun.
+    /// Checks the sender's identity against the stored starts. A later start ends the session of an earlier one.
     fn admit(&mut self, now: Instant, hello: &Hello, out: &mut Vec<PeerEffect>) -> Result<Remote, Refusal> {
-        let remote = Remote { directory: hello.directory, start: self.memory.judge(hello)? };
+        let remote = Remote { directory: hello.directory, start: self.known_starts.verify(hello)? };
         let busy = self.links.iter().any(super::link::Link::is_greeted);
         if let Some(known) = self.remote.filter(|known| *known != remote) {
             if busy && known.directory != remote.directory {
                 return Err(Refusal::Taken);
             }
-            // On the dialing side this is the connection that the hello came by: it stays, if it is control's.
+            // The dialer keeps a control connection that is in its handshake, because the new hello arrived on it.
             let keep = if self.dials() { Some(CONTROL) } else { None };
-            self.end_session(now, "the other broker has started again", keep, out);
+            self.end_session(now, "the peer has restarted", keep, out);
             if !self.dials() {
                 self.links.iter_mut().for_each(|link| link.attempt = 0);
             }
@@ -153,7 +153,7 @@ impl Peer {
     }
 
     fn remember(&mut self, remote: Remote, out: &mut Vec<PeerEffect>) {
-        if let Some(token) = self.memory.note(remote.directory, remote.start) {
+        if let Some(token) = self.known_starts.note(remote.directory, remote.start) {
             let seen = Remembered { broker: self.broker, directory: remote.directory, start: remote.start };
             out.push(PeerEffect::Remember { token, seen });
         }
@@ -162,26 +162,26 @@ impl Peer {
     fn refuse(&mut self, now: Instant, connection: LinkId, hello: &Hello, reason: Refusal, out: &mut Vec<PeerEffect>) {
         self.note_refusal(false, reason, out);
         out.push(PeerEffect::Write { connection, frame: Frame::from(refused_frame(reason)) });
-        out.push(PeerEffect::Close { connection, why: "the hello is refused" });
+        out.push(PeerEffect::Close { connection, why: "the hello was refused" });
         self.end_cloned(now, hello, reason, out);
     }
 
-    /// Two processes claim to be one: neither is believed.
+    /// Ends the session if a second process claims the same start: neither of the two is trusted.
     fn end_cloned(&mut self, now: Instant, hello: &Hello, reason: Refusal, out: &mut Vec<PeerEffect>) {
         let same = self.remote.is_some_and(|remote| remote.directory == hello.directory);
         if reason == Refusal::Cloned && same {
-            self.end_session(now, "the other broker's disk was copied", None, out);
+            self.end_session(now, "the peer's disk was copied", None, out);
         }
     }
 
     fn note_refusal(&mut self, by_remote: bool, reason: Refusal, out: &mut Vec<PeerEffect>) {
-        tracing::debug!(broker = %self.broker, by_remote, ?reason, "a hello is refused");
+        tracing::debug!(broker = %self.broker, by_remote, ?reason, "hello refused");
         self.counters.refused += 1;
         out.push(PeerEffect::Refused { by_remote, reason });
     }
 
     /// Sends the hello of a shard: the first frame of its connection, or the answer.
-    pub(crate) fn say_hello(&mut self, shard: u8, out: &mut Vec<PeerEffect>) {
+    pub(crate) fn send_hello(&mut self, shard: u8, out: &mut Vec<PeerEffect>) {
         let Some(link) = self.links.get(usize::from(shard)) else { return };
         let Some(connection) = link.connection() else { return };
         let hello = Hello {

@@ -1,45 +1,46 @@
-//! One shard of a session: its connection, and what waits for it.
+//! One shard of a session: its connection and its send queue.
 
 use millrace_types::Instant;
 
 use super::LinkId;
-use super::answers::Answers;
 use super::queue::Queue;
+use super::responses::Responses;
 
-/// How far a shard's connection is.
+/// The state of a shard's connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkState {
-    /// There is none. Who dials does so at `again`; the other waits.
+    /// There is no connection. The dialing broker retries at `again`; the accepting broker waits.
     Idle { again: Instant },
-    /// The dial `attempt` is under way.
+    /// A dial is in progress.
     Dialing { until: Instant },
-    /// Dialed: the hello is sent, and its answer awaited.
+    /// The dialer has sent its hello, and waits for the peer's.
     Greeting { connection: LinkId, until: Instant },
-    /// The other's hello is good. Until its start is remembered durably, and the session is up, nothing more is said.
+    /// The peer's hello is valid. The link waits until the peer's start is durable and, except for control, the session
+    /// is up.
     Waiting { connection: LinkId, until: Instant },
-    /// Accepted: the hello is answered. The first frame behind says that the other has accepted too.
+    /// The accepting broker has answered the hello. The next frame confirms that the dialer has accepted the answer.
     Confirming { connection: LinkId, until: Instant },
-    /// It carries messages.
+    /// The handshake is complete, and the connection carries messages.
     Open { connection: LinkId },
 }
 
-/// One shard.
+/// This broker's state of one shard.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) state: LinkState,
-    /// The last dial of the shard; where dials are accepted, the latest seen of the other's incarnation.
+    /// The number of the latest dial. On the accepting broker, the greatest number seen from the peer's incarnation.
     pub(crate) attempt: u64,
-    /// Dials in a row that led to nothing.
+    /// The number of consecutive failures, which determines the backoff.
     pub(crate) failures: u32,
     pub(crate) queue: Queue,
-    pub(crate) answers: Answers,
-    /// Bytes handed to the socket that have not left.
+    pub(crate) responses: Responses,
+    /// Bytes passed to the host that it has not reported as written.
     pub(crate) unwritten: usize,
-    /// When the last bytes came by an open connection.
-    pub(crate) heard: Instant,
-    /// Since when a session that is up lacks this shard.
+    /// The time at which the last bytes arrived on the open connection.
+    pub(crate) last_received: Instant,
+    /// The time since which this shard has been disconnected while the session is up.
     pub(crate) missing_since: Instant,
-    /// Whether messages were lost since replicas were last told to ask again.
+    /// Whether messages may have been lost since replicas were last asked to fetch again.
     pub(crate) lost: bool,
 }
 
@@ -50,15 +51,14 @@ impl Link {
             attempt: 0,
             failures: 0,
             queue: Queue::default(),
-            answers: Answers::default(),
+            responses: Responses::default(),
             unwritten: 0,
-            heard: Instant::ZERO,
+            last_received: Instant::ZERO,
             missing_since: Instant::NEVER,
             lost: false,
         }
     }
 
-    /// The connection, if there is one.
     pub(crate) const fn connection(&self) -> Option<LinkId> {
         match self.state {
             LinkState::Idle { .. } | LinkState::Dialing { .. } => None,
@@ -77,12 +77,12 @@ impl Link {
         }
     }
 
-    /// Whether someone has said a good hello on it.
+    /// Whether the peer has sent a valid hello on this connection.
     pub(crate) const fn is_greeted(&self) -> bool {
         matches!(self.state, LinkState::Waiting { .. } | LinkState::Confirming { .. } | LinkState::Open { .. })
     }
 
-    /// When the handshake has taken too long.
+    /// The deadline of the dial or handshake in progress.
     pub(crate) const fn until(&self) -> Instant {
         match self.state {
             LinkState::Dialing { until }

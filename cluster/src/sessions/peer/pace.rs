@@ -1,4 +1,4 @@
-//! Times that are computed: pauses between dials, the catch-up shard's rate, and how long silence may last.
+//! Timing: the backoff between dials, the rate limit of the catch-up shard, and the session timeout.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use millrace_types::{Instant, Random};
 
 use crate::sessions::settings::PeerSettings;
 
-/// Pauses that differ from broker to broker, from a seed that the host draws.
+/// Randomizes pauses, so that brokers do not dial at the same moments. The host supplies the seed.
 #[derive(Debug)]
 pub(crate) struct Jitter(Random);
 
@@ -16,13 +16,13 @@ impl Jitter {
         Self(Random::new(seed))
     }
 
-    /// A time from half of `limit` up to it.
+    /// A random duration between `limit / 2` and `limit`.
     fn spread(&mut self, limit: Duration) -> Duration {
         let half = limit / 2;
         half + self.0.delay_below(half)
     }
 
-    /// The pause before the next dial, after so many failures in a row.
+    /// The pause before the next dial, after `failures` consecutive failures.
     pub(crate) fn pause(&mut self, settings: &PeerSettings, failures: u32) -> Duration {
         let doubled = settings.backoff_min.saturating_mul(1_u32.checked_shl(failures.min(16)).unwrap_or(u32::MAX));
         self.spread(doubled.min(settings.backoff_max))
@@ -34,18 +34,18 @@ impl Jitter {
     }
 }
 
-/// How far a connection may be ahead of its rate: what a timer that comes late would cost otherwise.
+/// How far a connection may run ahead of its rate limit, so that late timers do not cost throughput.
 const BURST: Duration = Duration::from_millis(100);
 
 /// A rate in bytes per second. Invariant: bytes sent in any interval of t seconds <= rate x (t + burst) + one frame.
 #[derive(Debug, Default)]
 pub(crate) struct Quota {
-    /// When everything sent so far is paid for.
+    /// The time at which all bytes sent so far would have been sent at exactly the rate.
     paid: Instant,
 }
 
 impl Quota {
-    /// When something may be sent.
+    /// The earliest time for the next frame.
     pub(crate) fn ready(&self) -> Instant {
         Instant::from_micros(self.paid.as_micros().saturating_sub(micros(BURST)))
     }
@@ -57,23 +57,23 @@ impl Quota {
     }
 }
 
-/// How late this broker itself is: a loop that lags sees others later than they speak (Lifeguard's local health).
+/// The lag of this broker's event loop, which can make healthy peers look silent (Lifeguard's local health).
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     lag: Duration,
 }
 
 impl Health {
-    /// At most so many timeouts are waited for.
+    /// The maximum factor by which lag extends the session timeout.
     const SCALE_MAX: u32 = 4;
 
-    /// Takes a measure; one that is past counts half as much with each that follows.
+    /// Records a lag sample. Each new sample halves the weight of the earlier ones.
     #[mutation(IgnoreLag)]
     pub(crate) fn observe(&mut self, lag: Duration) {
         self.lag = lag.max(self.lag / 2);
     }
 
-    /// How long a connection may be silent: the timeout, and once more for each keepalive interval of lag.
+    /// How long a connection may be silent: the session timeout, plus one more for each keepalive interval of lag.
     pub(crate) fn timeout(&self, settings: &PeerSettings) -> Duration {
         let (timeout, interval) = (settings.session_timeout, micros(settings.keepalive).max(1));
         let extra = u128::from(micros(timeout)) * u128::from(micros(self.lag)) / u128::from(interval);

@@ -1,8 +1,8 @@
-//! What waits for a connection, in the order of sending: by control what is not of a partition first, then votes, fetches and
-//! acknowledgements; by the other shards responses with their records.
+//! The send queue of a connection. Control sends metadata messages and leader hints first, then votes, fetches and
+//! acknowledgements. The other shards send responses with their records.
 //!
-//! So two messages of a partition overtake each other only when one of them is a response. Replicas bear that: an answer names
-//! the position and the epoch that it answers (R5), or the request of a repair.
+//! So two messages of a partition can be reordered only if one is a response. Replicas tolerate that: a response names
+//! the position and epoch (R5), or the repair request, that it answers.
 
 use std::collections::VecDeque;
 
@@ -13,53 +13,50 @@ use millrace_raft::Message;
 use crate::sessions::codec::{Batch, Encoded, MAX_FRAME};
 use crate::sessions::settings::PeerSettings;
 
-/// Memory that a message takes beside its bytes: its place in the queue, and what its allocation adds, rounded up.
+/// The memory overhead of a queued message: its queue slot and its allocation, rounded up.
 const ENTRY: usize = 256;
-/// Room that a frame needs beside its messages.
+/// The bytes that a frame needs in addition to its messages.
 const FRAME_OVERHEAD: usize = 64;
 
 /// Messages that wait. Invariant: `bytes` is the sum of their lengths.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    /// Whole frames, before everything else.
+    /// Complete frames of the metadata store and the leader table. They are sent before `messages`.
     planes: VecDeque<Bytes>,
     messages: VecDeque<Encoded>,
     bytes: usize,
 }
 
-/// There is no room: everything that waits is to be given up, in order, and said to be lost.
+/// The queue is full. The caller must drop all queued messages and report the loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Overflow;
 
-/// Whether the message goes by the shard of its partition, apart from control.
+/// Whether the message is a fetch or repair response. These never use the control connection.
 pub(crate) const fn is_response(message: &Message) -> bool {
     matches!(message, Message::FetchResponse(_) | Message::RepairResponse(_))
 }
 
 impl Queue {
-    /// Puts a message behind the others.
     pub(crate) fn push(&mut self, message: Encoded, settings: &PeerSettings) -> Result<(), Overflow> {
-        self.take(message.len(), settings)?;
+        self.reserve(message.len(), settings)?;
         self.messages.push_back(message);
         Ok(())
     }
 
-    /// Puts a frame that is not of a partition behind those before it.
     pub(crate) fn push_plane(&mut self, frame: Bytes, settings: &PeerSettings) -> Result<(), Overflow> {
-        self.take(frame.len(), settings)?;
+        self.reserve(frame.len(), settings)?;
         self.planes.push_back(frame);
         Ok(())
     }
 
-    /// The next frame that is not of a partition.
     pub(crate) fn pop_plane(&mut self) -> Option<Bytes> {
         let frame = self.planes.pop_front()?;
         self.bytes -= frame.len();
         Some(frame)
     }
 
-    /// Makes room for so many bytes.
-    fn take(&mut self, length: usize, settings: &PeerSettings) -> Result<(), Overflow> {
+    /// Accounts for a message of `length` bytes, unless it exceeds the limit of the queue or of a frame.
+    fn reserve(&mut self, length: usize, settings: &PeerSettings) -> Result<(), Overflow> {
         if self.is_full_for(length, settings) || length > MAX_FRAME - FRAME_OVERHEAD {
             return Err(Overflow);
         }
@@ -67,8 +64,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Memory fills a queue, never a number of messages: a session begins with one message of each partition. It would end with the
-    /// first that is too many, and so would the next session.
+    /// The limit is on memory, not on the number of messages. Every partition sends a message when a session begins, so
+    /// a limit on the number could end every session at once.
     #[mutation(QueueWithoutBound => false)]
     #[mutation(BoundByNumber => self.len() >= 65_536)]
     fn is_full_for(&self, length: usize, settings: &PeerSettings) -> bool {
@@ -76,7 +73,7 @@ impl Queue {
         !self.is_empty() && takes > settings.queue_bytes
     }
 
-    /// Fills a frame with the first messages; at least one, if there is one.
+    /// Moves messages into `batch` up to the frame limits, but at least one. Returns `None` if none is queued.
     pub(crate) fn fill(&mut self, mut batch: Batch, settings: &PeerSettings) -> Option<Batch> {
         let (mut count, mut bytes) = (0, 0);
         while let Some(message) = self.messages.front() {
@@ -92,7 +89,7 @@ impl Queue {
         (count > 0).then_some(batch)
     }
 
-    /// Gives everything up; how many messages.
+    /// Drops all messages, and returns their number.
     pub(crate) fn clear(&mut self) -> usize {
         let count = self.len();
         *self = Self::default();
@@ -111,7 +108,7 @@ impl Queue {
         self.bytes
     }
 
-    /// Memory that is taken by what waits.
+    /// The memory of the queued messages, including overhead.
     fn memory(&self) -> usize {
         self.bytes + self.len() * ENTRY
     }

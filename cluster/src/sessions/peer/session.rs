@@ -1,4 +1,4 @@
-//! The session: which connections there are, when the broker is heard, and what is said of losses.
+//! The lifecycle of a session: opening and closing connections, receiving frames, timeouts, and reporting losses.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
-use super::answers::Answers;
 use super::core::Peer;
 use super::link::{Link, LinkState};
+use super::responses::Responses;
 use super::shard::CONTROL;
 use super::{LinkId, Lost, PeerEffect};
 use crate::sessions::codec::{PeerFrame, decode};
 
 impl Peer {
-    /// Begins what may begin: dials, answers to hellos, and connections that carry messages.
+    /// Starts the dials that are due, and continues the handshakes that no longer have to wait.
     pub(crate) fn proceed(&mut self, now: Instant, out: &mut Vec<PeerEffect>) {
         for shard in 0..=self.catch_up_shard() {
             let Some(link) = self.links.get(usize::from(shard)) else { continue };
@@ -27,7 +27,7 @@ impl Peer {
                         if let Some(link) = self.link(shard) {
                             link.state = LinkState::Confirming { connection, until };
                         }
-                        self.say_hello(shard, out);
+                        self.send_hello(shard, out);
                     }
                 }
                 _ => {}
@@ -35,9 +35,9 @@ impl Peer {
         }
     }
 
-    /// Whether the other's start is remembered, and a session there to join.
+    /// Whether the handshake may continue: the peer's start is durable and, except for control, the session is up.
     fn may_answer(&self, shard: u8) -> bool {
-        let durable = |remote: super::core::Remote| self.memory.is_durable(remote.directory, remote.start);
+        let durable = |remote: super::core::Remote| self.known_starts.is_durable(remote.directory, remote.start);
         self.remote.is_some_and(durable) && (shard == CONTROL || self.up)
     }
 
@@ -45,32 +45,33 @@ impl Peer {
         let until = now.after(self.settings.handshake_timeout);
         let Some(link) = self.link(shard) else { return };
         link.attempt += 1;
-        (link.unwritten, link.answers) = (0, Answers::default());
+        (link.unwritten, link.responses) = (0, Responses::default());
         link.state = LinkState::Dialing { until };
         out.push(PeerEffect::Dial { shard, attempt: link.attempt });
     }
 
-    /// The handshake is over.
+    /// Completes the handshake of a shard. For control, this begins the session.
     fn open(&mut self, now: Instant, shard: u8, connection: LinkId, out: &mut Vec<PeerEffect>) {
         let every = self.settings.keepalive;
         let lost = Lost { shard, shards: self.shards() };
         let Some(link) = self.link(shard) else { return };
         link.state = LinkState::Open { connection };
-        (link.heard, link.failures, link.missing_since) = (now, 0, Instant::NEVER);
-        let asks = std::mem::take(&mut link.lost);
+        (link.last_received, link.failures, link.missing_since) = (now, 0, Instant::NEVER);
+        let has_lost = std::mem::take(&mut link.lost);
         out.push(PeerEffect::Keepalives { connection, every });
         if shard == CONTROL {
             self.begin_session(now, out);
         }
-        // Replicas that learn of a session ask without this.
-        if asks && shard != CONTROL {
+        // Control needs no loss report: replicas fetch again anyway when a session begins.
+        if has_lost && shard != CONTROL {
             report_loss(lost, out);
         }
         self.write_queued(now, shard, out);
     }
 
-    /// A session that is up says that either side remembers the other's start: the next hello has to tell it.
-    fn note_told(&mut self, out: &mut Vec<PeerEffect>) {
+    /// Records that the peer has stored this broker's start, which a session proves. Later hellos must contain that
+    /// start.
+    fn record_reported_start(&mut self, out: &mut Vec<PeerEffect>) {
         let Some(start) = self.local.starts.last().copied() else { return };
         if self.local.told.insert(self.broker, start) != Some(start) {
             out.push(PeerEffect::Told(start));
@@ -79,7 +80,7 @@ impl Peer {
 
     fn begin_session(&mut self, now: Instant, out: &mut Vec<PeerEffect>) {
         let Some(remote) = self.remote else { return };
-        (self.up, self.heard) = (true, now);
+        (self.up, self.last_received) = (true, now);
         self.counters.sessions += 1;
         for link in self.links.iter_mut().skip(1) {
             link.missing_since = now;
@@ -88,18 +89,19 @@ impl Peer {
             }
         }
         out.push(PeerEffect::SessionUp(self.replica(remote)));
-        self.note_told(out);
+        self.record_reported_start(out);
     }
 
-    /// A connection is gone, or is given up (`close`). What waited for it is lost, in order, and control's loss ends the session.
+    /// Resets a shard whose connection has ended or, with `close`, must be closed. An open connection loses its queued
+    /// messages. The loss of control ends the session.
     pub(crate) fn lose(&mut self, now: Instant, shard: u8, why: &'static str, close: bool, out: &mut Vec<PeerEffect>) {
         let dials = self.dials();
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
         if let Some(connection) = link.connection().filter(|_| close) {
             out.push(PeerEffect::Close { connection, why });
         }
-        (link.unwritten, link.answers) = (0, Answers::default());
-        // Before the first frame nothing was sent from here, but what the other has sent may be on its way.
+        (link.unwritten, link.responses) = (0, Responses::default());
+        // In `Confirming` this broker has sent no message yet, but messages of the peer may be in flight.
         link.lost |= matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
         if link.open().is_some() {
             self.counters.resets += 1;
@@ -116,11 +118,11 @@ impl Peer {
         }
     }
 
-    /// Ends the session and every connection, but that of the shard to `keep`. The broker is heard no longer.
+    /// Ends the session and closes all connections, except that of shard `keep` if it awaits the peer's hello.
     pub(crate) fn end_session(&mut self, now: Instant, why: &'static str, keep: Option<u8>, out: &mut Vec<PeerEffect>) {
         if std::mem::take(&mut self.up) {
-            tracing::info!(broker = %self.broker, why, "the session is over");
-            out.push(PeerEffect::SessionDown { broker: self.broker, heard: self.heard });
+            tracing::info!(broker = %self.broker, why, "session ended");
+            out.push(PeerEffect::SessionDown { broker: self.broker, last_received: self.last_received });
         }
         for shard in 0..=self.catch_up_shard() {
             let greets = |link: &Link| matches!(link.state, LinkState::Greeting { .. });
@@ -129,16 +131,16 @@ impl Peer {
             }
             self.lose(now, shard, why, true, out);
             if let Some(link) = self.link(shard) {
-                // What was sent to the session goes with it; replicas are told when the next one begins.
+                // Queued messages are dropped with the session. Replicas are notified when the next session begins.
                 link.lost |= !link.queue.is_empty();
-                link.answers = Answers::default();
+                link.responses = Responses::default();
                 let dropped = link.queue.clear() as u64;
                 self.counters.dropped += dropped;
             }
         }
     }
 
-    /// A refusal is not over soon: wait longer than after a reset.
+    /// Delays the next dial after a refusal, whose cause usually lasts longer than that of a reset.
     pub(crate) fn pause(&mut self, now: Instant, shard: u8) {
         let pause = self.jitter.refused(&self.settings);
         if let Some(link) = self.link(shard)
@@ -149,28 +151,29 @@ impl Peer {
         }
     }
 
-    /// Bytes came at a moment that may be past. A frame may be long, and the way slow: a broker that sends one is not silent.
+    /// Records that bytes arrived at `at`. Partial frames count, because a large frame on a slow network can outlast
+    /// the timeout.
     #[mutation(HearWholeFrames)]
     pub(crate) fn progress(&mut self, connection: LinkId, at: Instant) {
         let Some(shard) = self.shard_of_connection(connection) else { return };
         if let Some(link) = self.link(shard).filter(|link| link.open().is_some()) {
-            link.heard = link.heard.max(at);
-            self.heard = self.heard.max(at);
+            link.last_received = link.last_received.max(at);
+            self.last_received = self.last_received.max(at);
         }
     }
 
-    /// A frame came; one of a connection that was replaced or given up is nobody's.
+    /// Handles a received frame. Frames of a replaced or closed connection are dropped.
     pub(crate) fn frame(&mut self, now: Instant, connection: LinkId, frame: Bytes, out: &mut Vec<PeerEffect>) {
         let Some(shard) = self.shard_of_connection(connection) else { return };
         let frame = match decode(frame) {
             Ok(frame) => frame,
             Err(error) => {
-                tracing::warn!(broker = %self.broker, shard, %error, "a frame is not taken");
+                tracing::warn!(broker = %self.broker, shard, %error, "closing a peer connection: malformed frame");
                 return self.lose(now, shard, "a malformed frame", true, out);
             }
         };
         let Some(link) = self.link(shard) else { return };
-        link.heard = now;
+        link.last_received = now;
         match (link.state, frame) {
             (LinkState::Greeting { .. }, PeerFrame::Hello(hello)) => self.answered(now, shard, &hello, out),
             (_, PeerFrame::HelloRefused(reason)) => self.refused(now, shard, reason, out),
@@ -179,21 +182,21 @@ impl Peer {
                 frame @ (PeerFrame::Keepalive { .. } | PeerFrame::Messages(_) | PeerFrame::Plane(_)),
             ) => {
                 self.open(now, shard, connection, out);
-                self.taken(now, frame, out);
+                self.deliver(now, frame, out);
             }
             (
                 LinkState::Open { .. },
                 frame @ (PeerFrame::Keepalive { .. } | PeerFrame::Messages(_) | PeerFrame::Plane(_)),
             ) => {
-                self.taken(now, frame, out);
+                self.deliver(now, frame, out);
             }
-            _ => self.lose(now, shard, "a frame out of turn", true, out),
+            _ => self.lose(now, shard, "an unexpected frame", true, out),
         }
     }
 
-    /// A frame of the session.
-    fn taken(&mut self, now: Instant, frame: PeerFrame, out: &mut Vec<PeerEffect>) {
-        self.heard = now;
+    /// Delivers the messages of a frame that arrived on an open connection.
+    fn deliver(&mut self, now: Instant, frame: PeerFrame, out: &mut Vec<PeerEffect>) {
+        self.last_received = now;
         let Some(from) = self.remote.map(|remote| self.replica(remote)) else { return };
         match frame {
             PeerFrame::Messages(messages) if messages.is_empty() => {}
@@ -203,31 +206,32 @@ impl Peer {
         }
     }
 
-    /// Gives up what has taken too long. What came after `heard_until` may still wait to be delivered.
-    pub(crate) fn expire(&mut self, now: Instant, heard_until: Instant, out: &mut Vec<PeerEffect>) {
+    /// Closes connections that had timed out at `delivered_until`. The host may still hold input that arrived after
+    /// that time.
+    pub(crate) fn expire(&mut self, now: Instant, delivered_until: Instant, out: &mut Vec<PeerEffect>) {
         let timeout = self.health.timeout(&self.settings);
         for shard in 0..=self.catch_up_shard() {
             let Some(link) = self.links.get(usize::from(shard)) else { continue };
-            if is_silent(link, timeout, heard_until) {
+            if is_silent(link, timeout, delivered_until) {
                 self.lose(now, shard, "silent for too long", true, out);
-            } else if link.until() <= heard_until {
-                self.lose(now, shard, "the handshake takes too long", true, out);
+            } else if link.until() <= delivered_until {
+                self.lose(now, shard, "the handshake timed out", true, out);
             }
-            if self.missing_until(shard) <= heard_until {
-                self.lose(now, CONTROL, "a shard is missing for too long", true, out);
+            if self.missing_until(shard) <= delivered_until {
+                self.lose(now, CONTROL, "a shard was disconnected for too long", true, out);
             }
         }
     }
 }
 
-/// Messages were lost with the last connection of a shard: the replicas concerned ask again.
+/// Makes the affected replicas fetch again, after messages were lost with a shard's previous connection.
 #[mutation(ForgetQueued)]
 fn report_loss(lost: Lost, out: &mut Vec<PeerEffect>) {
     out.push(PeerEffect::Refetch(lost));
 }
 
-/// A connection that carries messages brings at least keepalives.
+/// Whether an open connection has received nothing for `timeout`, not even a keepalive.
 #[mutation(KeepSilent => false)]
-fn is_silent(link: &Link, timeout: Duration, heard_until: Instant) -> bool {
-    link.open().is_some() && link.heard.after(timeout) <= heard_until
+fn is_silent(link: &Link, timeout: Duration, delivered_until: Instant) -> bool {
+    link.open().is_some() && link.last_received.after(timeout) <= delivered_until
 }

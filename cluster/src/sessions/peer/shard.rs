@@ -1,14 +1,15 @@
-//! Which connection carries a partition.
+//! Maps partitions to the connections of a session.
 
 use millrace_types::TopicPartition;
 
-/// The most shards that carry partitions.
+/// The maximum number of shards that carry partitions.
 pub const MAX_SHARDS: u8 = 64;
-/// The shard whose connection stands for the session. It carries everything but records: they never stand in the way of a vote.
+/// The control shard. The session is up while its connection is open. It carries no records, so votes never wait behind
+/// them.
 pub(crate) const CONTROL: u8 = 0;
 
-/// The shard that carries a partition's records, from 1 to `shards`: the same at both ends, in every release. FNV-1a, 64 bits,
-/// of the topic id and the partition, big-endian, modulo the number of shards, and 1.
+/// The shard for a partition's records: `1 + hash % shards`. The hash is 64-bit FNV-1a over the topic id and the
+/// big-endian partition number. It must be the same on both brokers, in every release.
 #[must_use]
 pub fn shard_of(partition: TopicPartition, shards: u8) -> u8 {
     const BASIS: u64 = 0xcbf2_9ce4_8422_2325;
@@ -22,14 +23,13 @@ pub fn shard_of(partition: TopicPartition, shards: u8) -> u8 {
 /// A shard that has lost messages, in either direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lost {
-    /// The shard.
     pub shard: u8,
-    /// Shards of the session that carry partitions.
+    /// The number of shards besides control and catch-up.
     pub shards: u8,
 }
 
 impl Lost {
-    /// Whether a message of the partition may be among what is lost. The catch-up shard carries every partition.
+    /// Whether the partition may have lost a message. The catch-up shard carries every partition.
     #[must_use]
     pub fn covers(self, partition: TopicPartition) -> bool {
         self.shard > self.shards || shard_of(partition, self.shards) == self.shard
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_catch_up_shard_loses_may_be_of_any_partition() {
+    fn a_loss_on_the_catch_up_shard_covers_every_partition() {
         let shards = 3;
         assert!((0..50).all(|partition| Lost { shard: 4, shards }.covers(tp(partition))));
         assert!((0..50).all(|partition| Lost { shard: shard_of(tp(partition), 3), shards }.covers(tp(partition))));

@@ -1,4 +1,4 @@
-//! Messages that replicate: fetches, their answers with records, acknowledgements.
+//! The wire format of fetches, fetch responses and acknowledgements.
 
 use bytes::{BufMut, BytesMut};
 use millrace_raft::{Ack, FetchBody, FetchRequest, FetchResponse};

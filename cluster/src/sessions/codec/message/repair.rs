@@ -1,4 +1,4 @@
-//! Messages by which a replica gets back records that have rotted in its log.
+//! The wire format of the messages by which a replica replaces corrupt records.
 
 use bytes::{BufMut, BytesMut};
 use millrace_raft::{RepairRequest, RepairResponse};

@@ -1,4 +1,4 @@
-//! Messages about who leads.
+//! The wire format of votes and epoch changes.
 
 use bytes::{BufMut, BytesMut};
 use millrace_raft::{BeginEpoch, Denial, EndEpoch, Fenced, VoteRequest, VoteResponse};

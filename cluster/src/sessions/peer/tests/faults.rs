@@ -1,4 +1,4 @@
-//! Faults: what goes wrong next.
+//! Injects random faults into a simulated run.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use super::plan::Profile;
 use super::world::{Action, FAULTS_END, World};
 use crate::sessions::peer::PeerEvent;
 
-/// The time of a run has no room for more.
+/// More restarts would not fit into the duration of a run.
 const RESTARTS_MAX: u64 = 30;
 
 impl World {
@@ -22,8 +22,8 @@ impl World {
         };
         let side = self.pick(2);
         match first + self.dice.roll(kinds) {
-            0 => self.cut(true),
-            1 => self.cut(false),
+            0 => self.break_connection(true),
+            1 => self.break_connection(false),
             2 => self.silence(),
             3 => self.blocked[side] = self.now + self.dice.roll(600_000),
             4 => self.crash(side, true, false),
@@ -54,7 +54,7 @@ impl World {
     }
 
     /// A connection is reset; one end may not learn of it.
-    fn cut(&mut self, both: bool) {
+    fn break_connection(&mut self, both: bool) {
         let Some(connection) = self.living_connection() else { return };
         self.connections[connection].mute = [true; 2];
         let end = self.pick(2);
@@ -71,27 +71,28 @@ impl World {
         self.connections[connection].mute[end] = true;
     }
 
-    /// A process ends; with its machine, nobody is told. Another starts, on the same disk or a new one.
-    fn crash(&mut self, side: usize, told: bool, wiped: bool) {
+    /// Kills a process and schedules a restart, on a new disk if `wiped`. Without `resets` the machine fails, so the
+    /// peer sees no connection reset.
+    fn crash(&mut self, side: usize, resets: bool, wiped: bool) {
         let living = self.living(side);
         if living.is_empty() || self.restarts >= RESTARTS_MAX {
             return;
         }
         self.restarts += 1;
         let process = living[self.pick(living.len())];
-        let disk = self.kill(process, told);
+        let disk = self.kill(process, resets);
         let disk = if wiped { self.format() } else { disk };
         let delay = self.dice.roll(500_000);
         self.after(delay, Action::Restart { side, disk });
     }
 
-    fn kill(&mut self, process: usize, told: bool) -> usize {
+    fn kill(&mut self, process: usize, resets: bool) -> usize {
         self.processes[process].alive = false;
         for connection in 0..self.connections.len() {
             for end in 0..2 {
                 if self.connections[connection].ends[end] == Some(process) {
                     self.connections[connection].closed[end] = true;
-                    if told && !self.connections[connection].mute[1 - end] {
+                    if resets && !self.connections[connection].mute[1 - end] {
                         let delay = 1 + self.dice.roll(self.plan.delay);
                         self.after(delay, Action::Reset { connection, end: 1 - end });
                     }
@@ -101,7 +102,7 @@ impl World {
         self.processes[process].disk
     }
 
-    /// A hello comes twice, on a connection that leads nowhere.
+    /// Delivers the last hello again, on a connection without a dialer.
     fn duplicate(&mut self) {
         let (Some(hello), Some(process)) = (self.hellos[1].clone(), self.living(1).first().copied()) else { return };
         self.connections.push(Connection::new(None, process, hello.shard));
@@ -132,7 +133,7 @@ impl World {
         }
     }
 
-    /// A disk is set back to what it was at the last such fault.
+    /// Restores a disk to the snapshot taken at the previous fault of this kind.
     fn restore(&mut self, side: usize) {
         let living = self.living(side);
         let Some(process) = living.first().copied() else { return };

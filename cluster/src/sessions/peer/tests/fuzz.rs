@@ -1,4 +1,4 @@
-//! Arbitrary frames and hellos at a core with a session: nothing panics, and what its check demands holds.
+//! Feeds arbitrary frames and hellos to the core: it must not panic or fail its debug assertions.
 
 use bytes::Bytes;
 use millrace_replica::Core;
@@ -9,7 +9,7 @@ use crate::sessions::codec::{Start, sealed};
 use crate::sessions::peer::PeerEvent;
 use crate::sessions::settings::PeerSettings;
 
-/// An event out of what the fuzzer gives.
+/// Builds an event from the fuzzer's input.
 fn event(choice: u8, number: u8, bytes: &[u8]) -> PeerEvent {
     let connection = 10 + u64::from(number % 8);
     let mut hello = accepted_hello(number % 4);

@@ -1,4 +1,4 @@
-//! Two brokers, or copies of them, on a simulated link: by seed, and as stories.
+//! Tests of the session rules: seeded simulations of two brokers, and scripted scenarios for one core.
 
 mod faults;
 mod fuzz;

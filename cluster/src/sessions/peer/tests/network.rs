@@ -1,4 +1,4 @@
-//! Connections: two directions, each in order, each of which may fall silent for good.
+//! Simulated connections. Each direction delivers in order, and may fall silent permanently.
 
 use millrace_types::Instant;
 
@@ -7,16 +7,16 @@ use crate::sessions::peer::LinkId;
 /// A connection between two processes.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    /// Who dialed, and who accepted.
+    /// The dialing and the accepting process.
     pub(crate) ends: [Option<usize>; 2],
     pub(crate) shard: u8,
-    /// Whether the end has closed it, or was told that it is closed.
+    /// For each end, whether it has closed the connection or seen it closed.
     pub(crate) closed: [bool; 2],
-    /// Whether frames to the end vanish.
+    /// For each end, whether frames to it are dropped.
     pub(crate) mute: [bool; 2],
-    /// When the last thing sent to the end arrives.
+    /// For each end, the arrival time of the last frame or reset sent to it.
     pub(crate) arrived: [Instant; 2],
-    /// Frames that have come to the end, and when the last one did.
+    /// For each end, the number of frames received and the time of the last.
     pub(crate) frames: [(u64, Instant); 2],
     /// Whether the accepting end has read a hello.
     pub(crate) greeted: bool,
@@ -36,12 +36,12 @@ impl Connection {
     }
 }
 
-/// The name that an end's process has for a connection.
+/// The id by which the process at `end` knows the connection.
 pub(crate) fn name(connection: usize, end: usize) -> LinkId {
     LinkId::try_from(connection * 2 + end).expect("small")
 }
 
-/// Connection and end of a name.
+/// The inverse of [`name`]: returns the connection and the end.
 pub(crate) fn of_name(link: LinkId) -> (usize, usize) {
     let link = usize::try_from(link).expect("small");
     (link / 2, link % 2)

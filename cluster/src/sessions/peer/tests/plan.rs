@@ -1,4 +1,4 @@
-//! What a seed stands for: settings, times and faults, drawn before anything runs.
+//! The settings, delays and fault profile that a seed determines before a run.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use millrace_replica::testing::Dice;
 
 use crate::sessions::settings::PeerSettings;
 
-/// Which faults a run is made of.
+/// The kinds of faults in a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Profile {
-    /// None.
+    /// No faults.
     Calm,
     /// Hellos come twice, and late.
     Doubles,
@@ -19,7 +19,7 @@ pub(crate) enum Profile {
     Disks,
 }
 
-/// A run.
+/// The parameters of one run.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
@@ -27,13 +27,13 @@ pub(crate) struct Plan {
     pub(crate) settings: [PeerSettings; 2],
     /// Longest time a frame takes, in microseconds.
     pub(crate) delay: u64,
-    /// Longest time a put takes, in microseconds.
-    pub(crate) put: u64,
+    /// The longest time that a write to the write-ahead log takes, in microseconds.
+    pub(crate) wal_write: u64,
     /// Mean time between two faults, in microseconds.
     pub(crate) pause: u64,
-    /// Longest records of a fetch response.
+    /// The maximum bytes of records in a fetch response.
     pub(crate) records: u64,
-    /// Most messages of a turn.
+    /// The maximum number of messages in a turn.
     pub(crate) messages: u64,
 }
 
@@ -49,7 +49,7 @@ impl Plan {
             profile,
             settings,
             delay: 200 + dice.roll(15_000),
-            put: 100 + dice.roll(30_000),
+            wal_write: 100 + dice.roll(30_000),
             pause: 60_000 + dice.roll(300_000),
             records: 1 + dice.roll(3_000),
             messages: 1 + dice.roll(6),

@@ -1,4 +1,4 @@
-//! A process with its core, its disk, and what the test knows of it.
+//! A simulated broker process: its core, its disk, and bookkeeping for the invariants.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,8 @@ use crate::sessions::codec::{PeerMessage, Start};
 use crate::sessions::peer::{Peer, Remembered, shard_of};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
 
-/// Partitions of the test.
 pub(crate) const PARTITIONS: usize = 6;
-/// Votes and fetches, fetch responses, and those by the catch-up shard.
+/// The message classes: control, fetch responses, and catch-up responses. A *slot* is one class of one partition.
 pub(crate) const CLASSES: usize = 3;
 pub(crate) const CONTROL: usize = 0;
 pub(crate) const CATCH_UP: usize = 2;
@@ -37,23 +36,22 @@ pub(crate) fn shard(slot: usize, shards: u8) -> u8 {
     }
 }
 
-/// Starts that a disk keeps, beside the one that the other broker remembers.
+/// The number of recent starts that a disk keeps, besides the start that the peer has stored.
 const KEPT: usize = 8;
 
-/// What survives a process.
+/// The state that survives a restart.
 #[derive(Debug, Clone)]
 pub(crate) struct Disk {
     pub(crate) directory: DirectoryId,
     /// Every start, the last one at the end.
     pub(crate) starts: Vec<Start>,
     /// The start that the other broker is known to remember.
-    pub(crate) told: Option<Start>,
+    pub(crate) reported: Option<Start>,
     pub(crate) remembered: BTreeMap<DirectoryId, Start>,
-    /// Ghost: the last start with which a session began from this disk.
+    /// Only for the invariants: the peer's start in the last session that began on this disk.
     pub(crate) accepted: BTreeMap<DirectoryId, Start>,
 }
 
-/// A process.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) side: usize,
@@ -64,24 +62,24 @@ pub(crate) struct Process {
     pub(crate) history: Vec<Start>,
     pub(crate) directory: DirectoryId,
     pub(crate) settings: PeerSettings,
-    /// Number of the timer that counts.
+    /// The number of the latest timer. Earlier timers are ignored.
     pub(crate) timer: u64,
     pub(crate) up: bool,
     pub(crate) ever_lagged: bool,
-    /// When it started, in microseconds.
+    /// The start time of the process, in microseconds.
     pub(crate) born: u64,
-    /// When its last put is durable: puts become so in their order.
-    pub(crate) put: u64,
+    /// The time at which the last write becomes durable. Writes complete in order.
+    pub(crate) wal_write: u64,
     /// Bytes written to the catch-up shard.
     pub(crate) caught_up: usize,
     pub(crate) sessions: u64,
     /// Messages of each slot given to the core while the session was up.
     pub(crate) sent: [i64; SLOTS],
-    /// `sent` when the replicas were last told that messages may be lost.
-    pub(crate) told: [i64; SLOTS],
-    /// Last message of each slot that came, by sender.
-    pub(crate) came: BTreeMap<usize, [i64; SLOTS]>,
-    /// Whether the replicas were told since.
+    /// The value of `sent` when the replicas were last notified of a possible loss.
+    pub(crate) notified: [i64; SLOTS],
+    /// The serial of the last message received in each slot, by sender.
+    pub(crate) received: BTreeMap<usize, [i64; SLOTS]>,
+    /// For each slot, whether a possible loss was reported since its last message arrived.
     pub(crate) excused: [bool; SLOTS],
 }
 
@@ -95,7 +93,7 @@ impl Process {
             broker: broker(side),
             directory: store.directory,
             starts: history[history.len().saturating_sub(KEPT)..].to_vec(),
-            told: store.told.map(|start| (broker(1 - side), start)).into_iter().collect(),
+            told: store.reported.map(|start| (broker(1 - side), start)).into_iter().collect(),
             generation: 1,
         };
         let other = broker(1 - side);
@@ -117,12 +115,12 @@ impl Process {
             up: false,
             ever_lagged: false,
             born: 0,
-            put: 0,
+            wal_write: 0,
             caught_up: 0,
             sessions: 0,
             sent: [0; SLOTS],
-            told: [0; SLOTS],
-            came: BTreeMap::new(),
+            notified: [0; SLOTS],
+            received: BTreeMap::new(),
             excused: [false; SLOTS],
         }
     }
@@ -131,10 +129,10 @@ impl Process {
         *self.history.last().expect("it has started")
     }
 
-    /// The replicas of a shard, or all, are told to ask again.
-    pub(crate) fn tell(&mut self, told: impl Fn(usize) -> bool) {
-        for slot in (0..SLOTS).filter(|slot| told(*slot)) {
-            self.told[slot] = self.sent[slot];
+    /// Records that the replicas were notified of a possible loss in the selected slots.
+    pub(crate) fn notify(&mut self, is_affected: impl Fn(usize) -> bool) {
+        for slot in (0..SLOTS).filter(|slot| is_affected(*slot)) {
+            self.notified[slot] = self.sent[slot];
             self.excused[slot] = true;
         }
     }

@@ -1,12 +1,12 @@
-//! Seeded runs, and the rules that they notice when broken.
+//! Seeded runs, and a check that they detect each mutation.
 
 use super::plan::{Plan, Profile};
 use super::world::{Violated, World};
 use crate::mutation::{Mutation, with_broken};
 
-/// Seeds of a default run.
+/// The number of seeds in a default run.
 const SEEDS: u64 = 300;
-/// Seeds within which a broken rule is noticed.
+/// The number of seeds within which a mutation must be detected.
 const MUTATION_SEEDS: u64 = 200;
 
 fn run(seed: u64, profile: Option<Profile>) -> World {
@@ -15,7 +15,7 @@ fn run(seed: u64, profile: Option<Profile>) -> World {
     world
 }
 
-/// Runs the seeds; what they have met, with how often.
+/// Runs the seeds, and returns how often refetches and each kind of refusal occurred.
 fn run_all(seeds: std::ops::Range<u64>) -> std::collections::BTreeMap<&'static str, u64> {
     let mut seen = std::collections::BTreeMap::<&str, u64>::new();
     let (mut steps, mut delivered) = (0, 0);
@@ -36,7 +36,7 @@ fn run_all(seeds: std::ops::Range<u64>) -> std::collections::BTreeMap<&'static s
 fn seeds_keep_every_invariant() {
     let seen: Vec<_> = run_all(0..SEEDS).into_keys().collect();
     let wanted = ["cloned", "history", "refetch", "stale", "taken"];
-    assert_eq!(seen, wanted, "a sweep that reaches nothing shows nothing, and nothing is refused for another reason");
+    assert_eq!(seen, wanted, "the seeds must cover exactly these cases");
 }
 
 /// `MILLRACE_SEEDS=first..end cargo test --release -p millrace-cluster -- --ignored many_peer_seeds`
@@ -60,7 +60,7 @@ fn a_seed_runs_the_same_way_each_time() {
     }
 }
 
-/// Seed and invariant that notice the broken rule.
+/// The first seed that detects the mutation, and the invariant that it violates.
 fn noticed(mutation: Mutation, profile: Profile) -> Option<(u64, &'static str)> {
     (0..MUTATION_SEEDS).find_map(|seed| {
         let broken = std::panic::catch_unwind(|| with_broken(Some(mutation), || run(seed, Some(profile)).violation));
@@ -78,13 +78,13 @@ fn every_broken_rule_is_noticed() {
         (Mutation::IgnoreHistory, Profile::Disks, &["fenced"][..]),
         (Mutation::UpBeforeDurable, Profile::Faults, &["durable"][..]),
         (Mutation::AcceptOldConnection, Profile::Doubles, &["calm"][..]),
-        (Mutation::ForgetQueued, Profile::Faults, &["told", "healed"]),
+        (Mutation::ForgetQueued, Profile::Faults, &["losses", "healed"]),
         (Mutation::ShareControl, Profile::Calm, &["urgent"][..]),
         (Mutation::KeepSilent, Profile::Faults, &["silence"][..]),
         (Mutation::QueueWithoutBound, Profile::Faults, &["bounded"][..]),
         (Mutation::IgnoreQuota, Profile::Calm, &["bounded"][..]),
     ];
-    // Stories tell of the others, and the order of campaigns.
+    // Tests in `stories.rs` and `campaigns.rs` detect the other five mutations.
     assert_eq!(table.len() + 5, Mutation::ALL.len(), "each has a row");
     for (mutation, profile, by) in table {
         let found = noticed(mutation, profile);

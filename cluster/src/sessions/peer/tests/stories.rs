@@ -1,4 +1,4 @@
-//! Single cores, event by event.
+//! Scripted scenarios that drive one core, event by event.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub(super) fn local_core(side: usize, settings: PeerSettings) -> Peer {
     Peer::new(local(side), broker(1 - side), [], settings, 9)
 }
 
-/// A hello that the accepting side takes.
+/// A valid hello for the accepting side.
 pub(super) fn accepted_hello(shard: u8) -> Hello {
     hello(0, shard)
 }
@@ -81,27 +81,27 @@ impl Story {
         for (shard, connection) in (0_u8..).zip(10..14) {
             story.step(PeerEvent::Accepted { connection, hello: hello(0, shard) });
             story.step(PeerEvent::Remembered { token: 1 });
-            story.hear(connection);
+            story.keepalive(connection);
         }
         assert_eq!(story.core.status().open, 4);
         story
     }
 
-    fn hear(&mut self, connection: LinkId) -> Vec<PeerEffect> {
+    fn keepalive(&mut self, connection: LinkId) -> Vec<PeerEffect> {
         self.step(PeerEvent::Frame { connection, frame: keepalive_frame(0).slice(LENGTH_LEN..) })
     }
 
-    /// Bytes come, and nothing else is told of them.
+    /// Reports received bytes without a complete frame.
     fn progress(&mut self, connection: LinkId) -> Vec<PeerEffect> {
         self.step(PeerEvent::Progress { connection, at: Instant::from_micros(self.now) })
     }
 
-    /// The timer fires, and nothing waits that came before.
+    /// Fires the timer, with all earlier input delivered.
     fn timer(&mut self) -> Vec<PeerEffect> {
         self.step(PeerEvent::Timer(Instant::from_micros(self.now)))
     }
 
-    fn say(&mut self, slot: usize, serial: i64, records: usize) -> Vec<PeerEffect> {
+    fn send(&mut self, slot: usize, serial: i64, records: usize) -> Vec<PeerEffect> {
         let records = Frame::from(Bytes::from(vec![0; records]));
         self.step(PeerEvent::Send(vec![Outgoing { message: message(slot, 0, serial, records), catch_up: false }]))
     }
@@ -129,13 +129,13 @@ fn names(effects: &[PeerEffect]) -> Vec<&'static str> {
         PeerEffect::Refused { .. } => "refused",
         PeerEffect::Timer(_) => "timer",
         PeerEffect::Plane { .. } => "plane",
-        PeerEffect::Told(_) => "told",
+        PeerEffect::Told(_) => "reported",
     };
     effects.iter().map(name).filter(|name| *name != "timer").collect()
 }
 
 #[test]
-fn who_dials_says_hello_and_answers_only_when_the_other_is_remembered() {
+fn the_dialer_begins_the_session_once_the_start_of_the_peer_is_durable() {
     let mut story = Story::new(0, PeerSettings::default());
     assert_eq!(names(&story.step(PeerEvent::Start)), ["dial"]);
     let effects = story.step(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
@@ -143,19 +143,19 @@ fn who_dials_says_hello_and_answers_only_when_the_other_is_remembered() {
     let frame = hello_frame(&hello(1, 0)).slice(LENGTH_LEN..);
     assert_eq!(names(&story.step(PeerEvent::Frame { connection: 7, frame })), ["remember"]);
     let effects = story.step(PeerEvent::Remembered { token: 1 });
-    assert_eq!(names(&effects), ["keepalives", "up", "told", "dial", "dial", "dial"]);
+    assert_eq!(names(&effects), ["keepalives", "up", "reported", "dial", "dial", "dial"]);
 }
 
 #[test]
-fn who_accepts_counts_the_session_from_the_first_frame_behind_its_hello() {
+fn the_accepting_broker_begins_the_session_at_the_first_frame_after_the_hello() {
     let mut story = Story::new(1, PeerSettings::default());
     let effects = story.step(PeerEvent::Accepted { connection: 7, hello: hello(0, 0) });
     assert_eq!(names(&effects), ["remember"]);
     assert_eq!(names(&story.step(PeerEvent::Remembered { token: 1 })), ["write"]);
     assert_eq!(story.core.status().session, None);
-    assert_eq!(names(&story.hear(7)), ["keepalives", "up", "told"]);
+    assert_eq!(names(&story.keepalive(7)), ["keepalives", "up", "reported"]);
     let held = story.step(PeerEvent::Accepted { connection: 8, hello: hello(0, 1) });
-    assert_eq!(names(&held), ["write"], "what is remembered is not put again");
+    assert_eq!(names(&held), ["write"], "a stored start is not written again");
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn hellos_that_are_not_meant_for_this_broker_are_refused_with_the_reason() {
 fn a_thousand_votes_leave_in_few_frames() {
     let mut story = Story::accepted(PeerSettings::default());
     for serial in 1..=1_000 {
-        story.say(usize::try_from(serial).expect("small") % PARTITIONS * CLASSES, serial, 0);
+        story.send(usize::try_from(serial).expect("small") % PARTITIONS * CLASSES, serial, 0);
     }
     let sent = frames(&story.step(PeerEvent::TurnEnded));
     assert_eq!(sent.len(), 1, "control carries them");
@@ -196,24 +196,24 @@ fn a_thousand_votes_leave_in_few_frames() {
 #[test]
 fn a_vote_does_not_wait_for_fetch_responses() {
     let mut story = Story::accepted(PeerSettings { window: 100_000, frame_bytes: 50_000, ..PeerSettings::default() });
-    (1..=40).for_each(|serial| drop(story.say(1, serial, 40_000)));
+    (1..=40).for_each(|serial| drop(story.send(1, serial, 40_000)));
     let connection = 10 + LinkId::from(shard_of(super::process::partition(0), 2));
     let begun = frames(&story.step(PeerEvent::TurnEnded));
     assert_eq!(begun.len(), 3, "no more than the window and a frame");
     assert!(begun.iter().all(|(by, _)| *by == connection && connection != 10));
-    story.say(0, 1, 0);
+    story.send(0, 1, 0);
     let vote = frames(&story.step(PeerEvent::TurnEnded));
     assert!(matches!(&vote[..], [(10, PeerFrame::Messages(batch))] if batch.len() == 1), "by control, at once");
     let next = frames(&story.step(PeerEvent::Written { connection, bytes: 45_000 }));
     assert_eq!(story.core.status().queued_messages, 40 - 3 - next.len());
 }
 
-/// Two seconds in which one connection brings a long frame, a piece at a time, and the others keepalives.
+/// For two seconds, one connection receives parts of a large frame, while the others receive keepalives.
 fn a_long_frame_arrives_slowly() {
     let mut story = Story::accepted(PeerSettings::default());
     for _ in 0..20 {
         story.now += 100_000;
-        [10, 12, 13].into_iter().for_each(|connection| drop(story.hear(connection)));
+        [10, 12, 13].into_iter().for_each(|connection| drop(story.keepalive(connection)));
         story.progress(11);
         story.timer();
     }
@@ -221,13 +221,13 @@ fn a_long_frame_arrives_slowly() {
 }
 
 #[test]
-fn who_speaks_slowly_is_heard() {
+fn a_slow_frame_does_not_time_out() {
     a_long_frame_arrives_slowly();
-    assert_noticed("who_speaks_slowly_is_heard", &[(Mutation::HearWholeFrames, a_long_frame_arrives_slowly)]);
+    assert_noticed("a_slow_frame_does_not_time_out", &[(Mutation::HearWholeFrames, a_long_frame_arrives_slowly)]);
 }
 
-/// A follower asks again and again for what is on its way, as it does when it is reminded of who leads.
-fn an_answer_is_on_its_way() {
+/// A follower repeats its fetch while the response is in flight, as it does after each reminder from its leader.
+fn a_response_is_in_flight() {
     let mut story = Story::accepted(PeerSettings { frame_bytes: 50_000, ..PeerSettings::default() });
     let connection = 10 + LinkId::from(shard_of(super::process::partition(0), 2));
     let answer = |story: &mut Story, offset: i64, bytes: usize| {
@@ -241,44 +241,44 @@ fn an_answer_is_on_its_way() {
     assert_eq!(answer(&mut story, 7, 3_000_000), 1);
     for _ in 0..40 {
         story.now += 400_000;
-        [10, 11, 12, 13].into_iter().for_each(|connection| drop(story.hear(connection)));
-        assert_eq!(answer(&mut story, 7, 3_000_000) + story.core.status().queued_messages, 0, "it is on its way");
+        [10, 11, 12, 13].into_iter().for_each(|connection| drop(story.keepalive(connection)));
+        assert_eq!(answer(&mut story, 7, 3_000_000) + story.core.status().queued_messages, 0, "still in flight");
     }
     story.step(PeerEvent::Written { connection, bytes: 2_900_000 });
-    assert_eq!(answer(&mut story, 7, 10), 0, "it has just left");
-    assert_eq!(answer(&mut story, 8, 10), 1, "another question");
+    assert_eq!(answer(&mut story, 7, 10), 0, "the response was just written");
+    assert_eq!(answer(&mut story, 8, 10), 1, "a different fetch");
     story.now += 100_000;
-    assert_eq!(answer(&mut story, 7, 10), 1, "another again");
+    assert_eq!(answer(&mut story, 7, 10), 1, "differs from the previous fetch");
     story.now += 400_000;
-    assert_eq!(answer(&mut story, 7, 10), 1, "it did not come");
+    assert_eq!(answer(&mut story, 7, 10), 1, "the previous response has timed out");
 }
 
 #[test]
-fn a_question_is_answered_once_while_the_answer_is_on_its_way() {
-    an_answer_is_on_its_way();
+fn a_duplicate_of_a_response_in_flight_is_dropped() {
+    a_response_is_in_flight();
     assert_noticed(
-        "a_question_is_answered_once_while_the_answer_is_on_its_way",
-        &[(Mutation::AnswerTwice, an_answer_is_on_its_way)],
+        "a_duplicate_of_a_response_in_flight_is_dropped",
+        &[(Mutation::AnswerTwice, a_response_is_in_flight)],
     );
 }
 
-/// What is lost with a connection is on its way no longer.
+/// A response that was lost with its connection no longer counts as in flight.
 #[test]
-fn an_answer_that_was_lost_is_given_again() {
+fn a_lost_response_is_sent_again() {
     let mut story = Story::accepted(PeerSettings::default());
     let shard = shard_of(super::process::partition(0), 2);
-    story.say(1, 1, 3_000_000);
+    story.send(1, 1, 3_000_000);
     assert_eq!(frames(&story.step(PeerEvent::TurnEnded)).len(), 1);
     story.step(PeerEvent::Closed { connection: 10 + LinkId::from(shard) });
     story.step(PeerEvent::Accepted { connection: 20, hello: Hello { attempt: 2, ..hello(0, shard) } });
-    assert_eq!(names(&story.hear(20)), ["keepalives", "refetch"]);
-    story.say(1, 1, 3_000_000);
+    assert_eq!(names(&story.keepalive(20)), ["keepalives", "refetch"]);
+    story.send(1, 1, 3_000_000);
     assert_eq!(frames(&story.step(PeerEvent::TurnEnded)).len(), 1);
 }
 
-/// The host tells of bytes when it has something else to tell, or when the timer is due.
+/// The host reports received bytes late: with the next event, or when the timer fires.
 #[test]
-fn who_was_heard_is_silent_since_then_and_not_since_it_was_told() {
+fn the_timeout_counts_from_the_arrival_of_bytes_and_not_from_their_report() {
     let settings = PeerSettings::default();
     let timeout = u64::try_from(settings.session_timeout.as_micros()).expect("a short time");
     let (mut story, mut last) = (Story::accepted(settings), 0);
@@ -293,15 +293,15 @@ fn who_was_heard_is_silent_since_then_and_not_since_it_was_told() {
     }
     story.now = last + timeout;
     let ended = story.timer();
-    let heard = ended.iter().find_map(|effect| match effect {
-        PeerEffect::SessionDown { heard, .. } => Some(heard.as_micros()),
+    let last_received = ended.iter().find_map(|effect| match effect {
+        PeerEffect::SessionDown { last_received, .. } => Some(last_received.as_micros()),
         _ => None,
     });
-    assert_eq!(heard, Some(last));
+    assert_eq!(last_received, Some(last));
 }
 
 #[test]
-fn who_may_have_been_heard_since_the_timer_fired_is_not_silent() {
+fn a_timer_that_is_handled_late_does_not_end_the_session() {
     let mut story = Story::accepted(PeerSettings::default());
     let fired = Instant::from_micros(story.now + 100_000);
     story.now += 10_000_000;
@@ -310,32 +310,32 @@ fn who_may_have_been_heard_since_the_timer_fired_is_not_silent() {
 }
 
 #[test]
-fn what_one_connection_brings_says_nothing_of_another() {
+fn traffic_on_other_shards_does_not_keep_control_alive() {
     let mut story = Story::accepted(PeerSettings::default());
     for _ in 0..5 {
         story.now += 100_000;
         [11, 12, 13].into_iter().for_each(|connection| drop(story.progress(connection)));
         story.timer();
     }
-    assert_eq!(story.core.status().session, None, "control brought nothing");
+    assert_eq!(story.core.status().session, None, "control received nothing");
 }
 
 #[test]
 fn a_full_queue_ends_the_connection_and_both_sides_ask_again() {
     let mut story = Story::accepted(PeerSettings { queue_bytes: 1_200, ..PeerSettings::default() });
     let slot = (0..PARTITIONS).find(|slot| shard_of(super::process::partition(slot * CLASSES), 2) == 1).expect("one");
-    (1..=3).for_each(|serial| assert!(names(&story.say(slot * CLASSES + 1, serial, 0)).is_empty()));
-    assert_eq!(names(&story.say(slot * CLASSES + 1, 4, 0)), ["close"], "the other end sees it");
+    (1..=3).for_each(|serial| assert!(names(&story.send(slot * CLASSES + 1, serial, 0)).is_empty()));
+    assert_eq!(names(&story.send(slot * CLASSES + 1, 4, 0)), ["close"], "the other end sees it");
     assert_eq!((story.core.status().queued_messages, story.core.status().dropped), (0, 4));
     assert!(story.core.status().session.is_some(), "the session goes on");
     let mut again = hello(0, 1);
     again.attempt = 2;
     story.step(PeerEvent::Accepted { connection: 20, hello: again });
-    assert_eq!(names(&story.hear(20)), ["keepalives", "refetch"]);
+    assert_eq!(names(&story.keepalive(20)), ["keepalives", "refetch"]);
 }
 
-/// All partitions speak as soon as a session begins.
-fn a_hundred_thousand_partitions_speak_at_once() {
+/// All partitions send a message as soon as a session begins.
+fn a_hundred_thousand_partitions_send_at_once() {
     let mut story = Story::accepted(PeerSettings::default());
     let fetch = |serial| Outgoing { message: message(0, 0, serial, Frame::new()), catch_up: false };
     assert!(names(&story.step(PeerEvent::Send((0..100_000).map(fetch).collect()))).is_empty());
@@ -344,16 +344,16 @@ fn a_hundred_thousand_partitions_speak_at_once() {
 
 #[test]
 fn a_session_begins_however_many_partitions_it_has() {
-    a_hundred_thousand_partitions_speak_at_once();
+    a_hundred_thousand_partitions_send_at_once();
     assert_noticed(
         "a_session_begins_however_many_partitions_it_has",
-        &[(Mutation::BoundByNumber, a_hundred_thousand_partitions_speak_at_once)],
+        &[(Mutation::BoundByNumber, a_hundred_thousand_partitions_send_at_once)],
     );
 }
 
-/// Nothing is heard, by a loop that lags or does not.
+/// Measures the session timeout for different lags of the local event loop.
 fn silence_ends_the_session() {
-    let heard_until = |lag: u64| {
+    let timeout_ms = |lag: u64| {
         let mut story = Story::accepted(PeerSettings::default());
         let start = story.now;
         story.step(PeerEvent::Lag(Duration::from_millis(lag)));
@@ -363,9 +363,9 @@ fn silence_ends_the_session() {
         }
         (story.now - start) / 1_000
     };
-    assert_eq!(heard_until(0), 400);
-    assert_eq!(heard_until(50), 600);
-    assert_eq!(heard_until(10_000), 1_600);
+    assert_eq!(timeout_ms(0), 400);
+    assert_eq!(timeout_ms(50), 600);
+    assert_eq!(timeout_ms(10_000), 1_600);
 }
 
 #[test]
@@ -378,7 +378,7 @@ fn silence_ends_the_session_and_lag_of_our_own_delays_that() {
 }
 
 #[test]
-fn a_refused_dial_of_any_shard_says_that_the_process_is_gone() {
+fn a_refused_dial_of_any_shard_ends_the_session() {
     let mut story = Story::new(0, PeerSettings::default());
     story.step(PeerEvent::Start);
     story.step(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
@@ -390,50 +390,51 @@ fn a_refused_dial_of_any_shard_says_that_the_process_is_gone() {
 }
 
 #[test]
-fn a_later_start_ends_what_the_earlier_one_began() {
+fn a_later_start_ends_the_session_of_the_earlier_one() {
     let mut story = Story::accepted(PeerSettings::default());
     let mut restarted = hello(0, 0);
     restarted.starts.push(Start { incarnation: 5, nonce: 50 });
     let effects = story.step(PeerEvent::Accepted { connection: 30, hello: restarted });
     assert_eq!(names(&effects), ["down", "close", "close", "close", "close", "remember"]);
-    assert!(story.hear(10).is_empty(), "what comes from the earlier start is nobody's");
+    assert!(story.keepalive(10).is_empty(), "frames of the earlier start are dropped");
     let stale = story.step(PeerEvent::Accepted { connection: 31, hello: hello(0, 0) });
     assert!(matches!(frames(&stale)[..], [(31, PeerFrame::HelloRefused(Refusal::Stale { known: 5 }))]));
 }
 
-/// The starts that the side tells in its first hello when `told` of its starts is known to be remembered there.
-fn tells(kept: std::ops::Range<u64>, told: Option<u64>) -> Vec<u64> {
+/// The incarnations in the first hello, if the disk keeps the starts `kept` and the peer has stored the start
+/// `reported`.
+fn starts_in_hello(kept: std::ops::Range<u64>, reported: Option<u64>) -> Vec<u64> {
     let start = |incarnation| Start { incarnation, nonce: incarnation * 10 };
-    let told = told.map(|told| (broker(1), start(told))).into_iter().collect();
-    let local = LocalBroker { starts: kept.map(start).collect(), told, ..local(0) };
+    let reported = reported.map(|reported| (broker(1), start(reported))).into_iter().collect();
+    let local = LocalBroker { starts: kept.map(start).collect(), told: reported, ..local(0) };
     let core = Peer::new(local, broker(1), [], PeerSettings::default(), 7);
     let mut story = Story { core, now: 1_000_000 };
     story.step(PeerEvent::Start);
     let effects = story.step(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
     let [(7, PeerFrame::Hello(hello))] = &frames(&effects)[..] else { panic!("{effects:?}") };
-    assert!(hello.is_sound() && hello.starts.iter().all(|start| start.nonce == start.incarnation * 10));
+    assert!(hello.is_well_formed() && hello.starts.iter().all(|start| start.nonce == start.incarnation * 10));
     hello.starts.iter().map(|start| start.incarnation).collect()
 }
 
 #[test]
-fn a_hello_tells_the_start_that_is_remembered_however_long_ago_it_was() {
-    assert_eq!(tells(90..93, None), [90, 91, 92]);
-    assert_eq!(tells(90..93, Some(3)), [3, 90, 91, 92]);
-    assert_eq!(tells(90..93, Some(91)), [90, 91, 92], "it is among them");
+fn a_hello_contains_the_reported_start_however_old_it_is() {
+    assert_eq!(starts_in_hello(90..93, None), [90, 91, 92]);
+    assert_eq!(starts_in_hello(90..93, Some(3)), [3, 90, 91, 92]);
+    assert_eq!(starts_in_hello(90..93, Some(91)), [90, 91, 92], "no start is listed twice");
 }
 
 #[test]
-fn what_the_other_remembers_is_noted_once_for_each_start() {
+fn a_reported_start_is_written_only_once() {
     let mut story = Story::accepted(PeerSettings::default());
     story.step(PeerEvent::Closed { connection: 10 });
     let again = Hello { attempt: 2, ..hello(0, 0) };
     story.step(PeerEvent::Accepted { connection: 20, hello: again });
-    let effects = story.hear(20);
-    assert!(names(&effects).contains(&"up") && !names(&effects).contains(&"told"), "{effects:?}");
+    let effects = story.keepalive(20);
+    assert!(names(&effects).contains(&"up") && !names(&effects).contains(&"reported"), "{effects:?}");
 }
 
 #[test]
-fn a_frame_that_is_none_ends_its_connection() {
+fn a_malformed_frame_closes_its_connection() {
     let mut story = Story::accepted(PeerSettings::default());
     let effects = story.step(PeerEvent::Frame { connection: 11, frame: Bytes::from_static(b"garbage") });
     assert_eq!(names(&effects), ["close"]);

@@ -1,4 +1,4 @@
-//! The host of the test: time, connections, disks, and the carrying out of effects.
+//! The simulated host: it provides time, connections and disks, and carries out effects.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ const END: u64 = 5_400_000;
 const TURN: u64 = 25_000;
 const CHECK: u64 = 50_000;
 
-/// What was violated.
+/// A violation of an invariant.
 #[derive(Debug, Clone)]
 pub(crate) struct Violated {
     pub(crate) invariant: &'static str,
@@ -38,7 +38,7 @@ pub(crate) enum Action {
     Keepalive { connection: usize, end: usize, every: u64 },
     Timer { process: usize, number: u64 },
     Written { process: usize, link: LinkId, bytes: usize },
-    Put { process: usize, token: u64, seen: Remembered },
+    Store { process: usize, token: u64, seen: Remembered },
     Turn { process: usize },
     Fault,
     Restart { side: usize, disk: usize },
@@ -46,7 +46,7 @@ pub(crate) enum Action {
     Check,
 }
 
-/// Everything.
+/// The complete state of a simulated run.
 pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) dice: Dice,
@@ -56,7 +56,7 @@ pub(crate) struct World {
     pub(crate) processes: Vec<Process>,
     pub(crate) disks: Vec<Disk>,
     pub(crate) connections: Vec<Connection>,
-    /// Nothing arrives at the side before.
+    /// For each side, the time until which all its incoming traffic is delayed.
     pub(crate) blocked: [u64; 2],
     /// The last hello that a side has accepted.
     pub(crate) hellos: [Option<Hello>; 2],
@@ -101,7 +101,7 @@ impl World {
     pub(crate) fn format(&mut self) -> usize {
         let directory = DirectoryId::from_u128(0xd000 + self.disks.len() as u128);
         let (remembered, accepted) = (BTreeMap::new(), BTreeMap::new());
-        self.disks.push(Disk { directory, starts: Vec::new(), told: None, remembered, accepted });
+        self.disks.push(Disk { directory, starts: Vec::new(), reported: None, remembered, accepted });
         self.disks.len() - 1
     }
 
@@ -177,12 +177,12 @@ impl World {
             Action::Written { process, link, bytes } => {
                 self.step(process, PeerEvent::Written { connection: link, bytes })
             }
-            Action::Put { process, token, seen } if self.processes[process].alive => {
+            Action::Store { process, token, seen } if self.processes[process].alive => {
                 let disk = self.processes[process].disk;
                 self.disks[disk].remembered.insert(seen.directory, seen.start);
                 self.step(process, PeerEvent::Remembered { token });
             }
-            Action::Put { .. } => {}
+            Action::Store { .. } => {}
             Action::Turn { process } => self.turn(process),
             Action::Fault => self.fault(),
             Action::Restart { side, disk } => {
@@ -190,7 +190,7 @@ impl World {
             }
             Action::Probe => {
                 for process in 0..self.processes.len() {
-                    (0..SLOTS).for_each(|slot| self.say(process, slot));
+                    (0..SLOTS).for_each(|slot| self.send(process, slot));
                     self.step(process, PeerEvent::TurnEnded);
                 }
             }
@@ -201,7 +201,7 @@ impl World {
         }
     }
 
-    /// A dial comes through to some process of the other side, or to none.
+    /// Connects a dial to a random live process of the other side, or refuses it if there is none.
     fn dial(&mut self, process: usize, shard: u8, attempt: u64) {
         let other = 1 - self.processes[process].side;
         let living: Vec<usize> = (0..self.processes.len())
@@ -225,7 +225,7 @@ impl World {
         }
     }
 
-    /// When something that is sent to the end now arrives: behind all before.
+    /// Picks the arrival time of data sent to `end` now. It is never before that of earlier data.
     fn arrival(&mut self, connection: usize, end: usize) -> u64 {
         let delay = 1 + self.dice.roll(self.plan.delay);
         let Some(process) = self.connections[connection].ends[end] else { return self.now + delay };
@@ -251,7 +251,7 @@ impl World {
         self.step(process, PeerEvent::Accepted { connection: link, hello });
     }
 
-    /// The end learns that the connection is no more.
+    /// Reports to the process at `end` that the connection is closed.
     pub(crate) fn reset(&mut self, connection: usize, end: usize) {
         let Some(process) = self.connections[connection].ends[end] else { return };
         if !std::mem::replace(&mut self.connections[connection].closed[end], true) {
@@ -259,7 +259,7 @@ impl World {
         }
     }
 
-    /// Some replicas speak, and the turn ends.
+    /// Sends a random number of messages, and ends the turn.
     fn turn(&mut self, process: usize) {
         if !self.processes[process].alive {
             return;
@@ -267,28 +267,28 @@ impl World {
         if self.now < PROBE - 1_000_000 {
             for _ in 0..self.dice.roll(self.plan.messages + 1) {
                 let slot = usize::try_from(self.dice.roll(SLOTS as u64)).expect("small");
-                self.say(process, slot);
+                self.send(process, slot);
             }
             self.step(process, PeerEvent::TurnEnded);
             self.after(TURN, Action::Turn { process });
         }
     }
 
-    /// A replica says something, if the broker is heard.
-    pub(crate) fn say(&mut self, process: usize, slot: usize) {
+    /// Sends the next message of a slot, if the session is up.
+    pub(crate) fn send(&mut self, process: usize, slot: usize) {
         let length = usize::try_from(self.dice.roll(self.plan.records)).expect("small");
-        let speaker = &mut self.processes[process];
-        if !speaker.up || !speaker.alive {
+        let source = &mut self.processes[process];
+        if !source.up || !source.alive {
             return;
         }
-        speaker.sent[slot] += 1;
-        let (serial, class) = (speaker.sent[slot], slot % CLASSES);
+        source.sent[slot] += 1;
+        let (serial, class) = (source.sent[slot], slot % CLASSES);
         let records = if class == CONTROL { Frame::new() } else { Frame::from(Bytes::from(vec![1; length])) };
         let message = message(slot, process, serial, records);
         self.step(process, PeerEvent::Send(vec![Outgoing { message, catch_up: class == CATCH_UP }]));
     }
 
-    /// Delivers an event to a process and carries out what it asks for.
+    /// Delivers an event to a process, and carries out the effects.
     pub(crate) fn step(&mut self, process: usize, event: PeerEvent) {
         if !self.processes[process].alive || self.violation.is_some() {
             return;
@@ -329,29 +329,29 @@ impl World {
                 }
             }
             PeerEffect::Remember { token, seen } => {
-                let at = (self.now + 1 + self.dice.roll(self.plan.put)).max(self.processes[process].put);
-                self.processes[process].put = at;
-                self.after(at - self.now, Action::Put { process, token, seen });
+                let at = (self.now + 1 + self.dice.roll(self.plan.wal_write)).max(self.processes[process].wal_write);
+                self.processes[process].wal_write = at;
+                self.after(at - self.now, Action::Store { process, token, seen });
             }
             PeerEffect::Told(start) => {
                 let disk = self.processes[process].disk;
-                self.disks[disk].told = Some(start);
+                self.disks[disk].reported = Some(start);
             }
             PeerEffect::SessionUp(_) => {
                 let process = &mut self.processes[process];
                 process.up = true;
                 process.sessions += 1;
-                process.tell(|_| true);
+                process.notify(|_| true);
             }
             PeerEffect::SessionDown { .. } => {
                 let process = &mut self.processes[process];
                 process.up = false;
-                process.tell(|_| true);
+                process.notify(|_| true);
             }
             PeerEffect::Deliver { messages, .. } => self.delivered += messages.len() as u64,
             PeerEffect::Refetch(lost) => {
                 *self.seen.entry("refetch").or_default() += 1;
-                self.processes[process].tell(|slot| shard(slot, lost.shards) == lost.shard);
+                self.processes[process].notify(|slot| shard(slot, lost.shards) == lost.shard);
             }
             PeerEffect::Refused { reason, .. } => {
                 let name = match reason {

@@ -8,9 +8,9 @@ use crate::sessions::peer::tests::world::World;
 
 /// The longest single message of the test, with its frame.
 const LONGEST: usize = 3_300;
-/// Memory of a message beside its bytes.
+/// The memory overhead of a queued message.
 const ENTRY: usize = 256;
-/// What a frame has beside its messages, rounded up.
+/// The bytes of a frame in addition to its messages, rounded up.
 const OVERHEAD: usize = 64;
 
 pub(crate) fn queues(world: &mut World, process: usize) {
@@ -33,16 +33,16 @@ pub(crate) fn frame(world: &mut World, process: usize, link: LinkId, frame: &Fra
     let Ok(PeerFrame::Messages(messages)) = decode(frame.to_bytes().slice(LENGTH_LEN..)) else { return };
     let shard = world.connections[of_name(link).0].shard;
     let now = world.now;
-    let speaker = &mut world.processes[process];
-    let settings = &speaker.settings;
+    let source = &mut world.processes[process];
+    let settings = &source.settings;
     let count = messages.len();
     let fits = count == 1 || (count <= settings.frame_messages && frame.len() <= settings.frame_bytes + OVERHEAD);
-    if shard == speaker.core.catch_up_shard() {
-        speaker.caught_up += frame.len();
+    if shard == source.core.catch_up_shard() {
+        source.caught_up += frame.len();
     }
     let micros = u64::try_from(LONGEST.max(settings.frame_bytes)).expect("small") * 1_000_000 / settings.catch_up_rate;
-    let paid = u64::try_from(speaker.caught_up).expect("small") * 1_000_000 / settings.catch_up_rate;
-    if !fits || paid > now - speaker.born + 100_000 + micros {
+    let paid = u64::try_from(source.caught_up).expect("small") * 1_000_000 / settings.catch_up_rate;
+    if !fits || paid > now - source.born + 100_000 + micros {
         let text = format!("a frame of {count} messages, {} bytes; {paid} us of the rate", frame.len());
         world.violate("bounded", text);
     }

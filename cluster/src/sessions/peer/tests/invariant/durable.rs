@@ -1,4 +1,4 @@
-//! No session counts before the start of the other broker is remembered durably.
+//! No session begins before the peer's start is stored durably.
 
 use millrace_raft::ReplicaInstance;
 
@@ -8,6 +8,6 @@ pub(crate) fn check(world: &mut World, process: usize, from: ReplicaInstance) {
     let disk = &world.disks[world.processes[process].disk];
     let durable = disk.remembered.get(&from.key.directory).map(|start| start.incarnation);
     if durable != Some(from.incarnation) {
-        world.violate("durable", format!("a session with {from:?}, and remembered is {durable:?}"));
+        world.violate("durable", format!("a session with {from:?}, but the stored start is {durable:?}"));
     }
 }

@@ -1,4 +1,4 @@
-//! Whoever speaks comes from the last start that was spoken to: no earlier process, no copy, no restored disk.
+//! A peer always descends from the last accepted start: it is never an earlier process, a copy or a restored disk.
 
 use millrace_raft::ReplicaInstance;
 
@@ -6,7 +6,7 @@ use crate::sessions::codec::PeerMessage;
 use crate::sessions::peer::tests::process::{broker, read};
 use crate::sessions::peer::tests::world::World;
 
-/// A session begins: some process has this start, and its disk knows the one spoken to before.
+/// Checks a new session: a process with this start exists, and its history contains the previously accepted start.
 pub(crate) fn session(world: &mut World, process: usize, from: ReplicaInstance) {
     let (side, disk) = (world.processes[process].side, world.processes[process].disk);
     let accepted = world.disks[disk].accepted.get(&from.key.directory).copied();
@@ -24,22 +24,22 @@ pub(crate) fn session(world: &mut World, process: usize, from: ReplicaInstance) 
     match known {
         Some((start, true)) => drop(world.disks[disk].accepted.insert(from.key.directory, start)),
         Some((start, false)) => world.violate("fenced", format!("a session with {start:?} after {accepted:?}")),
-        // With the rule of durability broken nothing is remembered yet: its own invariant says so.
-        None => world.violate("fenced", format!("a session with {from:?}, who is nobody")),
+        // This also happens if the start is not durable yet, but the invariant `durable` reports that first.
+        None => world.violate("fenced", format!("a session with the unknown process {from:?}")),
     }
     if from.key.broker != broker(1 - side) {
         world.violate("fenced", format!("a session with {from:?}"));
     }
 }
 
-/// A message is of the process that the session is with.
+/// Checks that a message comes from the process of the current session.
 pub(crate) fn message(world: &mut World, process: usize, from: ReplicaInstance, message: &PeerMessage) {
     let (_, sender, _) = read(message);
     let accepted = world.disks[world.processes[process].disk].accepted.get(&from.key.directory).copied();
-    let speaker = &world.processes[sender];
-    let same = speaker.directory == from.key.directory && speaker.start().incarnation == from.incarnation;
-    if !same || accepted != Some(speaker.start()) || !world.processes[process].up {
-        let text = format!("a message of {:?} as of {from:?}, the session is with {accepted:?}", speaker.start());
+    let source = &world.processes[sender];
+    let same = source.directory == from.key.directory && source.start().incarnation == from.incarnation;
+    if !same || accepted != Some(source.start()) || !world.processes[process].up {
+        let text = format!("a message of {:?} as of {from:?}, the session is with {accepted:?}", source.start());
         world.violate("fenced", text);
     }
 }

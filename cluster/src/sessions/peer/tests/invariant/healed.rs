@@ -1,4 +1,4 @@
-//! When faults are over, sessions are up, every shard is open, and what was sent has come.
+//! After the faults end, the session is up, every shard is open, and all messages have arrived.
 
 use std::time::Duration;
 
@@ -20,18 +20,18 @@ pub(crate) fn check(world: &mut World) {
         if status.session.is_none() || status.open != sender.core.links.len() {
             return world.violate("healed", format!("process {from}: {status:?}"));
         }
-        let came = receiver.came.get(&from).copied().unwrap_or([0; SLOTS]);
-        // What waits for the catch-up shard's rate has not come yet, or is under way; a queue that overflows is lost, and
-        // that is told.
+        let received = receiver.received.get(&from).copied().unwrap_or([0; SLOTS]);
+        // A message may be missing if the catch-up rate limit still delays it, or if its loss in a full queue was
+        // reported.
         let paid = sender.core.quota.ready().after(Duration::from_millis(200)) < world.instant();
         let late = |slot: usize| {
             let link = &sender.core.links[usize::from(shard(slot, sender.core.shards()))];
-            let told = sender.told[slot] == sender.sent[slot] && receiver.excused[slot];
+            let notified = sender.notified[slot] == sender.sent[slot] && receiver.excused[slot];
             let waits = slot % CLASSES == CATCH_UP && !(link.queue.is_empty() && paid);
-            came[slot] != sender.sent[slot] && !told && !waits
+            received[slot] != sender.sent[slot] && !notified && !waits
         };
         if let Some(slot) = (0..SLOTS).find(|slot| late(*slot)) {
-            let text = format!("slot {slot}: {} of {} came from process {from}", came[slot], sender.sent[slot]);
+            let text = format!("slot {slot}: {} of {} came from process {from}", received[slot], sender.sent[slot]);
             return world.violate("healed", text);
         }
         // A queue that overflows ends a connection without any fault.

@@ -1,32 +1,32 @@
-//! What holds at every effect, after every step, now and then, and in the end. One file per invariant.
+//! The invariants, one per file. They are checked at each effect, after each step, periodically, or at the end.
 
 mod bounded;
 mod durable;
 mod fenced;
 mod healed;
-mod heard;
-mod told;
+mod liveness;
+mod losses;
 mod urgent;
 
 use super::world::World;
 use crate::sessions::peer::PeerEffect;
 
-/// Before an effect is carried out.
+/// Runs before an effect is carried out.
 pub(crate) fn at_effect(world: &mut World, process: usize, effect: &PeerEffect) {
     match effect {
         PeerEffect::SessionUp(from) => {
             durable::check(world, process, *from);
             fenced::session(world, process, *from);
-            heard::alternates(world, process, true);
+            liveness::alternates(world, process, true);
         }
-        PeerEffect::SessionDown { heard, .. } => {
-            heard::alternates(world, process, false);
-            heard::is_past(world, process, *heard);
+        PeerEffect::SessionDown { last_received, .. } => {
+            liveness::alternates(world, process, false);
+            liveness::is_past(world, process, *last_received);
         }
         PeerEffect::Deliver { from, messages } => {
             for message in messages {
                 fenced::message(world, process, *from, message);
-                told::check(world, process, message);
+                losses::check(world, process, message);
             }
         }
         PeerEffect::Write { connection, frame } => {
@@ -41,12 +41,12 @@ pub(crate) fn after_step(world: &mut World, process: usize) {
     bounded::queues(world, process);
 }
 
-/// Every so often.
+/// Runs periodically.
 pub(crate) fn at_rest(world: &mut World) {
-    heard::silence(world);
+    liveness::silence(world);
 }
 
-/// When faults are over for long.
+/// Runs long after the last fault.
 pub(crate) fn at_end(world: &mut World) {
     healed::check(world);
 }

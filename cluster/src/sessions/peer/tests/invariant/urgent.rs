@@ -1,5 +1,4 @@
-//! No vote, fetch or acknowledgement goes by a connection that carries records: it would wait behind them, here and in every
-//! buffer on the way.
+//! Votes, fetches and acknowledgements never share a connection with records, which would delay them in every buffer.
 
 use crate::frame::Frame;
 use crate::sessions::codec::{LENGTH_LEN, PeerFrame, decode};

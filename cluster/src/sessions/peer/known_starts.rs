@@ -1,7 +1,7 @@
-//! What is remembered of a broker's directories: the newest start of each, so that no older state of a disk comes back.
+//! The newest known start of each directory of a peer, by which restored and copied disks are refused.
 //!
-//! A number alone would not do: a disk that is restored to an earlier state and started often enough passes it. So each
-//! start has a random number too, and a hello must tell the start that is remembered.
+//! The incarnation alone is not enough: a restored disk exceeds any incarnation after enough restarts. So each start
+//! also has a random nonce, and a hello must contain the stored start.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::sessions::codec::{Hello, Refusal, Start};
 #[derive(Debug, Clone, Copy)]
 struct Known {
     start: Start,
-    /// Number of the put that makes it durable, until that is done.
+    /// The token of the write that stores the start, until that write is durable.
     pending: Option<u64>,
     /// Whether two processes have claimed to be this start.
     cloned: bool,
@@ -22,40 +22,40 @@ struct Known {
 
 /// The newest start seen of each directory of one broker.
 #[derive(Debug, Default)]
-pub(crate) struct Memory {
+pub(crate) struct KnownStarts {
     known: BTreeMap<DirectoryId, Known>,
     tokens: u64,
 }
 
-impl Memory {
-    /// What the write-ahead store holds.
+impl KnownStarts {
+    /// Loads the starts of `broker` from those that the write-ahead log holds.
     pub(crate) fn new(broker: BrokerId, seen: impl IntoIterator<Item = Remembered>) -> Self {
         let mine = seen.into_iter().filter(|seen| seen.broker == broker);
         let known = mine.map(|seen| (seen.directory, Known { start: seen.start, pending: None, cloned: false }));
         Self { known: known.collect(), tokens: 0 }
     }
 
-    /// Whether the sender of `hello` may be who it says.
-    pub(crate) fn judge(&mut self, hello: &Hello) -> Result<Start, Refusal> {
+    /// Returns the sender's start, unless the hello comes from a stale process or from a copied or restored disk.
+    pub(crate) fn verify(&mut self, hello: &Hello) -> Result<Start, Refusal> {
         let start = hello.start().ok_or(Refusal::Malformed)?;
         let Some(known) = self.known.get_mut(&hello.directory) else { return Ok(start) };
         if is_stale(start, known.start) {
             return Err(Refusal::Stale { known: known.start.incarnation });
         }
-        let tells_known = tells(hello, known.start);
-        if start.incarnation == known.start.incarnation && !tells_known {
+        let has_known = contains_start(hello, known.start);
+        if start.incarnation == known.start.incarnation && !has_known {
             known.cloned = true;
         }
         if known.cloned && start.incarnation == known.start.incarnation {
             return Err(Refusal::Cloned);
         }
-        if start.incarnation > known.start.incarnation && !tells_known {
+        if start.incarnation > known.start.incarnation && !has_known {
             return Err(Refusal::History { known: known.start.incarnation });
         }
         Ok(start)
     }
 
-    /// Notes a start that was judged good; what is to be made durable, if it is news.
+    /// Records an accepted start. If the start is new, returns the token for the write that must store it.
     pub(crate) fn note(&mut self, directory: DirectoryId, start: Start) -> Option<u64> {
         if self.known.get(&directory).is_some_and(|known| known.start == start) {
             return None;
@@ -65,15 +65,15 @@ impl Memory {
         Some(self.tokens)
     }
 
-    /// The put `token` is done, and with it all before.
+    /// Marks the write `token` and all earlier writes as durable.
     pub(crate) fn durable_up_to(&mut self, token: u64) {
         for known in self.known.values_mut() {
             known.pending = known.pending.filter(|pending| *pending > token);
         }
     }
 
-    /// Whether the start is remembered for good. A session begins after that: otherwise a crash here would let an older state of the
-    /// other disk come back.
+    /// Whether the start is stored durably. A session must wait for that, or this broker could crash and then accept an
+    /// older state of the peer's disk.
     #[mutation(UpBeforeDurable => true)]
     pub(crate) fn is_durable(&self, directory: DirectoryId, start: Start) -> bool {
         let durable = |known: &Known| known.start == start && known.pending.is_none();
@@ -81,15 +81,15 @@ impl Memory {
     }
 }
 
-/// A start is over once a later one of its directory is known.
+/// A start is stale once a later start of its directory is known.
 #[mutation(AcceptStale => false)]
 fn is_stale(start: Start, known: Start) -> bool {
     start.incarnation < known.incarnation
 }
 
-/// A disk that has the start that is remembered tells it, with its random number, whatever was started since.
+/// The hello of a genuine disk contains the stored start with its nonce, after any number of restarts.
 #[mutation(IgnoreHistory => true)]
-fn tells(hello: &Hello, known: Start) -> bool {
+fn contains_start(hello: &Hello, known: Start) -> bool {
     hello.starts.contains(&known)
 }
 
@@ -117,44 +117,47 @@ mod tests {
         }
     }
 
-    fn memory(incarnation: u64, nonce: u64) -> Memory {
+    fn known_starts(incarnation: u64, nonce: u64) -> KnownStarts {
         let start = Start { incarnation, nonce };
-        Memory::new(BrokerId(2), [Remembered { broker: BrokerId(2), directory: DIRECTORY, start }])
+        KnownStarts::new(BrokerId(2), [Remembered { broker: BrokerId(2), directory: DIRECTORY, start }])
     }
 
     #[test]
     fn the_next_start_of_the_same_disk_is_accepted_when_it_is_durable() {
-        let mut memory = memory(5, 50);
-        let start = memory.judge(&hello(&[(4, 40), (5, 50), (6, 60)])).expect("it knows its history");
-        let token = memory.note(DIRECTORY, start).expect("news");
-        assert!(!memory.is_durable(DIRECTORY, start));
-        memory.durable_up_to(token);
-        assert!(memory.is_durable(DIRECTORY, start));
-        assert_eq!(memory.note(DIRECTORY, start), None);
-        assert_eq!(memory.judge(&hello(&[(5, 50)])), Err(Refusal::Stale { known: 6 }));
+        let mut known_starts = known_starts(5, 50);
+        let start = known_starts.verify(&hello(&[(4, 40), (5, 50), (6, 60)])).expect("it knows its history");
+        let token = known_starts.note(DIRECTORY, start).expect("a new start");
+        assert!(!known_starts.is_durable(DIRECTORY, start));
+        known_starts.durable_up_to(token);
+        assert!(known_starts.is_durable(DIRECTORY, start));
+        assert_eq!(known_starts.note(DIRECTORY, start), None);
+        assert_eq!(known_starts.verify(&hello(&[(5, 50)])), Err(Refusal::Stale { known: 6 }));
     }
 
     #[test]
     fn a_disk_that_went_back_is_refused_however_often_it_starts() {
-        let mut memory = memory(5, 50);
-        assert_eq!(memory.judge(&hello(&[(3, 30), (4, 41)])), Err(Refusal::Stale { known: 5 }));
-        assert_eq!(memory.judge(&hello(&[(3, 30), (4, 41), (5, 51), (6, 61)])), Err(Refusal::History { known: 5 }));
+        let mut known_starts = known_starts(5, 50);
+        assert_eq!(known_starts.verify(&hello(&[(3, 30), (4, 41)])), Err(Refusal::Stale { known: 5 }));
+        assert_eq!(
+            known_starts.verify(&hello(&[(3, 30), (4, 41), (5, 51), (6, 61)])),
+            Err(Refusal::History { known: 5 })
+        );
     }
 
     #[test]
     fn two_processes_of_one_start_are_both_refused_until_one_is_started_again() {
-        let mut memory = memory(5, 50);
-        assert_eq!(memory.judge(&hello(&[(5, 51)])), Err(Refusal::Cloned));
-        assert_eq!(memory.judge(&hello(&[(5, 50)])), Err(Refusal::Cloned));
-        assert!(memory.judge(&hello(&[(5, 50), (6, 60)])).is_ok(), "the one that was known first");
-        assert_eq!(memory.judge(&hello(&[(5, 51), (6, 61)])), Err(Refusal::History { known: 5 }));
+        let mut known_starts = known_starts(5, 50);
+        assert_eq!(known_starts.verify(&hello(&[(5, 51)])), Err(Refusal::Cloned));
+        assert_eq!(known_starts.verify(&hello(&[(5, 50)])), Err(Refusal::Cloned));
+        assert!(known_starts.verify(&hello(&[(5, 50), (6, 60)])).is_ok(), "the one that was known first");
+        assert_eq!(known_starts.verify(&hello(&[(5, 51), (6, 61)])), Err(Refusal::History { known: 5 }));
     }
 
     #[test]
     fn another_directory_is_another_replica() {
-        let mut memory = memory(5, 50);
+        let mut known_starts = known_starts(5, 50);
         let mut wiped = hello(&[(1, 10)]);
         wiped.directory = DirectoryId::from_u128(0xd3);
-        assert!(memory.judge(&wiped).is_ok());
+        assert!(known_starts.verify(&wiped).is_ok());
     }
 }

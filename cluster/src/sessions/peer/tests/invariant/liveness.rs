@@ -1,4 +1,4 @@
-//! Up and down alternate, and no connection of a session stays silent.
+//! Sessions begin and end alternately, and a silent connection is closed in time.
 
 use millrace_types::Instant;
 
@@ -10,13 +10,13 @@ pub(crate) fn alternates(world: &mut World, process: usize, up: bool) {
     }
 }
 
-pub(crate) fn is_past(world: &mut World, process: usize, heard: Instant) {
-    if heard > world.instant() || heard == Instant::ZERO {
-        world.violate("heard", format!("process {process} has heard the broker at {heard:?}"));
+pub(crate) fn is_past(world: &mut World, process: usize, last_received: Instant) {
+    if last_received > world.instant() || last_received == Instant::ZERO {
+        world.violate("liveness", format!("process {process} reports a last frame at {last_received:?}"));
     }
 }
 
-/// A connection that has brought a hello and more is open, and is given up when nothing more comes.
+/// Checks that no connection stays open beyond its timeout. It counts as open after the hello and one more frame.
 pub(crate) fn silence(world: &mut World) {
     let mut found = None;
     for (number, connection) in world.connections.iter().enumerate() {

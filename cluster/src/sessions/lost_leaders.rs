@@ -1,0 +1,78 @@
+//! Holds back the notification that a leader is unreachable until its partition may campaign.
+
+use std::collections::BTreeMap;
+
+use millrace_types::{BrokerId, Instant, TopicPartition};
+
+use super::News;
+use super::campaigns::Campaigns;
+use crate::sessions::settings::PeerSettings;
+
+/// A notification, and the partitions whose replicas receive it.
+pub(super) type Notification = (Vec<TopicPartition>, News);
+
+/// Tracks replicas from the loss of their leader until they have a new one.
+#[derive(Debug)]
+pub(super) struct LostLeaders {
+    campaigns: Campaigns,
+    /// The replicas not yet notified, each with its unreachable leader and the time of that broker's last bytes.
+    pending: BTreeMap<TopicPartition, (BrokerId, Instant)>,
+}
+
+impl LostLeaders {
+    pub(super) const fn new(settings: &PeerSettings) -> Self {
+        Self { campaigns: Campaigns::new(settings), pending: BTreeMap::new() }
+    }
+
+    /// Queues the partitions that the unreachable `broker` led.
+    pub(super) fn begin(&mut self, broker: BrokerId, heard: Instant, led: Vec<TopicPartition>) {
+        self.pending.extend(led.iter().map(|partition| (*partition, (broker, heard))));
+        self.campaigns.add(led);
+    }
+
+    /// Returns the notifications for all slices that may campaign now.
+    pub(super) fn next(&mut self, now: Instant) -> Vec<Notification> {
+        let mut due = Vec::new();
+        while let Some(slice) = self.campaigns.next(now) {
+            due.extend(self.take(slice));
+        }
+        due
+    }
+
+    /// Returns all notifications still held back for `broker`, which is reachable again.
+    pub(super) fn end(&mut self, broker: BrokerId) -> Vec<Notification> {
+        let of_it =
+            |(partition, (leader, _)): (&TopicPartition, &(BrokerId, _))| (*leader == broker).then_some(*partition);
+        let late: Vec<TopicPartition> = self.pending.iter().filter_map(of_it).collect();
+        for partition in &late {
+            self.campaigns.done(*partition);
+        }
+        self.take(late)
+    }
+
+    /// Stops tracking a partition that has a leader or was removed. Returns its notification if that was still held
+    /// back.
+    pub(super) fn done(&mut self, partition: TopicPartition) -> Option<News> {
+        self.campaigns.done(partition);
+        self.take(vec![partition]).pop().map(|(_, news)| news)
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.campaigns.deadline()
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.campaigns.waiting()
+    }
+
+    /// Removes the pending notifications of these partitions, and groups them by broker.
+    fn take(&mut self, partitions: Vec<TopicPartition>) -> Vec<Notification> {
+        let mut by_broker: BTreeMap<(BrokerId, Instant), Vec<TopicPartition>> = BTreeMap::new();
+        for partition in partitions {
+            if let Some(leader) = self.pending.remove(&partition) {
+                by_broker.entry(leader).or_default().push(partition);
+            }
+        }
+        by_broker.into_iter().map(|((broker, heard), led)| (led, News::Down { broker, heard })).collect()
+    }
+}
