@@ -1,5 +1,8 @@
 //! The metadata image and the partitions' views, which every connection of a broker reads without asking an actor.
 
+mod hints;
+mod leaderless;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -9,7 +12,8 @@ use millrace_replica::{Generation, PartitionView, ReplyTo};
 use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
 use parking_lot::RwLock;
 
-use crate::leaders::{Hint, Hints, Leaderless};
+pub use self::hints::{Hint, Hints};
+pub use self::leaderless::{Asked, ELECTION, Leaderless};
 
 /// The leader of a partition, as far as this broker knows.
 #[derive(Debug, Clone, PartialEq, Eq)]

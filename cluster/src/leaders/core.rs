@@ -13,10 +13,9 @@ use super::balance::Balance;
 use super::codec::{Entry, LeadersMessage};
 use super::elections::Elections;
 use super::event::{LeadersEffect, LeadersEvent};
-use super::hints::Hint;
 use super::owned::Owned;
 use super::sender::Sender;
-use crate::directory::Directory;
+use crate::directory::{Directory, Hint};
 
 /// The maximum number of entries kept for one broker. Further entries are ignored.
 const MAX_REMOTE: usize = 1_000_000;

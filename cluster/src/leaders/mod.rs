@@ -29,8 +29,6 @@ mod codec;
 mod core;
 mod elections;
 mod event;
-mod hints;
-mod leaderless;
 mod owned;
 mod sender;
 #[cfg(test)]
@@ -40,5 +38,5 @@ pub use self::core::Leaders;
 pub use codec::{Entry, LeadersMessage, MAX_ENTRIES, MAX_IN_SYNC};
 pub use elections::MAX_ELECTIONS;
 pub use event::{LeadersEffect, LeadersEvent};
-pub use hints::{Hint, Hints};
-pub use leaderless::{Asked, ELECTION, Leaderless};
+
+pub use crate::directory::{Asked, ELECTION, Hint, Hints, Leaderless};
