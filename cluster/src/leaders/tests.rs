@@ -391,7 +391,7 @@ fn tables_agree_when_sessions_hold() {
                     }
                 }
                 3 => {
-                    // A replica learns who leads, which ends its own leadership.
+                    // A replica learns of the new leader, which ends its own leadership.
                     if let Some((epoch, leader)) = truth.get(&number).copied().filter(|(_, leader)| *leader != a) {
                         net.view(a, number, (epoch, Some(leader)), &[]);
                     }

@@ -5,14 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_raft::{Envelope, Message, ReplicaInstance, ReplicaKey};
 use millrace_replica::ReplicaEvent;
-use millrace_types::{BrokerId, Instant, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, Instant, TopicPartition};
 
 use crate::frame::Frame;
 use crate::sessions::codec::{PeerMessage, PlaneMessage, Refusal, Start};
-use crate::sessions::peer::{LinkId, PeerEvent, Remembered};
+
+/// The id of a connection. The host assigns it, and never reuses it while the process runs.
+pub type LinkId = u64;
 
 /// An input of the sessions.
 #[derive(Debug, Clone)]
+#[allow(clippy::large_enum_variant, reason = "a box in `Send` would cost an allocation for each message")]
 pub enum PeersEvent {
     /// The first event: the core begins to dial.
     Start,
@@ -66,6 +69,72 @@ pub enum PeersEvent {
     Timer(Instant),
 }
 
+/// The result of the host's I/O for one peer: on a connection, or in the write-ahead log.
+#[derive(Debug, Clone)]
+pub enum PeerEvent {
+    /// A dial has succeeded.
+    Connected {
+        /// The shard of the `Dial` effect.
+        shard: u8,
+        /// The attempt number of the `Dial` effect.
+        attempt: u64,
+        /// The connection.
+        connection: LinkId,
+    },
+    /// A dial has failed.
+    DialFailed {
+        /// The shard of the `Dial` effect.
+        shard: u8,
+        /// The attempt number of the `Dial` effect.
+        attempt: u64,
+        /// Whether the peer's machine refused the connection, which means that the process is gone.
+        refused: bool,
+    },
+    /// A complete frame has arrived.
+    Frame {
+        /// The connection.
+        connection: LinkId,
+        /// The frame, without its length prefix.
+        frame: Bytes,
+    },
+    /// Bytes have arrived: a part of a frame, or a keepalive other than the first. The host may delay this report until
+    /// just before the next event.
+    Progress {
+        /// The connection.
+        connection: LinkId,
+        /// The time at which the last byte arrived.
+        at: Instant,
+    },
+    /// Bytes of `Write` effects were written to the socket.
+    Written {
+        /// The connection.
+        connection: LinkId,
+        /// The number of bytes since the previous report.
+        bytes: usize,
+    },
+    /// A connection was reset or closed, other than by a `Close` effect.
+    Closed {
+        /// The connection.
+        connection: LinkId,
+    },
+    /// The write of a `Remember` effect is durable.
+    Remembered {
+        /// Token of the effect.
+        token: u64,
+    },
+}
+
+/// A process start of a peer, as stored in the write-ahead log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Remembered {
+    /// The broker.
+    pub broker: BrokerId,
+    /// Its data directory.
+    pub directory: DirectoryId,
+    /// The newest start seen of that directory.
+    pub start: Start,
+}
+
 /// A notification about a session, for local replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum News {
@@ -76,7 +145,7 @@ pub enum News {
         /// The broker.
         broker: BrokerId,
         /// The time at which its last bytes arrived.
-        heard: Instant,
+        last_received: Instant,
     },
     /// Messages from or to the leader were lost, so the replica must fetch again.
     Refetch,
@@ -86,7 +155,7 @@ impl From<News> for ReplicaEvent {
     fn from(news: News) -> Self {
         match news {
             News::Up(peer) => Self::SessionUp(peer),
-            News::Down { broker, heard } => Self::SessionDown { broker, last_frame: heard },
+            News::Down { broker, last_received } => Self::SessionDown { broker, last_frame: last_received },
             News::Refetch => Self::Refetch,
         }
     }

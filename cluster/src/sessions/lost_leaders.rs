@@ -25,8 +25,8 @@ impl LostLeaders {
     }
 
     /// Queues the partitions that the unreachable `broker` led.
-    pub(super) fn begin(&mut self, broker: BrokerId, heard: Instant, led: Vec<TopicPartition>) {
-        self.pending.extend(led.iter().map(|partition| (*partition, (broker, heard))));
+    pub(super) fn begin(&mut self, broker: BrokerId, last_received: Instant, led: Vec<TopicPartition>) {
+        self.pending.extend(led.iter().map(|partition| (*partition, (broker, last_received))));
         self.campaigns.add(led);
     }
 
@@ -73,6 +73,9 @@ impl LostLeaders {
                 by_broker.entry(leader).or_default().push(partition);
             }
         }
-        by_broker.into_iter().map(|((broker, heard), led)| (led, News::Down { broker, heard })).collect()
+        by_broker
+            .into_iter()
+            .map(|((broker, last_received), led)| (led, News::Down { broker, last_received }))
+            .collect()
     }
 }

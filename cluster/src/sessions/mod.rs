@@ -37,23 +37,22 @@
 
 mod campaigns;
 mod codec;
+mod core;
 mod event;
 mod lost_leaders;
 mod peer;
-mod peers;
+mod replicas;
 mod settings;
 #[cfg(test)]
 mod tests;
 
+pub use self::core::Peers;
 pub(crate) use codec::Fields;
 pub use codec::{
     Hello, LENGTH_LEN, MAX_FRAME, MAX_GREETING, MAX_MESSAGES, MAX_STARTS, PROTOCOL, PeerFrame, PeerMessage,
     PeerWireError, Plane, PlaneMessage, Refusal, Start, decode, frame_size, hello_frame, is_keepalive, keepalive_frame,
     refused_frame,
 };
-pub use event::{News, PeersEffect, PeersEvent, replica_event};
-pub use peer::{
-    LinkId, Lost, MAX_SHARDS, Outgoing, Peer, PeerEffect, PeerEvent, PeerStatus, Remembered, UNREPORTED_BYTES, shard_of,
-};
-pub use peers::Peers;
+pub use event::{LinkId, News, PeerEvent, PeersEffect, PeersEvent, Remembered, replica_event};
+pub use peer::{MAX_SHARDS, PeerStatus, UNREPORTED_BYTES, shard_of};
 pub use settings::{LocalBroker, PeerSettings};

@@ -21,7 +21,6 @@ use crate::directory::Directory;
 use crate::sessions::codec::{
     LENGTH_LEN, PeerFrame, Plane, PlaneMessage, Refusal, Start, decode, hello_frame, keepalive_frame,
 };
-use crate::sessions::peer::PeerEvent;
 use crate::sessions::settings::{LocalBroker, PeerSettings, SLICE, SLICES_IN_FLIGHT};
 
 const CLUSTER: &str = "millrace";

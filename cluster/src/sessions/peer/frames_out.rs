@@ -3,14 +3,15 @@
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
-use super::core::Peer;
-use super::{LinkId, PeerEffect};
+use super::output::Output;
+use super::state::Peer;
 use crate::frame::Frame;
 use crate::sessions::codec::Batch;
+use crate::sessions::event::{LinkId, PeersEffect};
 
 impl Peer {
     /// Writes queued messages of the shard, as far as its window and rate limit allow.
-    pub(crate) fn write_queued(&mut self, now: Instant, shard: u8, out: &mut Vec<PeerEffect>) {
+    pub(super) fn write_queued(&mut self, now: Instant, shard: u8, out: &mut Output<'_>) {
         let timeout = self.settings.session_timeout;
         loop {
             if let Some(link) = self.links.get_mut(usize::from(shard)) {
@@ -35,7 +36,7 @@ impl Peer {
     }
 
     /// The time at which the rate limit allows the shard's next frame. `NEVER` if no message waits for the limit.
-    pub(crate) fn quota_ready(&self, shard: u8) -> Instant {
+    pub(super) fn quota_ready(&self, shard: u8) -> Instant {
         let waits = |link: &super::link::Link| !link.queue.is_empty() && link.unwritten < self.settings.window;
         if self.has_rate(shard) && self.links.last().is_some_and(waits) { self.quota.ready() } else { Instant::NEVER }
     }
@@ -46,11 +47,11 @@ impl Peer {
         shard == self.catch_up_shard()
     }
 
-    pub(crate) fn write(&mut self, shard: u8, connection: LinkId, frame: Frame, out: &mut Vec<PeerEffect>) {
+    pub(super) fn write(&mut self, shard: u8, connection: LinkId, frame: Frame, out: &mut Output<'_>) {
         if let Some(link) = self.link(shard) {
             link.unwritten += frame.len();
             link.responses.wrote(frame.len(), link.queue.len());
         }
-        out.push(PeerEffect::Write { connection, frame });
+        out.push(PeersEffect::Write { connection, frame });
     }
 }

@@ -3,22 +3,23 @@
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
-use super::core::{Peer, Remote};
 use super::link::LinkState;
+use super::output::Output;
 use super::shard::{CONTROL, MAX_SHARDS};
-use super::{LinkId, PeerEffect, Remembered};
+use super::state::{Peer, Remote};
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, PROTOCOL, Refusal, hello_frame, refused_frame};
+use crate::sessions::event::{LinkId, PeersEffect, Remembered};
 
 impl Peer {
     /// Sends the hello after a successful dial.
-    pub(crate) fn connected(
+    pub(super) fn connected(
         &mut self,
         now: Instant,
         shard: u8,
         attempt: u64,
         connection: LinkId,
-        out: &mut Vec<PeerEffect>,
+        out: &mut Output<'_>,
     ) {
         let until = now.after(self.settings.handshake_timeout);
         match self.link(shard) {
@@ -26,18 +27,11 @@ impl Peer {
                 link.state = LinkState::Greeting { connection, until };
                 self.send_hello(shard, out);
             }
-            _ => out.push(PeerEffect::Close { connection, why: "the dial was abandoned" }),
+            _ => out.push(PeersEffect::Close { connection, why: "the dial was abandoned" }),
         }
     }
 
-    pub(crate) fn dial_failed(
-        &mut self,
-        now: Instant,
-        shard: u8,
-        attempt: u64,
-        refused: bool,
-        out: &mut Vec<PeerEffect>,
-    ) {
+    pub(super) fn dial_failed(&mut self, now: Instant, shard: u8, attempt: u64, refused: bool, out: &mut Output<'_>) {
         let Some(link) = self.link(shard) else { return };
         if link.attempt != attempt || !matches!(link.state, LinkState::Dialing { .. }) {
             return;
@@ -49,7 +43,7 @@ impl Peer {
     }
 
     /// Handles the hello on a connection that the peer has dialed.
-    pub(crate) fn accepted(&mut self, now: Instant, connection: LinkId, hello: &Hello, out: &mut Vec<PeerEffect>) {
+    pub(crate) fn accepted(&mut self, now: Instant, connection: LinkId, hello: &Hello, out: &mut Output<'_>) {
         let checked = if self.dials() { Err(Refusal::Malformed) } else { self.validate(hello) };
         let remote = match checked.and_then(|()| self.admit(now, hello, out)) {
             Ok(remote) => remote,
@@ -60,7 +54,7 @@ impl Peer {
         }
         let until = now.after(self.settings.handshake_timeout);
         if self.has_later_connection(hello) {
-            out.push(PeerEffect::Close { connection, why: "the shard has a later connection" });
+            out.push(PeersEffect::Close { connection, why: "the shard has a later connection" });
             return;
         }
         self.lose(now, hello.shard, "replaced by a later connection", true, out);
@@ -80,7 +74,7 @@ impl Peer {
     }
 
     /// Handles the peer's hello on a connection that this broker has dialed.
-    pub(crate) fn answered(&mut self, now: Instant, shard: u8, hello: &Hello, out: &mut Vec<PeerEffect>) {
+    pub(super) fn answered(&mut self, now: Instant, shard: u8, hello: &Hello, out: &mut Output<'_>) {
         let shards = self.shards();
         let Some(link) = self.links.get(usize::from(shard)) else { return };
         let LinkState::Greeting { connection, until } = link.state else { return };
@@ -95,7 +89,7 @@ impl Peer {
                 }
             }
             Err(reason) => {
-                out.push(PeerEffect::Write { connection, frame: Frame::from(refused_frame(reason)) });
+                out.push(PeersEffect::Write { connection, frame: Frame::from(refused_frame(reason)) });
                 self.note_refusal(false, reason, out);
                 self.lose(now, shard, "the peer's hello was refused", true, out);
                 self.end_cloned(now, hello, reason, out);
@@ -105,7 +99,7 @@ impl Peer {
     }
 
     /// Handles the peer's refusal of this broker's hello.
-    pub(crate) fn refused(&mut self, now: Instant, shard: u8, reason: Refusal, out: &mut Vec<PeerEffect>) {
+    pub(super) fn refused(&mut self, now: Instant, shard: u8, reason: Refusal, out: &mut Output<'_>) {
         self.note_refusal(true, reason, out);
         self.lose(now, shard, "the hello was refused", true, out);
         self.pause(now, shard);
@@ -132,7 +126,7 @@ impl Peer {
     }
 
     /// Checks the sender's identity against the stored starts. A later start ends the session of an earlier one.
-    fn admit(&mut self, now: Instant, hello: &Hello, out: &mut Vec<PeerEffect>) -> Result<Remote, Refusal> {
+    fn admit(&mut self, now: Instant, hello: &Hello, out: &mut Output<'_>) -> Result<Remote, Refusal> {
         let remote = Remote { directory: hello.directory, start: self.known_starts.verify(hello)? };
         let busy = self.links.iter().any(super::link::Link::is_greeted);
         if let Some(known) = self.remote.filter(|known| *known != remote) {
@@ -152,36 +146,36 @@ impl Peer {
         Ok(remote)
     }
 
-    fn remember(&mut self, remote: Remote, out: &mut Vec<PeerEffect>) {
+    fn remember(&mut self, remote: Remote, out: &mut Output<'_>) {
         if let Some(token) = self.known_starts.note(remote.directory, remote.start) {
             let seen = Remembered { broker: self.broker, directory: remote.directory, start: remote.start };
-            out.push(PeerEffect::Remember { token, seen });
+            out.push(PeersEffect::Remember { token, seen });
         }
     }
 
-    fn refuse(&mut self, now: Instant, connection: LinkId, hello: &Hello, reason: Refusal, out: &mut Vec<PeerEffect>) {
+    fn refuse(&mut self, now: Instant, connection: LinkId, hello: &Hello, reason: Refusal, out: &mut Output<'_>) {
         self.note_refusal(false, reason, out);
-        out.push(PeerEffect::Write { connection, frame: Frame::from(refused_frame(reason)) });
-        out.push(PeerEffect::Close { connection, why: "the hello was refused" });
+        out.push(PeersEffect::Write { connection, frame: Frame::from(refused_frame(reason)) });
+        out.push(PeersEffect::Close { connection, why: "the hello was refused" });
         self.end_cloned(now, hello, reason, out);
     }
 
     /// Ends the session if a second process claims the same start: neither of the two is trusted.
-    fn end_cloned(&mut self, now: Instant, hello: &Hello, reason: Refusal, out: &mut Vec<PeerEffect>) {
+    fn end_cloned(&mut self, now: Instant, hello: &Hello, reason: Refusal, out: &mut Output<'_>) {
         let same = self.remote.is_some_and(|remote| remote.directory == hello.directory);
         if reason == Refusal::Cloned && same {
             self.end_session(now, "the peer's disk was copied", None, out);
         }
     }
 
-    fn note_refusal(&mut self, by_remote: bool, reason: Refusal, out: &mut Vec<PeerEffect>) {
+    fn note_refusal(&mut self, by_remote: bool, reason: Refusal, out: &mut Output<'_>) {
         tracing::debug!(broker = %self.broker, by_remote, ?reason, "hello refused");
         self.counters.refused += 1;
-        out.push(PeerEffect::Refused { by_remote, reason });
+        out.push(PeersEffect::Refused { broker: self.broker, by_remote, reason });
     }
 
     /// Sends the hello of a shard: the first frame of its connection, or the answer.
-    pub(crate) fn send_hello(&mut self, shard: u8, out: &mut Vec<PeerEffect>) {
+    pub(super) fn send_hello(&mut self, shard: u8, out: &mut Output<'_>) {
         let Some(link) = self.links.get(usize::from(shard)) else { return };
         let Some(connection) = link.connection() else { return };
         let hello = Hello {

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId};
 
-use super::Remembered;
 use crate::sessions::codec::{Hello, Refusal, Start};
+use crate::sessions::event::Remembered;
 
 #[derive(Debug, Clone, Copy)]
 struct Known {

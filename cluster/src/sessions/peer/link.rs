@@ -2,9 +2,9 @@
 
 use millrace_types::Instant;
 
-use super::LinkId;
 use super::queue::Queue;
 use super::responses::Responses;
+use crate::sessions::event::LinkId;
 
 /// The state of a shard's connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,20 +1,21 @@
 //! The private part of the sessions core for one peer: connections, handshake, send queues and timeouts.
 
-mod core;
-mod event;
 mod frames_out;
 mod handshake;
 mod known_starts;
 mod link;
+mod output;
 mod pace;
 mod queue;
 mod responses;
 mod session;
 mod shard;
+mod state;
 #[cfg(test)]
 mod tests;
 
-pub use self::core::{Peer, PeerStatus};
-pub use event::{LinkId, Outgoing, PeerEffect, PeerEvent, Remembered};
+pub(super) use output::Output;
 pub use responses::UNREPORTED_BYTES;
-pub use shard::{Lost, MAX_SHARDS, shard_of};
+pub use shard::{MAX_SHARDS, shard_of};
+pub(super) use state::Peer;
+pub use state::PeerStatus;

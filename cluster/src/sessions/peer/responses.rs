@@ -14,7 +14,8 @@ use millrace_types::{DirectoryId, Incarnation, Instant, LeaderEpoch, TopicPartit
 
 use crate::sessions::codec::PeerMessage;
 
-/// The number of bytes that a host may write to a connection before it must report [`super::PeerEvent::Written`].
+/// The number of bytes that a host may write to a connection before it must report
+/// [`crate::sessions::PeerEvent::Written`].
 pub const UNREPORTED_BYTES: usize = 128 << 10;
 
 type Follower = (TopicPartition, DirectoryId);

@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_types::Instant;
+use millrace_types::{BrokerId, Instant};
 
-use super::core::Peer;
 use super::link::{Link, LinkState};
+use super::output::Output;
 use super::responses::Responses;
-use super::shard::CONTROL;
-use super::{LinkId, Lost, PeerEffect};
+use super::shard::{CONTROL, Lost};
+use super::state::Peer;
 use crate::sessions::codec::{PeerFrame, decode};
+use crate::sessions::event::{LinkId, PeersEffect};
 
 impl Peer {
     /// Starts the dials that are due, and continues the handshakes that no longer have to wait.
-    pub(crate) fn proceed(&mut self, now: Instant, out: &mut Vec<PeerEffect>) {
+    pub(super) fn proceed(&mut self, now: Instant, out: &mut Output<'_>) {
         for shard in 0..=self.catch_up_shard() {
             let Some(link) = self.links.get(usize::from(shard)) else { continue };
             match link.state {
@@ -37,48 +38,49 @@ impl Peer {
 
     /// Whether the handshake may continue: the peer's start is durable and, except for control, the session is up.
     fn may_answer(&self, shard: u8) -> bool {
-        let durable = |remote: super::core::Remote| self.known_starts.is_durable(remote.directory, remote.start);
+        let durable = |remote: super::state::Remote| self.known_starts.is_durable(remote.directory, remote.start);
         self.remote.is_some_and(durable) && (shard == CONTROL || self.up)
     }
 
-    fn dial(&mut self, now: Instant, shard: u8, out: &mut Vec<PeerEffect>) {
+    fn dial(&mut self, now: Instant, shard: u8, out: &mut Output<'_>) {
         let until = now.after(self.settings.handshake_timeout);
         let Some(link) = self.link(shard) else { return };
         link.attempt += 1;
         (link.unwritten, link.responses) = (0, Responses::default());
         link.state = LinkState::Dialing { until };
-        out.push(PeerEffect::Dial { shard, attempt: link.attempt });
+        let attempt = link.attempt;
+        out.push(PeersEffect::Dial { broker: self.broker, shard, attempt });
     }
 
     /// Completes the handshake of a shard. For control, this begins the session.
-    fn open(&mut self, now: Instant, shard: u8, connection: LinkId, out: &mut Vec<PeerEffect>) {
+    fn open(&mut self, now: Instant, shard: u8, connection: LinkId, out: &mut Output<'_>) {
         let every = self.settings.keepalive;
         let lost = Lost { shard, shards: self.shards() };
         let Some(link) = self.link(shard) else { return };
         link.state = LinkState::Open { connection };
         (link.last_received, link.failures, link.missing_since) = (now, 0, Instant::NEVER);
         let has_lost = std::mem::take(&mut link.lost);
-        out.push(PeerEffect::Keepalives { connection, every });
+        out.push(PeersEffect::Keepalives { connection, every });
         if shard == CONTROL {
             self.begin_session(now, out);
         }
         // Control needs no loss report: replicas fetch again anyway when a session begins.
         if has_lost && shard != CONTROL {
-            report_loss(lost, out);
+            report_loss(self.broker, lost, out);
         }
         self.write_queued(now, shard, out);
     }
 
     /// Records that the peer has stored this broker's start, which a session proves. Later hellos must contain that
     /// start.
-    fn record_reported_start(&mut self, out: &mut Vec<PeerEffect>) {
+    fn record_reported_start(&mut self, out: &mut Output<'_>) {
         let Some(start) = self.local.starts.last().copied() else { return };
         if self.local.told.insert(self.broker, start) != Some(start) {
-            out.push(PeerEffect::Told(start));
+            out.push(PeersEffect::Told { broker: self.broker, start });
         }
     }
 
-    fn begin_session(&mut self, now: Instant, out: &mut Vec<PeerEffect>) {
+    fn begin_session(&mut self, now: Instant, out: &mut Output<'_>) {
         let Some(remote) = self.remote else { return };
         (self.up, self.last_received) = (true, now);
         self.counters.sessions += 1;
@@ -88,17 +90,17 @@ impl Peer {
                 *again = (*again).min(now);
             }
         }
-        out.push(PeerEffect::SessionUp(self.replica(remote)));
+        out.replicas.session_up(now, self.replica(remote), out.effects);
         self.record_reported_start(out);
     }
 
     /// Resets a shard whose connection has ended or, with `close`, must be closed. An open connection loses its queued
     /// messages. The loss of control ends the session.
-    pub(crate) fn lose(&mut self, now: Instant, shard: u8, why: &'static str, close: bool, out: &mut Vec<PeerEffect>) {
+    pub(super) fn lose(&mut self, now: Instant, shard: u8, why: &'static str, close: bool, out: &mut Output<'_>) {
         let dials = self.dials();
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
         if let Some(connection) = link.connection().filter(|_| close) {
-            out.push(PeerEffect::Close { connection, why });
+            out.push(PeersEffect::Close { connection, why });
         }
         (link.unwritten, link.responses) = (0, Responses::default());
         // In `Confirming` this broker has sent no message yet, but messages of the peer may be in flight.
@@ -119,10 +121,10 @@ impl Peer {
     }
 
     /// Ends the session and closes all connections, except that of shard `keep` if it awaits the peer's hello.
-    pub(crate) fn end_session(&mut self, now: Instant, why: &'static str, keep: Option<u8>, out: &mut Vec<PeerEffect>) {
+    pub(super) fn end_session(&mut self, now: Instant, why: &'static str, keep: Option<u8>, out: &mut Output<'_>) {
         if std::mem::take(&mut self.up) {
             tracing::info!(broker = %self.broker, why, "session ended");
-            out.push(PeerEffect::SessionDown { broker: self.broker, last_received: self.last_received });
+            out.replicas.session_down(now, self.broker, self.last_received, out.effects);
         }
         for shard in 0..=self.catch_up_shard() {
             let greets = |link: &Link| matches!(link.state, LinkState::Greeting { .. });
@@ -141,7 +143,7 @@ impl Peer {
     }
 
     /// Delays the next dial after a refusal, whose cause usually lasts longer than that of a reset.
-    pub(crate) fn pause(&mut self, now: Instant, shard: u8) {
+    pub(super) fn pause(&mut self, now: Instant, shard: u8) {
         let pause = self.jitter.refused(&self.settings);
         if let Some(link) = self.link(shard)
             && let LinkState::Idle { again } = &mut link.state
@@ -154,7 +156,7 @@ impl Peer {
     /// Records that bytes arrived at `at`. Partial frames count, because a large frame on a slow network can outlast
     /// the timeout.
     #[mutation(HearWholeFrames)]
-    pub(crate) fn progress(&mut self, connection: LinkId, at: Instant) {
+    pub(super) fn progress(&mut self, connection: LinkId, at: Instant) {
         let Some(shard) = self.shard_of_connection(connection) else { return };
         if let Some(link) = self.link(shard).filter(|link| link.open().is_some()) {
             link.last_received = link.last_received.max(at);
@@ -163,7 +165,7 @@ impl Peer {
     }
 
     /// Handles a received frame. Frames of a replaced or closed connection are dropped.
-    pub(crate) fn frame(&mut self, now: Instant, connection: LinkId, frame: Bytes, out: &mut Vec<PeerEffect>) {
+    pub(super) fn frame(&mut self, now: Instant, connection: LinkId, frame: Bytes, out: &mut Output<'_>) {
         let Some(shard) = self.shard_of_connection(connection) else { return };
         let frame = match decode(frame) {
             Ok(frame) => frame,
@@ -195,20 +197,20 @@ impl Peer {
     }
 
     /// Delivers the messages of a frame that arrived on an open connection.
-    fn deliver(&mut self, now: Instant, frame: PeerFrame, out: &mut Vec<PeerEffect>) {
+    fn deliver(&mut self, now: Instant, frame: PeerFrame, out: &mut Output<'_>) {
         self.last_received = now;
         let Some(from) = self.remote.map(|remote| self.replica(remote)) else { return };
         match frame {
             PeerFrame::Messages(messages) if messages.is_empty() => {}
-            PeerFrame::Messages(messages) => out.push(PeerEffect::Deliver { from, messages }),
-            PeerFrame::Plane(message) => out.push(PeerEffect::Plane { from, message }),
+            PeerFrame::Messages(messages) => out.push(PeersEffect::Deliver { from, messages }),
+            PeerFrame::Plane(message) => out.push(PeersEffect::Plane { from, message }),
             PeerFrame::Hello(_) | PeerFrame::HelloRefused(_) | PeerFrame::Keepalive { .. } => {}
         }
     }
 
     /// Closes connections that had timed out at `delivered_until`. The host may still hold input that arrived after
     /// that time.
-    pub(crate) fn expire(&mut self, now: Instant, delivered_until: Instant, out: &mut Vec<PeerEffect>) {
+    pub(super) fn expire(&mut self, now: Instant, delivered_until: Instant, out: &mut Output<'_>) {
         let timeout = self.health.timeout(&self.settings);
         for shard in 0..=self.catch_up_shard() {
             let Some(link) = self.links.get(usize::from(shard)) else { continue };
@@ -226,8 +228,8 @@ impl Peer {
 
 /// Makes the affected replicas fetch again, after messages were lost with a shard's previous connection.
 #[mutation(ForgetQueued)]
-fn report_loss(lost: Lost, out: &mut Vec<PeerEffect>) {
-    out.push(PeerEffect::Refetch(lost));
+fn report_loss(broker: BrokerId, lost: Lost, out: &mut Output<'_>) {
+    out.replicas.refetch(broker, |partition| lost.covers(partition), out.effects);
 }
 
 /// Whether an open connection has received nothing for `timeout`, not even a keepalive.

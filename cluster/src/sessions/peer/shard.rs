@@ -22,16 +22,16 @@ pub fn shard_of(partition: TopicPartition, shards: u8) -> u8 {
 
 /// A shard that has lost messages, in either direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Lost {
-    pub shard: u8,
+pub(super) struct Lost {
+    pub(super) shard: u8,
     /// The number of shards besides control and catch-up.
-    pub shards: u8,
+    pub(super) shards: u8,
 }
 
 impl Lost {
     /// Whether the partition may have lost a message. The catch-up shard carries every partition.
     #[must_use]
-    pub fn covers(self, partition: TopicPartition) -> bool {
+    pub(super) fn covers(self, partition: TopicPartition) -> bool {
         self.shard > self.shards || shard_of(partition, self.shards) == self.shard
     }
 }

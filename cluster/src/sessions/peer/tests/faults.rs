@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::network::{Connection, name};
 use super::plan::Profile;
+use super::process::accepted;
 use super::world::{Action, FAULTS_END, World};
-use crate::sessions::peer::PeerEvent;
+use crate::sessions::PeersEvent;
 
 /// More restarts would not fit into the duration of a run.
 const RESTARTS_MAX: u64 = 30;
@@ -108,14 +109,14 @@ impl World {
         self.connections.push(Connection::new(None, process, hello.shard));
         let connection = self.connections.len() - 1;
         self.connections[connection].greeted = true;
-        self.step(process, PeerEvent::Accepted { connection: name(connection, 1), hello });
+        self.step(process, accepted(name(connection, 1), &hello));
     }
 
     fn lag(&mut self, side: usize) {
         let Some(process) = self.living(side).first().copied() else { return };
         self.processes[process].ever_lagged = true;
         let lag = Duration::from_millis(self.dice.roll(300));
-        self.step(process, PeerEvent::Lag(lag));
+        self.step(process, PeersEvent::Lag(lag));
     }
 
     /// A process ends, its disk is copied, and both copies start.

@@ -4,30 +4,32 @@ use bytes::Bytes;
 use millrace_replica::Core;
 use millrace_types::{Instant, Now};
 
+use super::process::{accepted, io_event};
 use super::stories::{accepted_hello, local_core};
 use crate::sessions::codec::{Start, sealed};
-use crate::sessions::peer::PeerEvent;
 use crate::sessions::settings::PeerSettings;
+use crate::sessions::{PeerEvent, PeersEffect, PeersEvent};
 
 /// Builds an event from the fuzzer's input.
-fn event(choice: u8, number: u8, bytes: &[u8]) -> PeerEvent {
+fn event(side: usize, choice: u8, number: u8, bytes: &[u8]) -> PeersEvent {
     let connection = 10 + u64::from(number % 8);
     let mut hello = accepted_hello(number % 4);
-    match choice % 9 {
-        0 => PeerEvent::Timer(Instant::from_micros(1_000_000 + 50_000 * bytes.len() as u64)),
+    let event = match choice % 9 {
+        0 => return PeersEvent::Timer(Instant::from_micros(1_000_000 + 50_000 * bytes.len() as u64)),
         1 => PeerEvent::Closed { connection },
         2 => PeerEvent::Remembered { token: number.into() },
         3 => {
             hello.attempt = bytes.len() as u64;
             hello.starts.extend(bytes.iter().map(|byte| Start { incarnation: u64::from(*byte), nonce: 1 }));
-            PeerEvent::Accepted { connection, hello }
+            return accepted(connection, &hello);
         }
         4 => PeerEvent::Frame { connection, frame: Bytes::copy_from_slice(bytes) },
         5 => PeerEvent::Frame { connection, frame: sealed(1, 3, &[0; 8]) },
         6 => PeerEvent::Written { connection, bytes: bytes.len() },
         7 => PeerEvent::Progress { connection, at: Instant::from_micros(1_000_000 + 50_000 * bytes.len() as u64) },
         _ => PeerEvent::Frame { connection, frame: sealed(1, 1 + number % 4, bytes) },
-    }
+    };
+    io_event(side, event)
 }
 
 #[test]
@@ -37,14 +39,15 @@ fn arbitrary_events_break_nothing() {
             let (mut core, mut out) = (local_core(side, PeerSettings::default()), Vec::new());
             for (at, (choice, number, bytes)) in (0_u64..).zip(events) {
                 let instant = Instant::from_micros(1_000_000 + at * 50_000);
-                core.step(Now { instant, wall: 0 }, event(*choice, *number, bytes), &mut out);
+                core.step(Now { instant, wall: 0 }, event(side, *choice, *number, bytes), &mut out);
                 let connected = out.drain(..).find_map(|effect| match effect {
-                    crate::sessions::peer::PeerEffect::Dial { shard, attempt } => Some((shard, attempt)),
+                    PeersEffect::Dial { shard, attempt, .. } => Some((shard, attempt)),
                     _ => None,
                 });
                 if let Some((shard, attempt)) = connected {
                     let connection = 10 + u64::from(*number % 8);
-                    core.step(Now { instant, wall: 0 }, PeerEvent::Connected { shard, attempt, connection }, &mut out);
+                    let event = io_event(side, PeerEvent::Connected { shard, attempt, connection });
+                    core.step(Now { instant, wall: 0 }, event, &mut out);
                 }
             }
         }

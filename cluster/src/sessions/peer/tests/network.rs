@@ -2,7 +2,7 @@
 
 use millrace_types::Instant;
 
-use crate::sessions::peer::LinkId;
+use crate::sessions::LinkId;
 
 /// A connection between two processes.
 #[derive(Debug)]

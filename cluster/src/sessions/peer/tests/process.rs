@@ -1,15 +1,23 @@
 //! A simulated broker process: its core, its disk, and bookkeeping for the invariants.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use millrace_raft::{Acknowledged, ConfigurationId, FetchBody, FetchRequest, FetchResponse, Message, Position};
+use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::{Image, Local};
+use millrace_raft::{
+    Acknowledged, ConfigurationId, FetchBody, FetchRequest, FetchResponse, Message, Position, ReplicaKey,
+};
+use millrace_replica::Core;
+use millrace_replica::testing::at_ms;
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 use uuid::Uuid;
 
+use crate::directory::Directory;
 use crate::frame::Frame;
-use crate::sessions::codec::{PeerMessage, Start};
-use crate::sessions::peer::{Peer, Remembered, shard_of};
+use crate::sessions::codec::{Hello, LENGTH_LEN, PeerMessage, Start, hello_frame};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
+use crate::sessions::{LinkId, PeerEvent, Peers, PeersEvent, Remembered, shard_of};
 
 pub(crate) const PARTITIONS: usize = 6;
 /// The message classes: control, fetch responses, and catch-up responses. A *slot* is one class of one partition.
@@ -25,6 +33,33 @@ pub(crate) fn broker(side: usize) -> BrokerId {
 
 pub(crate) fn partition(slot: usize) -> TopicPartition {
     TopicPartition::new(TopicId(Uuid::from_u128(0x70)), i32::try_from(slot / CLASSES).expect("small"))
+}
+
+/// A core that hosts all partitions of the test. They have no views, so their notifications are never held back.
+pub(crate) fn new_core(local: &LocalBroker, seen: &[Remembered], settings: &PeerSettings, seed: u64) -> Peers {
+    let image = Image::new(Local { broker: Some(local.broker), config: BrokerConfig::default() });
+    let mut core = Peers::new(local, [0, 1].map(broker), seen, settings, Arc::new(Directory::new(image)), seed);
+    for slot in (0..SLOTS).step_by(CLASSES) {
+        core.step(at_ms(0), PeersEvent::Hosted(partition(slot)), &mut Vec::new());
+    }
+    core
+}
+
+/// The event for an accepted connection that begins with `hello`.
+pub(crate) fn accepted(connection: LinkId, hello: &Hello) -> PeersEvent {
+    PeersEvent::Accepted { connection, frame: hello_frame(hello).slice(LENGTH_LEN..) }
+}
+
+/// The event that reports an I/O result to the core of `side`.
+pub(crate) fn io_event(side: usize, event: PeerEvent) -> PeersEvent {
+    PeersEvent::Peer { broker: broker(1 - side), event }
+}
+
+/// The event by which `side` sends a message to the other side.
+pub(crate) fn send_event(side: usize, message: PeerMessage, catch_up: bool) -> PeersEvent {
+    let PeerMessage { partition, to, message, records } = message;
+    let to = ReplicaKey { broker: broker(1 - side), directory: to };
+    PeersEvent::Send { partition, to, message, records: records.to_bytes(), catch_up }
 }
 
 /// The shard that a slot's messages use.
@@ -56,7 +91,7 @@ pub(crate) struct Disk {
 pub(crate) struct Process {
     pub(crate) side: usize,
     pub(crate) disk: usize,
-    pub(crate) core: Peer,
+    pub(crate) core: Peers,
     pub(crate) alive: bool,
     /// All starts of its disk up to its own.
     pub(crate) history: Vec<Start>,
@@ -65,6 +100,8 @@ pub(crate) struct Process {
     /// The number of the latest timer. Earlier timers are ignored.
     pub(crate) timer: u64,
     pub(crate) up: bool,
+    /// The shard that opened last. A request to fetch again reports the losses of this shard.
+    pub(crate) opened: u8,
     pub(crate) ever_lagged: bool,
     /// The start time of the process, in microseconds.
     pub(crate) born: u64,
@@ -102,7 +139,7 @@ impl Process {
             directory: *directory,
             start: *start,
         });
-        let core = Peer::new(local, other, seen, settings.clone(), nonce);
+        let core = new_core(&local, &seen.collect::<Vec<_>>(), &settings, nonce);
         Self {
             side,
             disk,
@@ -113,6 +150,7 @@ impl Process {
             settings,
             timer: 0,
             up: false,
+            opened: 0,
             ever_lagged: false,
             born: 0,
             wal_write: 0,

@@ -8,14 +8,14 @@ use millrace_raft::Message;
 use millrace_replica::Core;
 use millrace_types::{DirectoryId, Instant, Now};
 
-use super::process::{CLASSES, PARTITIONS, broker, message};
+use super::process::{CLASSES, PARTITIONS, accepted, broker, io_event, message, new_core, send_event};
 use crate::frame::Frame;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::sessions::codec::{
     Hello, LENGTH_LEN, PROTOCOL, PeerFrame, Refusal, Start, decode, hello_frame, keepalive_frame,
 };
-use crate::sessions::peer::{LinkId, Outgoing, Peer, PeerEffect, PeerEvent, shard_of};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
+use crate::sessions::{LinkId, News, PeerEvent, Peers, PeersEffect, PeersEvent, shard_of};
 
 const KEY: u128 = 0xd0;
 
@@ -48,8 +48,8 @@ fn hello(side: usize, shard: u8) -> Hello {
 }
 
 /// A core of `side` that has done nothing yet.
-pub(super) fn local_core(side: usize, settings: PeerSettings) -> Peer {
-    Peer::new(local(side), broker(1 - side), [], settings, 9)
+pub(super) fn local_core(side: usize, settings: PeerSettings) -> Peers {
+    new_core(&local(side), &[], &settings, 9)
 }
 
 /// A valid hello for the accepting side.
@@ -59,16 +59,21 @@ pub(super) fn accepted_hello(shard: u8) -> Hello {
 
 /// A core and the time.
 struct Story {
-    core: Peer,
+    core: Peers,
+    side: usize,
     now: u64,
 }
 
 impl Story {
     fn new(side: usize, settings: PeerSettings) -> Self {
-        Self { core: local_core(side, settings), now: 1_000_000 }
+        Self { core: local_core(side, settings), side, now: 1_000_000 }
     }
 
-    fn step(&mut self, event: PeerEvent) -> Vec<PeerEffect> {
+    fn io(&mut self, event: PeerEvent) -> Vec<PeersEffect> {
+        self.step(io_event(self.side, event))
+    }
+
+    fn step(&mut self, event: PeersEvent) -> Vec<PeersEffect> {
         let mut out = Vec::new();
         let instant = Instant::from_micros(self.now);
         self.core.step(Now { instant, wall: 0 }, event, &mut out);
@@ -79,92 +84,92 @@ impl Story {
     fn accepted(settings: PeerSettings) -> Self {
         let mut story = Self::new(1, settings);
         for (shard, connection) in (0_u8..).zip(10..14) {
-            story.step(PeerEvent::Accepted { connection, hello: hello(0, shard) });
-            story.step(PeerEvent::Remembered { token: 1 });
+            story.step(accepted(connection, &hello(0, shard)));
+            story.io(PeerEvent::Remembered { token: 1 });
             story.keepalive(connection);
         }
-        assert_eq!(story.core.status().open, 4);
+        assert_eq!(story.core.peer().status().open, 4);
         story
     }
 
-    fn keepalive(&mut self, connection: LinkId) -> Vec<PeerEffect> {
-        self.step(PeerEvent::Frame { connection, frame: keepalive_frame(0).slice(LENGTH_LEN..) })
+    fn keepalive(&mut self, connection: LinkId) -> Vec<PeersEffect> {
+        self.io(PeerEvent::Frame { connection, frame: keepalive_frame(0).slice(LENGTH_LEN..) })
     }
 
     /// Reports received bytes without a complete frame.
-    fn progress(&mut self, connection: LinkId) -> Vec<PeerEffect> {
-        self.step(PeerEvent::Progress { connection, at: Instant::from_micros(self.now) })
+    fn progress(&mut self, connection: LinkId) -> Vec<PeersEffect> {
+        self.io(PeerEvent::Progress { connection, at: Instant::from_micros(self.now) })
     }
 
     /// Fires the timer, with all earlier input delivered.
-    fn timer(&mut self) -> Vec<PeerEffect> {
-        self.step(PeerEvent::Timer(Instant::from_micros(self.now)))
+    fn timer(&mut self) -> Vec<PeersEffect> {
+        self.step(PeersEvent::Timer(Instant::from_micros(self.now)))
     }
 
-    fn send(&mut self, slot: usize, serial: i64, records: usize) -> Vec<PeerEffect> {
+    fn send(&mut self, slot: usize, serial: i64, records: usize) -> Vec<PeersEffect> {
         let records = Frame::from(Bytes::from(vec![0; records]));
-        self.step(PeerEvent::Send(vec![Outgoing { message: message(slot, 0, serial, records), catch_up: false }]))
+        self.step(send_event(self.side, message(slot, 0, serial, records), false))
     }
 }
 
-fn frames(effects: &[PeerEffect]) -> Vec<(LinkId, PeerFrame)> {
+fn frames(effects: &[PeersEffect]) -> Vec<(LinkId, PeerFrame)> {
     let written = effects.iter().filter_map(|effect| match effect {
-        PeerEffect::Write { connection, frame } => Some((*connection, frame.to_bytes().slice(LENGTH_LEN..))),
+        PeersEffect::Write { connection, frame } => Some((*connection, frame.to_bytes().slice(LENGTH_LEN..))),
         _ => None,
     });
     written.map(|(connection, frame)| (connection, decode(frame).expect("a frame"))).collect()
 }
 
-fn names(effects: &[PeerEffect]) -> Vec<&'static str> {
-    let name = |effect: &PeerEffect| match effect {
-        PeerEffect::Dial { .. } => "dial",
-        PeerEffect::Write { .. } => "write",
-        PeerEffect::Keepalives { .. } => "keepalives",
-        PeerEffect::Close { .. } => "close",
-        PeerEffect::Remember { .. } => "remember",
-        PeerEffect::SessionUp(_) => "up",
-        PeerEffect::SessionDown { .. } => "down",
-        PeerEffect::Deliver { .. } => "deliver",
-        PeerEffect::Refetch(_) => "refetch",
-        PeerEffect::Refused { .. } => "refused",
-        PeerEffect::Timer(_) => "timer",
-        PeerEffect::Plane { .. } => "plane",
-        PeerEffect::Told(_) => "reported",
+fn names(effects: &[PeersEffect]) -> Vec<&'static str> {
+    let name = |effect: &PeersEffect| match effect {
+        PeersEffect::Dial { .. } => "dial",
+        PeersEffect::Write { .. } => "write",
+        PeersEffect::Keepalives { .. } => "keepalives",
+        PeersEffect::Close { .. } => "close",
+        PeersEffect::Remember { .. } => "remember",
+        PeersEffect::Heard(_) => "up",
+        PeersEffect::Silent(_) => "down",
+        PeersEffect::Deliver { .. } => "deliver",
+        PeersEffect::Tell { news: News::Refetch, .. } => "refetch",
+        PeersEffect::Tell { .. } => "notify",
+        PeersEffect::Refused { .. } => "refused",
+        PeersEffect::Timer(_) => "timer",
+        PeersEffect::Plane { .. } => "plane",
+        PeersEffect::Told { .. } => "reported",
     };
-    effects.iter().map(name).filter(|name| *name != "timer").collect()
+    effects.iter().map(name).filter(|name| !["timer", "notify"].contains(name)).collect()
 }
 
 #[test]
 fn the_dialer_begins_the_session_once_the_start_of_the_peer_is_durable() {
     let mut story = Story::new(0, PeerSettings::default());
-    assert_eq!(names(&story.step(PeerEvent::Start)), ["dial"]);
-    let effects = story.step(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
+    assert_eq!(names(&story.step(PeersEvent::Start)), ["dial"]);
+    let effects = story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
     assert!(matches!(frames(&effects)[..], [(7, PeerFrame::Hello(_))]));
     let frame = hello_frame(&hello(1, 0)).slice(LENGTH_LEN..);
-    assert_eq!(names(&story.step(PeerEvent::Frame { connection: 7, frame })), ["remember"]);
-    let effects = story.step(PeerEvent::Remembered { token: 1 });
+    assert_eq!(names(&story.io(PeerEvent::Frame { connection: 7, frame })), ["remember"]);
+    let effects = story.io(PeerEvent::Remembered { token: 1 });
     assert_eq!(names(&effects), ["keepalives", "up", "reported", "dial", "dial", "dial"]);
 }
 
 #[test]
 fn the_accepting_broker_begins_the_session_at_the_first_frame_after_the_hello() {
     let mut story = Story::new(1, PeerSettings::default());
-    let effects = story.step(PeerEvent::Accepted { connection: 7, hello: hello(0, 0) });
+    let effects = story.step(accepted(7, &hello(0, 0)));
     assert_eq!(names(&effects), ["remember"]);
-    assert_eq!(names(&story.step(PeerEvent::Remembered { token: 1 })), ["write"]);
-    assert_eq!(story.core.status().session, None);
+    assert_eq!(names(&story.io(PeerEvent::Remembered { token: 1 })), ["write"]);
+    assert_eq!(story.core.peer().status().session, None);
     assert_eq!(names(&story.keepalive(7)), ["keepalives", "up", "reported"]);
-    let held = story.step(PeerEvent::Accepted { connection: 8, hello: hello(0, 1) });
+    let held = story.step(accepted(8, &hello(0, 1)));
     assert_eq!(names(&held), ["write"], "a stored start is not written again");
 }
 
 #[test]
 fn hellos_that_are_not_meant_for_this_broker_are_refused_with_the_reason() {
     type Change = fn(&mut Hello);
-    let cases: [(Change, Refusal); 8] = [
+    let cases: [(Change, Refusal); 7] = [
         (|hello| hello.cluster_id = "other".to_owned(), Refusal::Cluster),
         (|hello| hello.to = broker(0), Refusal::Broker),
-        (|hello| hello.broker = broker(1), Refusal::Broker),
         (|hello| hello.protocol = PROTOCOL - 1, Refusal::Protocol),
         (|hello| hello.generation = 2, Refusal::Generation),
         (|hello| hello.starts.clear(), Refusal::Malformed),
@@ -175,10 +180,21 @@ fn hellos_that_are_not_meant_for_this_broker_are_refused_with_the_reason() {
         let mut story = Story::new(1, PeerSettings::default());
         let mut hello = hello(0, 0);
         change(&mut hello);
-        let effects = story.step(PeerEvent::Accepted { connection: 7, hello });
+        let effects = story.step(accepted(7, &hello));
         assert_eq!(names(&effects), ["refused", "write", "close"]);
         assert!(matches!(frames(&effects)[..], [(7, PeerFrame::HelloRefused(reason))] if reason == expected));
     }
+}
+
+#[test]
+fn the_dialer_refuses_a_hello_from_another_broker_than_it_dialed() {
+    let mut story = Story::new(0, PeerSettings::default());
+    story.step(PeersEvent::Start);
+    story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
+    let frame = hello_frame(&Hello { broker: broker(2), ..hello(1, 0) }).slice(LENGTH_LEN..);
+    let effects = story.io(PeerEvent::Frame { connection: 7, frame });
+    assert_eq!(names(&effects), ["write", "refused", "close"]);
+    assert!(matches!(frames(&effects)[..], [(7, PeerFrame::HelloRefused(Refusal::Broker))]));
 }
 
 #[test]
@@ -187,7 +203,7 @@ fn a_thousand_votes_leave_in_few_frames() {
     for serial in 1..=1_000 {
         story.send(usize::try_from(serial).expect("small") % PARTITIONS * CLASSES, serial, 0);
     }
-    let sent = frames(&story.step(PeerEvent::TurnEnded));
+    let sent = frames(&story.step(PeersEvent::TurnEnded));
     assert_eq!(sent.len(), 1, "control carries them");
     let count = |frame: &PeerFrame| if let PeerFrame::Messages(batch) = frame { batch.len() } else { 0 };
     assert_eq!(sent.iter().map(|(_, frame)| count(frame)).sum::<usize>(), 1_000);
@@ -198,14 +214,14 @@ fn a_vote_does_not_wait_for_fetch_responses() {
     let mut story = Story::accepted(PeerSettings { window: 100_000, frame_bytes: 50_000, ..PeerSettings::default() });
     (1..=40).for_each(|serial| drop(story.send(1, serial, 40_000)));
     let connection = 10 + LinkId::from(shard_of(super::process::partition(0), 2));
-    let begun = frames(&story.step(PeerEvent::TurnEnded));
+    let begun = frames(&story.step(PeersEvent::TurnEnded));
     assert_eq!(begun.len(), 3, "no more than the window and a frame");
     assert!(begun.iter().all(|(by, _)| *by == connection && connection != 10));
     story.send(0, 1, 0);
-    let vote = frames(&story.step(PeerEvent::TurnEnded));
+    let vote = frames(&story.step(PeersEvent::TurnEnded));
     assert!(matches!(&vote[..], [(10, PeerFrame::Messages(batch))] if batch.len() == 1), "by control, at once");
-    let next = frames(&story.step(PeerEvent::Written { connection, bytes: 45_000 }));
-    assert_eq!(story.core.status().queued_messages, 40 - 3 - next.len());
+    let next = frames(&story.io(PeerEvent::Written { connection, bytes: 45_000 }));
+    assert_eq!(story.core.peer().status().queued_messages, 40 - 3 - next.len());
 }
 
 /// For two seconds, one connection receives parts of a large frame, while the others receive keepalives.
@@ -217,7 +233,7 @@ fn a_long_frame_arrives_slowly() {
         story.progress(11);
         story.timer();
     }
-    assert_eq!((story.core.status().open, story.core.status().resets), (4, 0));
+    assert_eq!((story.core.peer().status().open, story.core.peer().status().resets), (4, 0));
 }
 
 #[test]
@@ -235,16 +251,16 @@ fn a_response_is_in_flight() {
         let mut message = message(1, 0, 1, records);
         let Message::FetchResponse(response) = &mut message.message else { panic!("an answer") };
         response.position.offset = offset;
-        story.step(PeerEvent::Send(vec![Outgoing { message, catch_up: false }]));
-        frames(&story.step(PeerEvent::TurnEnded)).len()
+        story.step(send_event(story.side, message, false));
+        frames(&story.step(PeersEvent::TurnEnded)).len()
     };
     assert_eq!(answer(&mut story, 7, 3_000_000), 1);
     for _ in 0..40 {
         story.now += 400_000;
         [10, 11, 12, 13].into_iter().for_each(|connection| drop(story.keepalive(connection)));
-        assert_eq!(answer(&mut story, 7, 3_000_000) + story.core.status().queued_messages, 0, "still in flight");
+        assert_eq!(answer(&mut story, 7, 3_000_000) + story.core.peer().status().queued_messages, 0, "still in flight");
     }
-    story.step(PeerEvent::Written { connection, bytes: 2_900_000 });
+    story.io(PeerEvent::Written { connection, bytes: 2_900_000 });
     assert_eq!(answer(&mut story, 7, 10), 0, "the response was just written");
     assert_eq!(answer(&mut story, 8, 10), 1, "a different fetch");
     story.now += 100_000;
@@ -268,12 +284,12 @@ fn a_lost_response_is_sent_again() {
     let mut story = Story::accepted(PeerSettings::default());
     let shard = shard_of(super::process::partition(0), 2);
     story.send(1, 1, 3_000_000);
-    assert_eq!(frames(&story.step(PeerEvent::TurnEnded)).len(), 1);
-    story.step(PeerEvent::Closed { connection: 10 + LinkId::from(shard) });
-    story.step(PeerEvent::Accepted { connection: 20, hello: Hello { attempt: 2, ..hello(0, shard) } });
+    assert_eq!(frames(&story.step(PeersEvent::TurnEnded)).len(), 1);
+    story.io(PeerEvent::Closed { connection: 10 + LinkId::from(shard) });
+    story.step(accepted(20, &Hello { attempt: 2, ..hello(0, shard) }));
     assert_eq!(names(&story.keepalive(20)), ["keepalives", "refetch"]);
     story.send(1, 1, 3_000_000);
-    assert_eq!(frames(&story.step(PeerEvent::TurnEnded)).len(), 1);
+    assert_eq!(frames(&story.step(PeersEvent::TurnEnded)).len(), 1);
 }
 
 /// The host reports received bytes late: with the next event, or when the timer fires.
@@ -286,7 +302,7 @@ fn the_timeout_counts_from_the_arrival_of_bytes_and_not_from_their_report() {
         last = story.now + timeout / 2;
         story.now += timeout;
         for connection in 10..14 {
-            story.step(PeerEvent::Progress { connection, at: Instant::from_micros(last) });
+            story.io(PeerEvent::Progress { connection, at: Instant::from_micros(last) });
         }
         assert!(!names(&story.timer()).contains(&"down"));
         story.now = last;
@@ -294,7 +310,7 @@ fn the_timeout_counts_from_the_arrival_of_bytes_and_not_from_their_report() {
     story.now = last + timeout;
     let ended = story.timer();
     let last_received = ended.iter().find_map(|effect| match effect {
-        PeerEffect::SessionDown { last_received, .. } => Some(last_received.as_micros()),
+        PeersEffect::Tell { news: News::Down { last_received, .. }, .. } => Some(last_received.as_micros()),
         _ => None,
     });
     assert_eq!(last_received, Some(last));
@@ -305,7 +321,7 @@ fn a_timer_that_is_handled_late_does_not_end_the_session() {
     let mut story = Story::accepted(PeerSettings::default());
     let fired = Instant::from_micros(story.now + 100_000);
     story.now += 10_000_000;
-    assert!(!names(&story.step(PeerEvent::Timer(fired))).contains(&"down"), "the actor is busy, and keepalives wait");
+    assert!(!names(&story.step(PeersEvent::Timer(fired))).contains(&"down"), "the actor is busy, and keepalives wait");
     assert!(names(&story.timer()).contains(&"down"));
 }
 
@@ -317,7 +333,7 @@ fn traffic_on_other_shards_does_not_keep_control_alive() {
         [11, 12, 13].into_iter().for_each(|connection| drop(story.progress(connection)));
         story.timer();
     }
-    assert_eq!(story.core.status().session, None, "control received nothing");
+    assert_eq!(story.core.peer().status().session, None, "control received nothing");
 }
 
 #[test]
@@ -326,20 +342,19 @@ fn a_full_queue_ends_the_connection_and_both_sides_ask_again() {
     let slot = (0..PARTITIONS).find(|slot| shard_of(super::process::partition(slot * CLASSES), 2) == 1).expect("one");
     (1..=3).for_each(|serial| assert!(names(&story.send(slot * CLASSES + 1, serial, 0)).is_empty()));
     assert_eq!(names(&story.send(slot * CLASSES + 1, 4, 0)), ["close"], "the other end sees it");
-    assert_eq!((story.core.status().queued_messages, story.core.status().dropped), (0, 4));
-    assert!(story.core.status().session.is_some(), "the session goes on");
+    assert_eq!((story.core.peer().status().queued_messages, story.core.peer().status().dropped), (0, 4));
+    assert!(story.core.peer().status().session.is_some(), "the session goes on");
     let mut again = hello(0, 1);
     again.attempt = 2;
-    story.step(PeerEvent::Accepted { connection: 20, hello: again });
+    story.step(accepted(20, &again));
     assert_eq!(names(&story.keepalive(20)), ["keepalives", "refetch"]);
 }
 
 /// All partitions send a message as soon as a session begins.
 fn a_hundred_thousand_partitions_send_at_once() {
     let mut story = Story::accepted(PeerSettings::default());
-    let fetch = |serial| Outgoing { message: message(0, 0, serial, Frame::new()), catch_up: false };
-    assert!(names(&story.step(PeerEvent::Send((0..100_000).map(fetch).collect()))).is_empty());
-    assert_eq!(story.core.status().queued_messages, 100_000);
+    (0..100_000).for_each(|serial| assert!(names(&story.send(0, serial, 0)).is_empty()));
+    assert_eq!(story.core.peer().status().queued_messages, 100_000);
 }
 
 #[test]
@@ -356,8 +371,8 @@ fn silence_ends_the_session() {
     let timeout_ms = |lag: u64| {
         let mut story = Story::accepted(PeerSettings::default());
         let start = story.now;
-        story.step(PeerEvent::Lag(Duration::from_millis(lag)));
-        while story.core.status().session.is_some() {
+        story.step(PeersEvent::Lag(Duration::from_millis(lag)));
+        while story.core.peer().status().session.is_some() {
             story.now += 10_000;
             story.timer();
         }
@@ -380,12 +395,12 @@ fn silence_ends_the_session_and_lag_of_our_own_delays_that() {
 #[test]
 fn a_refused_dial_of_any_shard_ends_the_session() {
     let mut story = Story::new(0, PeerSettings::default());
-    story.step(PeerEvent::Start);
-    story.step(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
+    story.step(PeersEvent::Start);
+    story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
     let frame = hello_frame(&hello(1, 0)).slice(LENGTH_LEN..);
-    story.step(PeerEvent::Frame { connection: 7, frame });
-    story.step(PeerEvent::Remembered { token: 1 });
-    let effects = story.step(PeerEvent::DialFailed { shard: 1, attempt: 1, refused: true });
+    story.io(PeerEvent::Frame { connection: 7, frame });
+    story.io(PeerEvent::Remembered { token: 1 });
+    let effects = story.io(PeerEvent::DialFailed { shard: 1, attempt: 1, refused: true });
     assert_eq!(names(&effects), ["close", "down"]);
 }
 
@@ -394,10 +409,10 @@ fn a_later_start_ends_the_session_of_the_earlier_one() {
     let mut story = Story::accepted(PeerSettings::default());
     let mut restarted = hello(0, 0);
     restarted.starts.push(Start { incarnation: 5, nonce: 50 });
-    let effects = story.step(PeerEvent::Accepted { connection: 30, hello: restarted });
+    let effects = story.step(accepted(30, &restarted));
     assert_eq!(names(&effects), ["down", "close", "close", "close", "close", "remember"]);
     assert!(story.keepalive(10).is_empty(), "frames of the earlier start are dropped");
-    let stale = story.step(PeerEvent::Accepted { connection: 31, hello: hello(0, 0) });
+    let stale = story.step(accepted(31, &hello(0, 0)));
     assert!(matches!(frames(&stale)[..], [(31, PeerFrame::HelloRefused(Refusal::Stale { known: 5 }))]));
 }
 
@@ -407,10 +422,10 @@ fn starts_in_hello(kept: std::ops::Range<u64>, reported: Option<u64>) -> Vec<u64
     let start = |incarnation| Start { incarnation, nonce: incarnation * 10 };
     let reported = reported.map(|reported| (broker(1), start(reported))).into_iter().collect();
     let local = LocalBroker { starts: kept.map(start).collect(), told: reported, ..local(0) };
-    let core = Peer::new(local, broker(1), [], PeerSettings::default(), 7);
-    let mut story = Story { core, now: 1_000_000 };
-    story.step(PeerEvent::Start);
-    let effects = story.step(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
+    let core = new_core(&local, &[], &PeerSettings::default(), 7);
+    let mut story = Story { core, side: 0, now: 1_000_000 };
+    story.step(PeersEvent::Start);
+    let effects = story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
     let [(7, PeerFrame::Hello(hello))] = &frames(&effects)[..] else { panic!("{effects:?}") };
     assert!(hello.is_well_formed() && hello.starts.iter().all(|start| start.nonce == start.incarnation * 10));
     hello.starts.iter().map(|start| start.incarnation).collect()
@@ -426,9 +441,9 @@ fn a_hello_contains_the_reported_start_however_old_it_is() {
 #[test]
 fn a_reported_start_is_written_only_once() {
     let mut story = Story::accepted(PeerSettings::default());
-    story.step(PeerEvent::Closed { connection: 10 });
+    story.io(PeerEvent::Closed { connection: 10 });
     let again = Hello { attempt: 2, ..hello(0, 0) };
-    story.step(PeerEvent::Accepted { connection: 20, hello: again });
+    story.step(accepted(20, &again));
     let effects = story.keepalive(20);
     assert!(names(&effects).contains(&"up") && !names(&effects).contains(&"reported"), "{effects:?}");
 }
@@ -436,7 +451,7 @@ fn a_reported_start_is_written_only_once() {
 #[test]
 fn a_malformed_frame_closes_its_connection() {
     let mut story = Story::accepted(PeerSettings::default());
-    let effects = story.step(PeerEvent::Frame { connection: 11, frame: Bytes::from_static(b"garbage") });
+    let effects = story.io(PeerEvent::Frame { connection: 11, frame: Bytes::from_static(b"garbage") });
     assert_eq!(names(&effects), ["close"]);
-    assert_eq!(story.core.status().open, 3);
+    assert_eq!(story.core.peer().status().open, 3);
 }

@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use millrace_replica::Core;
 use millrace_replica::testing::Dice;
-use millrace_types::{DirectoryId, Instant, Now};
+use millrace_types::{DirectoryId, Instant, Now, TopicPartition};
 
 use super::invariant;
 use super::network::{Connection, name, of_name};
 use super::plan::{Plan, Profile};
-use super::process::{CATCH_UP, CLASSES, CONTROL, Disk, Process, SLOTS, message, shard};
+use super::process::{
+    CATCH_UP, CLASSES, CONTROL, Disk, Process, SLOTS, accepted, io_event, message, partition, send_event, shard,
+};
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, LENGTH_LEN, PeerFrame, decode, keepalive_frame};
-use crate::sessions::peer::{LinkId, Outgoing, PeerEffect, PeerEvent, Remembered};
+use crate::sessions::{LinkId, News, PeerEvent, PeersEffect, PeersEvent, Remembered};
 
 /// When faults end.
 pub(crate) const FAULTS_END: u64 = 1_800_000;
@@ -113,7 +115,7 @@ impl World {
         process.born = self.now;
         self.processes.push(process);
         let process = self.processes.len() - 1;
-        self.step(process, PeerEvent::Start);
+        self.step(process, PeersEvent::Start);
         self.after(TURN, Action::Turn { process });
         process
     }
@@ -171,16 +173,16 @@ impl World {
                 }
             }
             Action::Timer { process, number } if self.processes[process].timer == number => {
-                self.step(process, PeerEvent::Timer(Instant::from_micros(self.now)));
+                self.step(process, PeersEvent::Timer(Instant::from_micros(self.now)));
             }
             Action::Timer { .. } => {}
             Action::Written { process, link, bytes } => {
-                self.step(process, PeerEvent::Written { connection: link, bytes })
+                self.io(process, PeerEvent::Written { connection: link, bytes })
             }
             Action::Store { process, token, seen } if self.processes[process].alive => {
                 let disk = self.processes[process].disk;
                 self.disks[disk].remembered.insert(seen.directory, seen.start);
-                self.step(process, PeerEvent::Remembered { token });
+                self.io(process, PeerEvent::Remembered { token });
             }
             Action::Store { .. } => {}
             Action::Turn { process } => self.turn(process),
@@ -191,7 +193,7 @@ impl World {
             Action::Probe => {
                 for process in 0..self.processes.len() {
                     (0..SLOTS).for_each(|slot| self.send(process, slot));
-                    self.step(process, PeerEvent::TurnEnded);
+                    self.step(process, PeersEvent::TurnEnded);
                 }
             }
             Action::Check => {
@@ -210,11 +212,11 @@ impl World {
         let Some(drawn) =
             self.dice.roll(living.len().max(1) as u64).try_into().ok().and_then(|at: usize| living.get(at))
         else {
-            return self.step(process, PeerEvent::DialFailed { shard, attempt, refused: true });
+            return self.io(process, PeerEvent::DialFailed { shard, attempt, refused: true });
         };
         self.connections.push(Connection::new(Some(process), *drawn, shard));
         let connection = name(self.connections.len() - 1, 0);
-        self.step(process, PeerEvent::Connected { shard, attempt, connection });
+        self.io(process, PeerEvent::Connected { shard, attempt, connection });
     }
 
     /// Sends a frame from an end of a connection to the other.
@@ -244,18 +246,18 @@ impl World {
         *frames = (frames.0 + 1, Instant::from_micros(self.now));
         let link = name(connection, end);
         if !greets {
-            return self.step(process, PeerEvent::Frame { connection: link, frame });
+            return self.io(process, PeerEvent::Frame { connection: link, frame });
         }
         let Ok(PeerFrame::Hello(hello)) = decode(frame) else { panic!("the first frame is a hello") };
         self.hellos[self.processes[process].side] = Some(hello.clone());
-        self.step(process, PeerEvent::Accepted { connection: link, hello });
+        self.step(process, accepted(link, &hello));
     }
 
     /// Reports to the process at `end` that the connection is closed.
     pub(crate) fn reset(&mut self, connection: usize, end: usize) {
         let Some(process) = self.connections[connection].ends[end] else { return };
         if !std::mem::replace(&mut self.connections[connection].closed[end], true) {
-            self.step(process, PeerEvent::Closed { connection: name(connection, end) });
+            self.io(process, PeerEvent::Closed { connection: name(connection, end) });
         }
     }
 
@@ -269,7 +271,7 @@ impl World {
                 let slot = usize::try_from(self.dice.roll(SLOTS as u64)).expect("small");
                 self.send(process, slot);
             }
-            self.step(process, PeerEvent::TurnEnded);
+            self.step(process, PeersEvent::TurnEnded);
             self.after(TURN, Action::Turn { process });
         }
     }
@@ -285,11 +287,15 @@ impl World {
         let (serial, class) = (source.sent[slot], slot % CLASSES);
         let records = if class == CONTROL { Frame::new() } else { Frame::from(Bytes::from(vec![1; length])) };
         let message = message(slot, process, serial, records);
-        self.step(process, PeerEvent::Send(vec![Outgoing { message, catch_up: class == CATCH_UP }]));
+        self.step(process, send_event(self.processes[process].side, message, class == CATCH_UP));
+    }
+
+    fn io(&mut self, process: usize, event: PeerEvent) {
+        self.step(process, io_event(self.processes[process].side, event));
     }
 
     /// Delivers an event to a process, and carries out the effects.
-    pub(crate) fn step(&mut self, process: usize, event: PeerEvent) {
+    pub(crate) fn step(&mut self, process: usize, event: PeersEvent) {
         if !self.processes[process].alive || self.violation.is_some() {
             return;
         }
@@ -304,23 +310,31 @@ impl World {
         invariant::after_step(self, process);
     }
 
-    fn carry_out(&mut self, process: usize, effect: PeerEffect) {
+    fn refetch(&mut self, process: usize, partitions: &[TopicPartition]) {
+        *self.seen.entry("refetch").or_default() += 1;
+        let process = &mut self.processes[process];
+        let (opened, shards) = (process.opened, process.core.peer().shards());
+        process.notify(|slot| shard(slot, shards) == opened && partitions.contains(&partition(slot)));
+    }
+
+    fn carry_out(&mut self, process: usize, effect: PeersEffect) {
         match effect {
-            PeerEffect::Dial { shard, attempt } => {
+            PeersEffect::Dial { shard, attempt, .. } => {
                 let delay = 1 + self.dice.roll(self.plan.delay);
                 self.after(delay, Action::Dial { process, shard, attempt });
             }
-            PeerEffect::Write { connection: link, frame } => {
+            PeersEffect::Write { connection: link, frame } => {
                 let (connection, end) = of_name(link);
                 let (delay, bytes) = (self.dice.roll(2_000), frame.len());
                 self.after(delay, Action::Written { process, link, bytes });
                 self.transmit(connection, end, frame.to_bytes());
             }
-            PeerEffect::Keepalives { connection: link, every } => {
+            PeersEffect::Keepalives { connection: link, every } => {
                 let ((connection, end), every) = (of_name(link), u64::try_from(every.as_micros()).expect("small"));
+                self.processes[process].opened = self.connections[connection].shard;
                 self.after(0, Action::Keepalive { connection, end, every });
             }
-            PeerEffect::Close { connection: link, .. } => {
+            PeersEffect::Close { connection: link, .. } => {
                 let (connection, end) = of_name(link);
                 self.connections[connection].closed[end] = true;
                 let at = self.arrival(connection, 1 - end);
@@ -328,32 +342,29 @@ impl World {
                     self.after(at - self.now, Action::Reset { connection, end: 1 - end });
                 }
             }
-            PeerEffect::Remember { token, seen } => {
+            PeersEffect::Remember { token, seen } => {
                 let at = (self.now + 1 + self.dice.roll(self.plan.wal_write)).max(self.processes[process].wal_write);
                 self.processes[process].wal_write = at;
                 self.after(at - self.now, Action::Store { process, token, seen });
             }
-            PeerEffect::Told(start) => {
+            PeersEffect::Told { start, .. } => {
                 let disk = self.processes[process].disk;
                 self.disks[disk].reported = Some(start);
             }
-            PeerEffect::SessionUp(_) => {
+            PeersEffect::Heard(_) => {
                 let process = &mut self.processes[process];
                 process.up = true;
                 process.sessions += 1;
                 process.notify(|_| true);
             }
-            PeerEffect::SessionDown { .. } => {
+            PeersEffect::Silent(_) => {
                 let process = &mut self.processes[process];
                 process.up = false;
                 process.notify(|_| true);
             }
-            PeerEffect::Deliver { messages, .. } => self.delivered += messages.len() as u64,
-            PeerEffect::Refetch(lost) => {
-                *self.seen.entry("refetch").or_default() += 1;
-                self.processes[process].notify(|slot| shard(slot, lost.shards) == lost.shard);
-            }
-            PeerEffect::Refused { reason, .. } => {
+            PeersEffect::Deliver { messages, .. } => self.delivered += messages.len() as u64,
+            PeersEffect::Tell { partitions, news: News::Refetch } => self.refetch(process, &partitions),
+            PeersEffect::Refused { reason, .. } => {
                 let name = match reason {
                     crate::sessions::codec::Refusal::Stale { .. } => "stale",
                     crate::sessions::codec::Refusal::History { .. } => "history",
@@ -363,8 +374,8 @@ impl World {
                 };
                 *self.seen.entry(name).or_default() += 1;
             }
-            PeerEffect::Plane { .. } => {}
-            PeerEffect::Timer(at) => {
+            PeersEffect::Plane { .. } | PeersEffect::Tell { .. } => {}
+            PeersEffect::Timer(at) => {
                 self.number += 1;
                 let (number, at) = (self.number, at.as_micros().max(self.now + 1_000));
                 self.processes[process].timer = number;

@@ -1,8 +1,8 @@
 //! Queues, frames and the catch-up shard's rate keep their bounds.
 
 use crate::frame::Frame;
+use crate::sessions::LinkId;
 use crate::sessions::codec::{LENGTH_LEN, PeerFrame, decode};
-use crate::sessions::peer::LinkId;
 use crate::sessions::peer::tests::network::of_name;
 use crate::sessions::peer::tests::world::World;
 
@@ -15,12 +15,13 @@ const OVERHEAD: usize = 64;
 
 pub(crate) fn queues(world: &mut World, process: usize) {
     let process = &world.processes[process];
-    let (status, settings) = (process.core.status(), &process.settings);
-    let links = process.core.links.len();
+    let (status, settings) = (process.core.peer().status(), &process.settings);
+    let links = process.core.peer().links.len();
     let memory = status.queued_bytes + status.queued_messages * ENTRY;
     let held = memory <= links * settings.queue_bytes.max(LONGEST + ENTRY);
     let unwritten = process
         .core
+        .peer()
         .links
         .iter()
         .all(|link| link.unwritten <= settings.window + OVERHEAD + settings.frame_bytes.max(LONGEST));
@@ -37,7 +38,7 @@ pub(crate) fn frame(world: &mut World, process: usize, link: LinkId, frame: &Fra
     let settings = &source.settings;
     let count = messages.len();
     let fits = count == 1 || (count <= settings.frame_messages && frame.len() <= settings.frame_bytes + OVERHEAD);
-    if shard == source.core.catch_up_shard() {
+    if shard == source.core.peer().catch_up_shard() {
         source.caught_up += frame.len();
     }
     let micros = u64::try_from(LONGEST.max(settings.frame_bytes)).expect("small") * 1_000_000 / settings.catch_up_rate;

@@ -16,16 +16,16 @@ pub(crate) fn check(world: &mut World) {
     };
     for (from, to) in [(one, other), (other, one)] {
         let (sender, receiver) = (&world.processes[from], &world.processes[to]);
-        let status = sender.core.status();
-        if status.session.is_none() || status.open != sender.core.links.len() {
+        let status = sender.core.peer().status();
+        if status.session.is_none() || status.open != sender.core.peer().links.len() {
             return world.violate("healed", format!("process {from}: {status:?}"));
         }
         let received = receiver.received.get(&from).copied().unwrap_or([0; SLOTS]);
         // A message may be missing if the catch-up rate limit still delays it, or if its loss in a full queue was
         // reported.
-        let paid = sender.core.quota.ready().after(Duration::from_millis(200)) < world.instant();
+        let paid = sender.core.peer().quota.ready().after(Duration::from_millis(200)) < world.instant();
         let late = |slot: usize| {
-            let link = &sender.core.links[usize::from(shard(slot, sender.core.shards()))];
+            let link = &sender.core.peer().links[usize::from(shard(slot, sender.core.peer().shards()))];
             let notified = sender.notified[slot] == sender.sent[slot] && receiver.excused[slot];
             let waits = slot % CLASSES == CATCH_UP && !(link.queue.is_empty() && paid);
             received[slot] != sender.sent[slot] && !notified && !waits
@@ -35,7 +35,7 @@ pub(crate) fn check(world: &mut World) {
             return world.violate("healed", text);
         }
         // A queue that overflows ends a connection without any fault.
-        let overflows = status.overflows + receiver.core.status().overflows;
+        let overflows = status.overflows + receiver.core.peer().status().overflows;
         let calm = world.plan.profile != Profile::Faults && overflows == 0;
         if calm && (sender.sessions, status.resets) != (1, 0) {
             return world.violate("calm", format!("{status:?}"));

@@ -9,27 +9,27 @@ mod losses;
 mod urgent;
 
 use super::world::World;
-use crate::sessions::peer::PeerEffect;
+use crate::sessions::{News, PeersEffect};
 
 /// Runs before an effect is carried out.
-pub(crate) fn at_effect(world: &mut World, process: usize, effect: &PeerEffect) {
+pub(crate) fn at_effect(world: &mut World, process: usize, effect: &PeersEffect) {
     match effect {
-        PeerEffect::SessionUp(from) => {
+        PeersEffect::Heard(from) => {
             durable::check(world, process, *from);
             fenced::session(world, process, *from);
             liveness::alternates(world, process, true);
         }
-        PeerEffect::SessionDown { last_received, .. } => {
+        PeersEffect::Tell { news: News::Down { last_received, .. }, .. } => {
             liveness::alternates(world, process, false);
             liveness::is_past(world, process, *last_received);
         }
-        PeerEffect::Deliver { from, messages } => {
+        PeersEffect::Deliver { from, messages } => {
             for message in messages {
                 fenced::message(world, process, *from, message);
                 losses::check(world, process, message);
             }
         }
-        PeerEffect::Write { connection, frame } => {
+        PeersEffect::Write { connection, frame } => {
             urgent::check(world, *connection, frame);
             bounded::frame(world, process, *connection, frame);
         }

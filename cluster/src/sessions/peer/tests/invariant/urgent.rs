@@ -1,8 +1,8 @@
 //! Votes, fetches and acknowledgements never share a connection with records, which would delay them in every buffer.
 
 use crate::frame::Frame;
+use crate::sessions::LinkId;
 use crate::sessions::codec::{LENGTH_LEN, PeerFrame, decode};
-use crate::sessions::peer::LinkId;
 use crate::sessions::peer::tests::network::of_name;
 use crate::sessions::peer::tests::process::{CLASSES, CONTROL, read};
 use crate::sessions::peer::tests::world::World;

@@ -1,26 +1,28 @@
 //! The state kept for one peer, the queueing of messages to it, and its deadlines.
 
+use std::time::Duration;
+
 use bytes::BytesMut;
 use millrace_mutation::mutation;
 use millrace_raft::{Message, ReplicaInstance, ReplicaKey};
-use millrace_replica::Core;
-use millrace_types::{BrokerId, DirectoryId, Instant, Now};
+use millrace_types::{BrokerId, DirectoryId, Instant};
 
 use super::known_starts::KnownStarts;
 use super::link::{Link, LinkState};
+use super::output::Output;
 use super::pace::{Health, Jitter, Quota};
 use super::queue::is_response;
 use super::responses::fetch_key;
 use super::shard::{CONTROL, MAX_SHARDS, shard_of};
-use super::{Outgoing, PeerEffect, PeerEvent, Remembered};
-use crate::sessions::codec::{MAX_MESSAGES, PlaneMessage, Start};
+use crate::sessions::codec::{MAX_MESSAGES, PeerMessage, PlaneMessage, Start};
+use crate::sessions::event::{PeerEvent, Remembered};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
 
 /// The identity of the peer's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Remote {
-    pub(crate) directory: DirectoryId,
-    pub(crate) start: Start,
+pub(super) struct Remote {
+    pub(super) directory: DirectoryId,
+    pub(super) start: Start,
 }
 
 /// The metrics of one peer. Counters count from the start of this process.
@@ -50,32 +52,31 @@ pub struct PeerStatus {
 
 /// The state kept for one other broker. It lives as long as the process, because attempt numbers must never restart.
 #[derive(Debug)]
-pub struct Peer {
-    pub(crate) local: LocalBroker,
-    pub(crate) broker: BrokerId,
-    pub(crate) settings: PeerSettings,
-    pub(crate) known_starts: KnownStarts,
+pub(crate) struct Peer {
+    pub(super) local: LocalBroker,
+    pub(super) broker: BrokerId,
+    pub(super) settings: PeerSettings,
+    pub(super) known_starts: KnownStarts,
     /// The control shard, the shards that carry partitions, and the catch-up shard.
-    pub(crate) links: Vec<Link>,
+    pub(super) links: Vec<Link>,
     /// The sender of the last accepted hello.
-    pub(crate) remote: Option<Remote>,
+    pub(super) remote: Option<Remote>,
     /// Whether a session is up.
-    pub(crate) up: bool,
+    pub(super) up: bool,
     /// The time at which the last bytes arrived, on any connection of the session.
-    pub(crate) last_received: Instant,
-    pub(crate) jitter: Jitter,
-    pub(crate) health: Health,
-    pub(crate) quota: Quota,
-    pub(crate) counters: PeerStatus,
-    pub(crate) scratch: BytesMut,
+    pub(super) last_received: Instant,
+    pub(super) jitter: Jitter,
+    pub(super) health: Health,
+    pub(super) quota: Quota,
+    pub(super) counters: PeerStatus,
+    pub(super) scratch: BytesMut,
     /// The time at which this peer needs its next timer call.
     timer: Instant,
 }
 
 impl Peer {
     /// `seen` holds the starts stored in the write-ahead log. `seed` randomizes the pauses between dials.
-    #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         mut local: LocalBroker,
         broker: BrokerId,
         seen: impl IntoIterator<Item = Remembered>,
@@ -105,16 +106,67 @@ impl Peer {
         peer
     }
 
+    /// Applies `change`, then starts the dials and handshake steps that are due, and adjusts the timer. All input to a
+    /// peer must go through this method.
+    pub(crate) fn update(
+        &mut self,
+        now: Instant,
+        out: &mut Output<'_>,
+        change: impl FnOnce(&mut Self, &mut Output<'_>),
+    ) {
+        change(self, out);
+        self.proceed(now, out);
+        self.timer = self.timer.min(self.deadline(now));
+        self.check();
+    }
+
+    pub(crate) fn handle(&mut self, now: Instant, event: PeerEvent, out: &mut Output<'_>) {
+        match event {
+            PeerEvent::Connected { shard, attempt, connection } => self.connected(now, shard, attempt, connection, out),
+            PeerEvent::DialFailed { shard, attempt, refused } => self.dial_failed(now, shard, attempt, refused, out),
+            PeerEvent::Frame { connection, frame } => self.frame(now, connection, frame, out),
+            PeerEvent::Progress { connection, at } => self.progress(connection, at),
+            PeerEvent::Written { connection, bytes } => self.written(now, connection, bytes, out),
+            PeerEvent::Closed { connection } => {
+                if let Some(shard) = self.shard_of_connection(connection) {
+                    self.lose(now, shard, "closed by the other end", false, out);
+                }
+            }
+            PeerEvent::Remembered { token } => self.known_starts.durable_up_to(token),
+        }
+    }
+
+    pub(crate) fn end_turn(&mut self, now: Instant, out: &mut Output<'_>) {
+        (0..=self.catch_up_shard()).for_each(|shard| self.write_queued(now, shard, out));
+    }
+
+    pub(crate) fn observe_lag(&mut self, lag: Duration) {
+        self.health.observe(lag);
+    }
+
+    pub(crate) fn timer_fired(&mut self, now: Instant, delivered_until: Instant, out: &mut Output<'_>) {
+        self.timer = Instant::NEVER;
+        self.expire(now, delivered_until, out);
+        self.write_queued(now, self.catch_up_shard(), out);
+    }
+
+    pub(crate) const fn timer(&self) -> Instant {
+        self.timer
+    }
+
+    /// The peer's directory and incarnation, while a session is up.
+    pub(crate) fn session(&self) -> Option<ReplicaInstance> {
+        self.remote.filter(|_| self.up).map(|remote| self.replica(remote))
+    }
+
     /// Whether this broker dials and the other accepts: the one with the smaller id dials.
-    #[must_use]
-    pub fn dials(&self) -> bool {
+    pub(crate) fn dials(&self) -> bool {
         self.local.broker < self.broker
     }
 
-    #[must_use]
-    pub fn status(&self) -> PeerStatus {
+    pub(crate) fn status(&self) -> PeerStatus {
         PeerStatus {
-            session: self.remote.filter(|_| self.up).map(|remote| self.replica(remote)),
+            session: self.session(),
             open: self.links.iter().filter(|link| link.open().is_some()).count(),
             queued_messages: self.links.iter().map(|link| link.queue.len()).sum(),
             queued_bytes: self.links.iter().map(|link| link.queue.bytes()).sum(),
@@ -123,37 +175,37 @@ impl Peer {
     }
 
     /// The number of shards besides control and catch-up.
-    pub(crate) fn shards(&self) -> u8 {
+    pub(super) fn shards(&self) -> u8 {
         u8::try_from(self.links.len().saturating_sub(2)).unwrap_or(MAX_SHARDS)
     }
 
-    pub(crate) fn catch_up_shard(&self) -> u8 {
+    pub(super) fn catch_up_shard(&self) -> u8 {
         self.shards() + 1
     }
 
     /// Makes a link for control, for each of `shards` shards, and for catching up.
-    pub(crate) fn resize(&mut self, shards: u8) {
+    pub(super) fn resize(&mut self, shards: u8) {
         let again = if self.dials() { Instant::ZERO } else { Instant::NEVER };
         self.links = (0..=shards + 1).map(|_| Link::new(again)).collect();
     }
 
-    pub(crate) fn link(&mut self, shard: u8) -> Option<&mut Link> {
+    pub(super) fn link(&mut self, shard: u8) -> Option<&mut Link> {
         self.links.get_mut(usize::from(shard))
     }
 
     /// The shard of a connection, or `None` if the connection was replaced or closed.
-    pub(crate) fn shard_of_connection(&self, connection: u64) -> Option<u8> {
+    pub(super) fn shard_of_connection(&self, connection: u64) -> Option<u8> {
         let at = self.links.iter().position(|link| link.connection() == Some(connection))?;
         u8::try_from(at).ok()
     }
 
-    pub(crate) fn replica(&self, remote: Remote) -> ReplicaInstance {
+    pub(super) fn replica(&self, remote: Remote) -> ReplicaInstance {
         let key = ReplicaKey { broker: self.broker, directory: remote.directory };
         ReplicaInstance { key, incarnation: remote.start.incarnation }
     }
 
-    fn send(&mut self, now: Instant, outgoing: Outgoing, out: &mut Vec<PeerEffect>) {
-        let Outgoing { message, catch_up } = outgoing;
+    /// Queues a message on its shard. `catch_up` marks a response to a follower that is far behind.
+    pub(crate) fn send(&mut self, now: Instant, message: PeerMessage, catch_up: bool, out: &mut Output<'_>) {
         if !self.up {
             self.counters.dropped += 1;
             return;
@@ -182,7 +234,7 @@ impl Peer {
     }
 
     /// Queues a message for the peer's metadata store or leader table on the control connection.
-    fn send_plane(&mut self, now: Instant, message: &PlaneMessage, out: &mut Vec<PeerEffect>) {
+    pub(crate) fn send_plane(&mut self, now: Instant, message: &PlaneMessage, out: &mut Output<'_>) {
         let Some(link) = self.links.first_mut().filter(|_| self.up) else {
             self.counters.dropped += 1;
             return;
@@ -193,7 +245,7 @@ impl Peer {
     }
 
     /// Drops all messages of a full queue, and closes a connection so that both brokers notice the loss.
-    fn overflow(&mut self, now: Instant, shard: u8, out: &mut Vec<PeerEffect>) {
+    fn overflow(&mut self, now: Instant, shard: u8, out: &mut Output<'_>) {
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
         tracing::warn!(broker = %self.broker, shard, "the send queue is full: dropping its messages");
         self.counters.overflows += 1;
@@ -203,7 +255,7 @@ impl Peer {
         self.lose(now, if is_connected { shard } else { CONTROL }, "the queue is full", true, out);
     }
 
-    fn written(&mut self, now: Instant, connection: u64, bytes: usize, out: &mut Vec<PeerEffect>) {
+    fn written(&mut self, now: Instant, connection: u64, bytes: usize, out: &mut Output<'_>) {
         let Some(shard) = self.shard_of_connection(connection) else { return };
         let timeout = self.settings.session_timeout;
         if let Some(link) = self.link(shard) {
@@ -229,23 +281,15 @@ impl Peer {
     }
 
     /// The time at which to dial the shard. Shards other than control are dialed only while the session is up.
-    pub(crate) fn due(&self, shard: u8, again: Instant) -> Instant {
+    pub(super) fn due(&self, shard: u8, again: Instant) -> Instant {
         if self.dials() && (shard == CONTROL || self.up) { again } else { Instant::NEVER }
     }
 
     /// The time at which the session ends if this shard stays disconnected.
-    pub(crate) fn missing_until(&self, shard: u8) -> Instant {
+    pub(super) fn missing_until(&self, shard: u8) -> Instant {
         match self.links.get(usize::from(shard)) {
             Some(link) if self.up && link.open().is_none() => link.missing_since.after(self.settings.handshake_timeout),
             _ => Instant::NEVER,
-        }
-    }
-
-    fn schedule(&mut self, now: Instant, out: &mut Vec<PeerEffect>) {
-        let deadline = self.deadline(now);
-        if deadline < self.timer {
-            self.timer = deadline;
-            out.push(PeerEffect::Timer(deadline));
         }
     }
 
@@ -270,42 +314,4 @@ fn prepend_reported_start(local: &mut LocalBroker, broker: BrokerId) {
     let oldest = local.starts.first().map_or(0, |start| start.incarnation);
     let reported = local.told.get(&broker).filter(|reported| reported.incarnation < oldest);
     local.starts.splice(..0, reported.copied());
-}
-
-impl Core for Peer {
-    type Event = PeerEvent;
-    type Effect = PeerEffect;
-
-    fn step(&mut self, now: Now, event: PeerEvent, out: &mut Vec<PeerEffect>) {
-        let now = now.instant;
-        match event {
-            PeerEvent::Start => {}
-            PeerEvent::Connected { shard, attempt, connection } => {
-                self.connected(now, shard, attempt, connection, out);
-            }
-            PeerEvent::DialFailed { shard, attempt, refused } => self.dial_failed(now, shard, attempt, refused, out),
-            PeerEvent::Accepted { connection, hello } => self.accepted(now, connection, &hello, out),
-            PeerEvent::Frame { connection, frame } => self.frame(now, connection, frame, out),
-            PeerEvent::Progress { connection, at } => self.progress(connection, at),
-            PeerEvent::Written { connection, bytes } => self.written(now, connection, bytes, out),
-            PeerEvent::Closed { connection } => {
-                if let Some(shard) = self.shard_of_connection(connection) {
-                    self.lose(now, shard, "closed by the other end", false, out);
-                }
-            }
-            PeerEvent::Remembered { token } => self.known_starts.durable_up_to(token),
-            PeerEvent::Send(messages) => messages.into_iter().for_each(|message| self.send(now, message, out)),
-            PeerEvent::SendPlane(message) => self.send_plane(now, &message, out),
-            PeerEvent::TurnEnded => (0..=self.catch_up_shard()).for_each(|shard| self.write_queued(now, shard, out)),
-            PeerEvent::Lag(lag) => self.health.observe(lag),
-            PeerEvent::Timer(delivered_until) => {
-                self.timer = Instant::NEVER;
-                self.expire(now, delivered_until, out);
-                self.write_queued(now, self.catch_up_shard(), out);
-            }
-        }
-        self.proceed(now, out);
-        self.schedule(now, out);
-        self.check();
-    }
 }

@@ -1,0 +1,199 @@
+//! The core of the sessions: it routes each event to the state of one peer, of all peers, or of the local replicas.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_raft::{FetchResponse, Message, ReplicaInstance};
+use millrace_replica::Core;
+use millrace_types::{BrokerId, DirectoryId, Instant, Now, Random};
+
+use super::codec::{PeerFrame, PeerMessage, Refusal, decode, refused_frame};
+use super::event::{LinkId, PeerEvent, PeersEffect, PeersEvent, Remembered};
+use super::peer::{Output, Peer, PeerStatus};
+use super::replicas::LocalReplicas;
+use super::settings::{LocalBroker, PeerSettings};
+use crate::directory::Directory;
+use crate::frame::Frame;
+
+/// The sessions with all other brokers of the cluster.
+#[derive(Debug)]
+pub struct Peers {
+    peers: BTreeMap<BrokerId, Peer>,
+    /// The id of this broker's data directory.
+    me: DirectoryId,
+    replicas: LocalReplicas,
+    /// The time of the pending `Timer` effect.
+    timer: Instant,
+}
+
+impl Peers {
+    /// Creates the sessions of `local` with `brokers`. `seen` holds the starts of peers that the write-ahead log has
+    /// stored. `seed` randomizes the pauses between dials.
+    #[must_use]
+    pub fn new(
+        local: &LocalBroker,
+        brokers: impl IntoIterator<Item = BrokerId>,
+        seen: &[Remembered],
+        settings: &PeerSettings,
+        directory: Arc<Directory>,
+        seed: u64,
+    ) -> Self {
+        let others = brokers.into_iter().filter(|broker| *broker != local.broker);
+        let peer = |broker: BrokerId| {
+            let seed = Random::seed(&[seed, u64::from(broker.0.cast_unsigned())]);
+            (broker, Peer::new(local.clone(), broker, seen.iter().copied(), settings.clone(), seed))
+        };
+        Self {
+            peers: others.map(peer).collect(),
+            me: local.directory,
+            replicas: LocalReplicas::new(directory, settings),
+            timer: Instant::NEVER,
+        }
+    }
+
+    /// Whether there is no other broker.
+    #[must_use]
+    pub fn is_alone(&self) -> bool {
+        self.peers.is_empty()
+    }
+
+    /// The metrics of each peer.
+    pub fn status(&self) -> impl Iterator<Item = (BrokerId, PeerStatus)> + '_ {
+        self.peers.iter().map(|(broker, peer)| (*broker, peer.status()))
+    }
+
+    /// The number of replicas not yet notified that their leader is unreachable.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.replicas.waiting()
+    }
+
+    /// The only peer in a test with two brokers.
+    #[cfg(test)]
+    pub(super) fn peer(&self) -> &Peer {
+        self.peers.values().next().expect("there is a peer")
+    }
+
+    fn with_peer(
+        &mut self,
+        now: Instant,
+        broker: BrokerId,
+        out: &mut Vec<PeersEffect>,
+        change: impl FnOnce(&mut Peer, &mut Output<'_>),
+    ) {
+        match self.peers.get_mut(&broker) {
+            Some(peer) => peer.update(now, &mut Output::new(out, &mut self.replicas), change),
+            None => tracing::debug!(%broker, "ignored an event for an unknown broker"),
+        }
+    }
+
+    fn with_each_peer(
+        &mut self,
+        now: Instant,
+        out: &mut Vec<PeersEffect>,
+        change: impl Fn(&mut Peer, &mut Output<'_>),
+    ) {
+        for peer in self.peers.values_mut() {
+            peer.update(now, &mut Output::new(out, &mut self.replicas), &change);
+        }
+    }
+
+    /// Handles an I/O result, and answers the fetches in it that have no local replica.
+    fn peer_event(&mut self, now: Instant, broker: BrokerId, event: PeerEvent, out: &mut Vec<PeersEffect>) {
+        let first = out.len();
+        self.with_peer(now, broker, out, |peer, out| peer.handle(now, event, out));
+        // An event has at most one frame, and so causes at most one `Deliver`.
+        let delivery = out.iter().enumerate().skip(first).find_map(|(at, effect)| match effect {
+            PeersEffect::Deliver { from, messages } => Some((at, self.refuse_fetches(*from, messages))),
+            _ => None,
+        });
+        let Some((at, refusals)) = delivery.filter(|(_, refusals)| !refusals.is_empty()) else { return };
+        // The refusals directly follow the delivery in the order of effects.
+        let later = out.split_off(at + 1);
+        self.with_peer(now, broker, out, |peer, out| {
+            refusals.into_iter().for_each(|refusal| peer.send(now, refusal, false, out));
+        });
+        self.with_peer(now, broker, out, |peer, out| peer.end_turn(now, out));
+        out.extend(later);
+    }
+
+    /// Builds "not leader" responses to fetches for replicas that this broker does not host. The session stays up, so
+    /// the follower has no other way to learn that its leader is gone.
+    fn refuse_fetches(&self, from: ReplicaInstance, messages: &[PeerMessage]) -> Vec<PeerMessage> {
+        let unhosted =
+            messages.iter().filter(|message| message.to == self.me && !self.replicas.contains(message.partition));
+        let refusal = |received: &PeerMessage| {
+            let Message::Fetch(request) = &received.message else { return None };
+            let message = Message::FetchResponse(FetchResponse::refusing(request, from));
+            Some(PeerMessage { partition: received.partition, to: from.key.directory, message, records: Frame::new() })
+        };
+        unhosted.filter_map(refusal).collect()
+    }
+
+    fn accepted(&mut self, now: Instant, connection: LinkId, frame: Bytes, out: &mut Vec<PeersEffect>) {
+        match decode(frame) {
+            Ok(PeerFrame::Hello(hello)) if self.peers.contains_key(&hello.broker) => {
+                self.with_peer(now, hello.broker, out, |peer, out| peer.accepted(now, connection, &hello, out));
+            }
+            Ok(PeerFrame::Hello(hello)) => {
+                tracing::warn!(broker = %hello.broker, cluster = hello.cluster_id, "refused an unknown broker");
+                out.push(PeersEffect::Write { connection, frame: refused_frame(Refusal::Broker).into() });
+                out.push(PeersEffect::Close { connection, why: "not a broker of the cluster" });
+            }
+            Ok(_) => out.push(PeersEffect::Close { connection, why: "the first frame is not a hello" }),
+            Err(error) => {
+                tracing::warn!(%error, "closing a peer connection: malformed first frame");
+                out.push(PeersEffect::Close { connection, why: "a malformed frame" });
+            }
+        }
+    }
+
+    fn timer_fired(&mut self, now: Instant, delivered_until: Instant, out: &mut Vec<PeersEffect>) {
+        self.timer = Instant::NEVER;
+        for peer in self.peers.values_mut().filter(|peer| peer.timer() <= now) {
+            let out = &mut Output::new(out, &mut self.replicas);
+            peer.update(now, out, |peer, out| peer.timer_fired(now, delivered_until, out));
+        }
+        self.replicas.start_campaigns(now, out);
+    }
+
+    fn schedule(&mut self, out: &mut Vec<PeersEffect>) {
+        let deadline = self.peers.values().map(Peer::timer).fold(self.replicas.deadline(), Instant::min);
+        if deadline < self.timer {
+            self.timer = deadline;
+            out.push(PeersEffect::Timer(deadline));
+        }
+    }
+}
+
+impl Core for Peers {
+    type Event = PeersEvent;
+    type Effect = PeersEffect;
+
+    fn step(&mut self, now: Now, event: PeersEvent, out: &mut Vec<PeersEffect>) {
+        let now = now.instant;
+        match event {
+            // Every update of a peer starts the dials that are due.
+            PeersEvent::Start => self.with_each_peer(now, out, |_, _| {}),
+            PeersEvent::Peer { broker, event } => self.peer_event(now, broker, event, out),
+            PeersEvent::Accepted { connection, frame } => self.accepted(now, connection, frame, out),
+            PeersEvent::Send { partition, to, message, records, catch_up } => {
+                let message = PeerMessage { partition, to: to.directory, message, records: records.into() };
+                self.with_peer(now, to.broker, out, |peer, out| peer.send(now, message, catch_up, out));
+            }
+            PeersEvent::SendPlane { to, message } => {
+                self.with_peer(now, to, out, |peer, out| peer.send_plane(now, &message, out));
+            }
+            PeersEvent::TurnEnded => self.with_each_peer(now, out, |peer, out| peer.end_turn(now, out)),
+            PeersEvent::Hosted(partition) => {
+                self.replicas.add(partition, self.peers.values().filter_map(Peer::session), out);
+            }
+            PeersEvent::Unhosted(partition) => self.replicas.remove(now, partition, out),
+            PeersEvent::Leader(partition) => self.replicas.leader_changed(now, partition, out),
+            PeersEvent::Lag(lag) => self.with_each_peer(now, out, |peer, _| peer.observe_lag(lag)),
+            PeersEvent::Timer(delivered_until) => self.timer_fired(now, delivered_until, out),
+        }
+        self.schedule(out);
+    }
+}

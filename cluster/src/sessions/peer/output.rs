@@ -1,0 +1,20 @@
+//! The destination of a peer's results during one step.
+
+use crate::sessions::event::PeersEffect;
+use crate::sessions::replicas::LocalReplicas;
+
+/// The effects of the current step, and the local replicas to notify when a session changes.
+pub(crate) struct Output<'a> {
+    pub(super) effects: &'a mut Vec<PeersEffect>,
+    pub(super) replicas: &'a mut LocalReplicas,
+}
+
+impl<'a> Output<'a> {
+    pub(in crate::sessions) const fn new(effects: &'a mut Vec<PeersEffect>, replicas: &'a mut LocalReplicas) -> Self {
+        Self { effects, replicas }
+    }
+
+    pub(super) fn push(&mut self, effect: PeersEffect) {
+        self.effects.push(effect);
+    }
+}
