@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_hold_and_all_values_come() {
+    fn draws_cover_exactly_their_range() {
         let mut dice = Dice::new(1);
         let seen: std::collections::BTreeSet<u64> = (0..200).map(|_| dice.between(3, 6)).collect();
         assert_eq!(seen, (3..=6).collect());
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_split_source_is_not_moved_by_its_parent() {
+    fn a_split_generator_is_independent_of_its_parent() {
         let mut parent = Dice::new(9);
         let mut child = parent.split();
         let mut again = Dice::new(9);

@@ -111,9 +111,9 @@ pub struct Ghost {
     /// The highest high watermark of each epoch.
     pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
     /// How much of the leader's log each replica has acknowledged in each epoch.
-    pub words: BTreeMap<(LeaderEpoch, ReplicaKey), Offset>,
+    pub acks: BTreeMap<(LeaderEpoch, ReplicaKey), Offset>,
     /// The acknowledgements of replicas that have since been removed.
-    pub former: BTreeMap<(LeaderEpoch, ReplicaKey), Offset>,
+    pub former_acks: BTreeMap<(LeaderEpoch, ReplicaKey), Offset>,
     /// The configuration that each replica has stored durably. A replica whose disk was replaced has no entry.
     pub held: BTreeMap<ReplicaKey, Configuration>,
     /// The newest configuration that any replica has ever stored.
@@ -123,14 +123,14 @@ pub struct Ghost {
 impl Ghost {
     /// Records the position that replica `key` acknowledges. It counts for the current epoch only if the position is in
     /// that epoch (rule R4) and the replica is not recovering.
-    pub fn heard(&mut self, key: ReplicaKey, mirror: &mut Mirror, status: &Status) {
+    pub fn record_acknowledged(&mut self, key: ReplicaKey, mirror: &mut Mirror, status: &Status) {
         let Status { epoch, acknowledged: held, .. } = status;
         // A replica that must delete all its records acknowledges its log start offset, even if they were never
         // flushed. That is not an acknowledgement of the records.
         let held_records = if held.offset > status.log_start { held.offset } else { 0 };
         mirror.acknowledges(held_records, status.position.offset);
         if held.epoch == *epoch && !status.recovering {
-            let upto = self.words.entry((*epoch, key)).or_default();
+            let upto = self.acks.entry((*epoch, key)).or_default();
             *upto = held.offset.max(*upto);
         }
     }
@@ -151,7 +151,7 @@ impl Ghost {
     pub fn lose(&mut self, end: Offset) {
         self.committed.retain(|_, (batch, _)| batch.last < end);
         self.passed.retain(|_, (batch, _)| batch.last < end);
-        self.high_watermarks.values_mut().for_each(|told| *told = (*told).min(end));
+        self.high_watermarks.values_mut().for_each(|offset| *offset = (*offset).min(end));
         self.commits.values_mut().for_each(|known| *known = (*known).min(end));
     }
 }

@@ -93,9 +93,9 @@ impl History {
 
     /// Checks the log of `part`, which was reopened with log end offset `end`. `may_lose` is set after a power loss or
     /// a failed flush: records acknowledged from the page cache may then be missing.
-    pub fn came_back(&mut self, part: &Part, end: Offset, may_lose: bool, loss_reported: bool) {
+    pub fn check_reopened(&mut self, part: &Part, end: Offset, may_lose: bool, loss_reported: bool) {
         let Some(partition) = self.parts.get_mut(part) else { return };
-        let result = suffix::came_back(partition, part, end, may_lose, loss_reported);
+        let result = suffix::check_reopened(partition, part, end, may_lose, loss_reported);
         self.check(result);
     }
 
@@ -126,7 +126,7 @@ impl History {
     /// Checks the final logs of the partitions against everything that happened to them.
     pub fn check_final(&mut self, logs: &BTreeMap<Part, FinalLog>) {
         for (part, partition) in self.parts.clone() {
-            let Some(log) = logs.get(&part).filter(|_| !partition.damaged) else { continue };
+            let Some(log) = logs.get(&part).filter(|_| !partition.corrupt) else { continue };
             self.check(acked::check(&partition, &part, log));
             self.check(idempotent::check(&partition, &part, log));
             self.check(order::check(&partition, &part));

@@ -42,7 +42,7 @@ impl Rule {
         let elsewhere = match other {
             Some(Catcher::Simulator) => Catcher::Test("the other profile"),
             Some(test) => test,
-            None => Catcher::Test("nobody"),
+            None => Catcher::Test("no test"),
         };
         this.unwrap_or(elsewhere)
     }
@@ -229,13 +229,13 @@ mod table {
 
     const DISKS: Catcher = Test("replica/src/tests/stall.rs: a_broken_rule_of_full_and_hung_disks_is_noticed");
     const MOVES: Catcher = Test("replica/src/tests/moving.rs: broken_rules_of_moves_are_noticed");
-    const RETIREMENT: Catcher = Test("node/src/metadata_store/tests/cluster/moving.rs: what goes, and when");
+    const RETIREMENT: Catcher = Test("node/src/metadata_store/tests/cluster/moving.rs: the tests of retirement");
 
     const DIRECTORIES: Catcher = Test("node/src/metadata_store/tests/cluster.rs: a_broken_rule_of_targets_is_noticed");
     const STEPS: Catcher = Test("replica/src/members.rs: a_broken_rule_of_members_is_noticed");
     const WITNESSES: Catcher = Test("replica/src/witness/tests.rs: a_broken_rule_of_witnesses_is_noticed");
 
-    const SESSIONS: Catcher = Test("cluster/src/sessions/peer/tests: every broken rule is noticed");
+    const SESSIONS: Catcher = Test("cluster/src/sessions/peer/tests/seeds.rs: every_broken_rule_is_noticed");
 
     pub(super) const STORAGE: &[(Storage, Catcher)] = &[
         (Storage::NoDurableCut, Test("storage/tests/crash/main.rs: a_truncation_that_is_not_durable_is_caught")),
@@ -290,7 +290,7 @@ mod table {
         (Replica::AcknowledgeDuplicateAtOnce, Simulator),
         (
             Replica::TruncateBeforeRecovering,
-            Test("replica/src/tests/damage.rs: a_replica_that_forgets_its_corruption_is_noticed"),
+            Test("replica/src/tests/corruption.rs: a_replica_that_forgets_its_corruption_is_noticed"),
         ),
         (Replica::ServeUnchecked, Test("replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
         (Replica::LeadCorrupt, Test("replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),

@@ -96,7 +96,7 @@ pub struct Partition {
     /// Acknowledged values that a reported loss has removed.
     pub lost: BTreeSet<Value>,
     /// The highest high watermark of each leader epoch, for partitions with several replicas.
-    pub told: BTreeMap<LeaderEpoch, Offset>,
+    pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
     /// The highest log start offset that a client has requested by deleting records.
     pub trim_asked: Offset,
     /// The highest log start offset that was acknowledged.
@@ -106,17 +106,17 @@ pub struct Partition {
     /// Whether a disk operation of the leader has failed. From then on it serves only flushed records.
     pub limited: bool,
     /// Whether flushed records were corrupted on purpose. Reads must report that, and other operations may fail.
-    pub damaged: bool,
+    pub corrupt: bool,
     /// Whether one of several replicas was corrupted on purpose. Reads may return wrong records until the corruption is
     /// found, and it must be repaired.
-    pub rotten: bool,
+    pub has_corrupt_replica: bool,
 }
 
 impl Partition {
     /// Whether reads may return records that were never written.
     #[must_use]
-    pub const fn misleads(&self) -> bool {
-        self.damaged || self.rotten
+    pub const fn has_corruption(&self) -> bool {
+        self.corrupt || self.has_corrupt_replica
     }
 }
 

@@ -94,13 +94,13 @@ pub struct FaultOptions {
     /// The wall clock jumps.
     pub clock_ms: u64,
     /// Percentage of restarts that corrupt a log file, either after its last batch or in flushed records.
-    pub rot_percent: u64,
+    pub corruption_percent: u64,
     /// Percentage of starts that are interrupted by a power loss.
     pub start_power_percent: u64,
     /// A connection between brokers is reset.
     pub wire_ms: u64,
     /// Network routes between machines are blocked.
-    pub cut_ms: u64,
+    pub outage_ms: u64,
     /// A process is paused.
     pub pause_ms: u64,
     /// Several or all machines lose power at once.
@@ -258,16 +258,16 @@ impl Options {
         match dice.below(100) {
             0..12 if brokers >= 3 => self.replace_a_disk(dice),
             12..24 if brokers >= 3 => {
-                self.cluster.rotting = usize::try_from(dice.below(brokers as u64)).ok();
-                self.faults.rot_percent = dice.pick(&[30, 80]);
+                self.cluster.corrupt_machine = usize::try_from(dice.below(brokers as u64)).ok();
+                self.faults.corruption_percent = dice.pick(&[30, 80]);
                 self.faults.kill_ms = dice.pick(&[200, 500]);
                 self.segment_divisor = dice.pick(&[4, 16]);
             }
             _ => {}
         }
-        let rots = self.cluster.rotting.is_some();
+        let corrupts = self.cluster.corrupt_machine.is_some();
         self.cluster.scrub = match dice.chance(20) {
-            _ if rots => dice.pick(&[30_000_000, 100_000_000]),
+            _ if corrupts => dice.pick(&[30_000_000, 100_000_000]),
             true => 10_000_000,
             false => 0,
         };
@@ -332,13 +332,13 @@ impl FaultOptions {
     pub const fn is_calm(&self) -> bool {
         let one = self.kill_ms + self.power_ms + self.stop_ms + self.flush_ms + self.full_ms + self.reset_ms;
         let several = self.wire_ms
-            + self.cut_ms
+            + self.outage_ms
             + self.pause_ms
             + self.blackout_ms
             + self.transfer_ms
             + self.replace_ms
             + self.hang_ms;
-        one + several + self.rot_percent + self.clock_ms + self.start_power_percent == 0
+        one + several + self.corruption_percent + self.clock_ms + self.start_power_percent == 0
     }
 
     const fn none() -> Self {
@@ -351,10 +351,10 @@ impl FaultOptions {
             full_long_percent: 0,
             reset_ms: 0,
             clock_ms: 0,
-            rot_percent: 0,
+            corruption_percent: 0,
             start_power_percent: 0,
             wire_ms: 0,
-            cut_ms: 0,
+            outage_ms: 0,
             pause_ms: 0,
             blackout_ms: 0,
             transfer_ms: 0,
@@ -375,10 +375,10 @@ impl FaultOptions {
             full_long_percent: 0,
             reset_ms: mean(40, &[50, 300]),
             clock_ms: mean(20, &[200, 500]),
-            rot_percent: mean(15, &[20, 60]),
+            corruption_percent: mean(15, &[20, 60]),
             start_power_percent: mean(30, &[10, 40]),
             wire_ms: 0,
-            cut_ms: 0,
+            outage_ms: 0,
             pause_ms: 0,
             blackout_ms: 0,
             transfer_ms: 0,
@@ -398,13 +398,30 @@ impl FaultOptions {
                 Self { kill_ms, power_ms, stop_ms, start_power_percent, pause_ms, blackout_ms, ..none }
             }
             Kinds::Network => {
-                let Self { reset_ms, wire_ms, cut_ms, transfer_ms, .. } = *self;
-                Self { reset_ms, wire_ms, cut_ms, transfer_ms, ..none }
+                let Self { reset_ms, wire_ms, outage_ms, transfer_ms, .. } = *self;
+                Self { reset_ms, wire_ms, outage_ms, transfer_ms, ..none }
             }
             Kinds::Disk => {
-                let Self { power_ms, start_power_percent, flush_ms, full_ms, rot_percent, replace_ms, hang_ms, .. } =
-                    *self;
-                Self { power_ms, start_power_percent, flush_ms, full_ms, rot_percent, replace_ms, hang_ms, ..none }
+                let Self {
+                    power_ms,
+                    start_power_percent,
+                    flush_ms,
+                    full_ms,
+                    corruption_percent,
+                    replace_ms,
+                    hang_ms,
+                    ..
+                } = *self;
+                Self {
+                    power_ms,
+                    start_power_percent,
+                    flush_ms,
+                    full_ms,
+                    corruption_percent,
+                    replace_ms,
+                    hang_ms,
+                    ..none
+                }
             }
         };
     }
@@ -414,10 +431,10 @@ impl FaultOptions {
         for mean in [&mut self.kill_ms, &mut self.power_ms, &mut self.stop_ms] {
             *mean *= 2;
         }
-        self.rot_percent = 0;
+        self.corruption_percent = 0;
         let mut mean = |percent, choices: &[u64]| if dice.chance(percent) { dice.pick(choices) } else { 0 };
         self.wire_ms = mean(50, &[50, 300]);
-        self.cut_ms = mean(50, &[300, 1_000]);
+        self.outage_ms = mean(50, &[300, 1_000]);
         self.pause_ms = mean(40, &[300, 1_000]);
         self.blackout_ms = mean(25, &[1_000, 3_000]);
         self.transfer_ms = mean(30, &[50, 500]);

@@ -70,7 +70,7 @@ impl Sweep {
         ran.unwrap_or_else(|payload| {
             let text = payload.downcast_ref::<String>().map(String::as_str);
             let text =
-                text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("of something that is no text");
+                text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("the panic payload is not a string");
             Report::broken(seed, Violation { invariant: "panic", text: text.to_owned() })
         })
     }
@@ -79,7 +79,7 @@ impl Sweep {
     ///
     /// # Errors
     /// The mutation is unknown.
-    pub fn run(&self, told: impl Fn(&Report) + Sync) -> Result<Totals, String> {
+    pub fn run(&self, on_report: impl Fn(&Report) + Sync) -> Result<Totals, String> {
         let (next, stop) = (AtomicU64::new(self.seeds.start), AtomicBool::new(false));
         let totals = Mutex::new(Totals::default());
         let work = || {
@@ -90,7 +90,7 @@ impl Sweep {
                 }
                 SEED.set(seed);
                 let report = self.run_one(seed);
-                told(&report);
+                on_report(&report);
                 if report.violation.is_some() && !self.go_on {
                     stop.store(true, Ordering::Relaxed);
                 }

@@ -51,11 +51,11 @@ impl Trace {
 #[must_use]
 pub fn hash_on(hash: u64, bytes: &[u8]) -> u64 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
-    let (words, rest) = bytes.as_chunks::<8>();
+    let (chunks, rest) = bytes.as_chunks::<8>();
     let mut last = [0; 8];
     last[..rest.len()].copy_from_slice(rest);
-    let mix = |hash: u64, word: u64| (hash ^ word).wrapping_mul(FACTOR).rotate_left(29);
-    let hash = words.iter().fold(mix(hash, bytes.len() as u64), |hash, word| mix(hash, u64::from_le_bytes(*word)));
+    let mix = |hash: u64, chunk: u64| (hash ^ chunk).wrapping_mul(FACTOR).rotate_left(29);
+    let hash = chunks.iter().fold(mix(hash, bytes.len() as u64), |hash, chunk| mix(hash, u64::from_le_bytes(*chunk)));
     mix(hash, u64::from_le_bytes(last))
 }
 
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_byte_counts() {
+    fn every_byte_affects_the_hash() {
         let text = b"one line of a trace";
         for at in 0..text.len() {
             let mut other = *text;

@@ -73,7 +73,7 @@ fn the_first_clusters_pass() {
 }
 
 #[test]
-fn one_seed_is_one_run() {
+fn the_same_seed_gives_the_same_run() {
     for profile in [Profile::Single, Profile::Drawn, Profile::Brokers(5), Profile::Moving(5)] {
         for seed in [3, 4] {
             assert_eq!(run(seed, profile), run(seed, profile));

@@ -14,12 +14,12 @@ pub fn check(partition: &Partition, part: &Part, log: &FinalLog) -> Result<(), V
     if log.start > partition.trim_asked {
         return violation(
             NAME,
-            format!("{part} begins at {}, nobody asked to delete below more than {}", log.start, partition.trim_asked),
+            format!("{part} begins at {}, but deletion was requested only below {}", log.start, partition.trim_asked),
         );
     }
     if log.start < partition.trim_acked {
         let text =
-            format!("{part} begins at {}, below {} was acknowledged to be deleted", log.start, partition.trim_acked);
+            format!("{part} begins at {}, but deletion below {} was acknowledged", log.start, partition.trim_acked);
         return violation(NAME, text);
     }
     for (offset, ack) in partition.acked.range(log.start..) {
@@ -33,7 +33,7 @@ pub fn check(partition: &Partition, part: &Part, log: &FinalLog) -> Result<(), V
     }
     for (offset, value) in &log.records {
         match partition.sent.get(value).map(|sent| sent.outcome) {
-            None => return violation(NAME, format!("{part} has {value} at {offset}, which nobody sent")),
+            None => return violation(NAME, format!("{part} has {value} at {offset}, which no producer sent")),
             Some(Outcome::Refused) => {
                 return violation(NAME, format!("{part} has {value} at {offset}, which was refused"));
             }

@@ -8,5 +8,5 @@ use crate::ghost::Ghost;
 /// Leaders of more than one epoch have committed.
 pub fn check(ghost: &Ghost) -> Result<(), String> {
     let epochs = ghost.commits.len();
-    if epochs > 1 { Err(format!("{epochs} epochs without a fault")) } else { Ok(()) }
+    if epochs > 1 { Err(format!("leaders of {epochs} epochs committed in a run without faults")) } else { Ok(()) }
 }

@@ -11,11 +11,11 @@ use crate::ghost::{Ghost, Mirror};
 /// # Errors
 /// The leader lacks such a batch.
 pub fn check_leader(ghost: &Ghost, mirror: &Mirror, epoch: LeaderEpoch) -> Result<(), String> {
-    for (what, owed) in [("committed", &ghost.committed), ("acknowledged", &ghost.passed)] {
-        for (base, (batch, since)) in owed {
+    for (what, required) in [("committed", &ghost.committed), ("acknowledged", &ghost.passed)] {
+        for (base, (batch, since)) in required {
             let gone = batch.last >= mirror.start && *base >= mirror.start && mirror.batches.get(base) != Some(batch);
             if *since < epoch && gone {
-                return Err(format!("epoch {epoch} begins without {batch:?} at {base}, {what} in {since}"));
+                return Err(format!("epoch {epoch} begins without {batch:?} at {base}, {what} in epoch {since}"));
             }
         }
     }
@@ -39,7 +39,10 @@ pub fn check_commit(ghost: &mut Ghost, mirror: &Mirror, status: &Status) -> Resu
         }
         let before = ghost.committed.entry(*base).or_insert((*batch, status.epoch));
         if before.0 != *batch {
-            return Err(format!("at {base} {:?} is committed in {}, and {batch:?}", before.0, before.1));
+            return Err(format!(
+                "offset {base}: {:?} was committed in epoch {}, but now {batch:?} is",
+                before.0, before.1
+            ));
         }
     }
     Ok(())

@@ -22,7 +22,7 @@ pub fn check(ghost: &Ghost, gone: &BTreeSet<ReplicaKey>) -> Result<(), String> {
         let all = a.voters.len() + b.voters.len() - common;
         // Two majorities always overlap if, and only if, the sum of their sizes exceeds the number of distinct voters.
         if a.id.generation == b.id.generation && a.majority() + b.majority() <= all {
-            return Err(format!("{a:?} and {b:?} can both elect"));
+            return Err(format!("{a:?} and {b:?} can each elect a leader with disjoint majorities"));
         }
     }
     Ok(())
@@ -51,18 +51,18 @@ mod tests {
     }
 
     #[test]
-    fn groups_that_do_not_meet_are_found() {
+    fn disjoint_majorities_are_a_violation() {
         let first = Configuration::first((1..=3).map(voter).collect());
-        let after = |from: &Configuration, change| from.after(change).expect("a change that applies");
+        let after = |from: &Configuration, change| from.after(change).expect("a valid change");
         let two = after(&first, Change::RemoveVoter(key(3)));
         let one = after(&two, Change::RemoveVoter(key(2)));
         let mut ghost = Ghost::default();
         ghost.held.extend([(key(1), two.clone()), (key(2), first.clone()), (key(3), first.clone())]);
-        assert_eq!(check(&ghost, &BTreeSet::new()), Ok(()), "two of two meet two of three");
+        assert_eq!(check(&ghost, &BTreeSet::new()), Ok(()), "the majorities overlap");
         ghost.held.insert(key(1), one.clone());
-        assert!(check(&ghost, &BTreeSet::new()).is_err(), "two steps at once leave two of three behind");
-        assert_eq!(check(&ghost, &BTreeSet::from([key(3)])), Ok(()), "of whom one is gone for good");
+        assert!(check(&ghost, &BTreeSet::new()).is_err(), "two changes at once allow disjoint majorities");
+        assert_eq!(check(&ghost, &BTreeSet::from([key(3)])), Ok(()), "a voter of the old majority lost its disk");
         ghost.held.insert(key(2), one);
-        assert_eq!(check(&ghost, &BTreeSet::new()), Ok(()), "or knows better");
+        assert_eq!(check(&ghost, &BTreeSet::new()), Ok(()), "a voter of the old majority has the new configuration");
     }
 }

@@ -34,17 +34,18 @@ impl Copies<'_> {
         let holds = |mirror: &Mirror| {
             base < mirror.start || (mirror.batches.get(&base) == Some(batch) && batch.last < mirror.acknowledged)
         };
-        let said_in = |epoch, key: &ReplicaKey| ghost.words.get(&(epoch, *key)).is_some_and(|upto| batch.last < *upto);
+        let acked_in = |epoch, key: &ReplicaKey| ghost.acks.get(&(epoch, *key)).is_some_and(|upto| batch.last < *upto);
         // The leader may have inherited a high watermark from an earlier leader, without the checkers seeing it
         // advance.
-        let said_once = |key: &ReplicaKey| (batch.epoch..=epoch).any(|epoch| said_in(epoch, key));
+        let ever_acked = |key: &ReplicaKey| (batch.epoch..=epoch).any(|epoch| acked_in(epoch, key));
         // An isolated leader can receive late acknowledgements from replicas that have since been removed.
-        let said_before = |key: &ReplicaKey| ghost.former.get(&(epoch, *key)).is_some_and(|upto| batch.last < *upto);
+        let acked_before_removal =
+            |key: &ReplicaKey| ghost.former_acks.get(&(epoch, *key)).is_some_and(|upto| batch.last < *upto);
         let counts = |(key, mirror, has_forgotten): &&(ReplicaKey, Option<&Mirror>, bool)| {
-            (mirror.is_none() && said_before(key))
+            (mirror.is_none() && acked_before_removal(key))
                 || mirror.is_some_and(holds)
-                || (*has_forgotten && said_once(key))
-                || (!self.durable && said_in(epoch, key))
+                || (*has_forgotten && ever_acked(key))
+                || (!self.durable && acked_in(epoch, key))
         };
         self.logs.iter().filter(counts).count()
     }
@@ -58,7 +59,7 @@ pub fn check(ghost: &mut Ghost, mirror: &Mirror, status: &Status, copies: &Copie
     let (high_watermark, start) = (status.high_watermark, status.epoch_start.unwrap_or(0));
     // A resigned leader no longer tracks the committed offset.
     if status.role != RoleKind::Resigned && status.commit.unwrap_or(0).max(start) < high_watermark {
-        return Err(format!("the high watermark is {high_watermark}, committed is {:?}", status.commit));
+        return Err(format!("the high watermark is {high_watermark}, but the committed offset is {:?}", status.commit));
     }
     let known = ghost.high_watermarks.get(&status.epoch).copied().unwrap_or(0);
     if high_watermark <= known {
@@ -69,7 +70,7 @@ pub fn check(ghost: &mut Ghost, mirror: &Mirror, status: &Status, copies: &Copie
     for (base, batch) in new.filter(|(_, batch)| batch.last < high_watermark) {
         if let Some((before, epoch)) = ghost.passed.get(base) {
             if before != batch {
-                return Err(format!("at {base} {before:?} is acknowledged in {epoch}, and {batch:?}"));
+                return Err(format!("offset {base}: {before:?} was acknowledged in epoch {epoch}, now {batch:?}"));
             }
             continue;
         }
@@ -77,11 +78,11 @@ pub fn check(ghost: &mut Ghost, mirror: &Mirror, status: &Status, copies: &Copie
         let (holders, needed) = (copies.of(ghost, status.epoch, *base, batch), copies.needed);
         if holders < needed {
             let log = |log: &Mirror| {
-                format!("{}..{} to {}, {:?}", log.start, log.end, log.acknowledged, log.batches.get(base))
+                format!("{}..{}, acknowledged to {}, {:?}", log.start, log.end, log.acknowledged, log.batches.get(base))
             };
             let known = |(key, mirror, _): &(ReplicaKey, Option<&Mirror>, bool)| {
-                let said = ghost.words.get(&(status.epoch, *key));
-                format!("{key} {}, has said {said:?}", mirror.map_or_else(|| "not seen".to_owned(), log))
+                let reported = ghost.acks.get(&(status.epoch, *key));
+                format!("{key} {}, reported {reported:?}", mirror.map_or_else(|| "not seen".to_owned(), log))
             };
             let known: Vec<String> = copies.logs.iter().map(known).collect();
             let text = format!("{batch:?} at {base} is acknowledged with {holders} of {needed} copies");

@@ -25,7 +25,7 @@ pub fn check(ghost: &Ghost, key: ReplicaKey, part: Part) -> Result<(), String> {
     let is_unaware = || ghost.held.get(&key).is_some_and(|held| held.id < newest.id && !names(held));
     let votes = matches!(part, Part::Replica) && newest.is_data_voter(key);
     if votes || (names(newest) && !is_unaware()) {
-        return Err(format!("the {part:?} on {key} is deleted, and a member of {newest:?}"));
+        return Err(format!("the {part:?} on {key} was deleted, but is a member of {newest:?}"));
     }
     Ok(())
 }
@@ -37,35 +37,35 @@ mod tests {
     use millrace_types::{BrokerId, DirectoryId};
 
     #[test]
-    fn a_member_stays() {
+    fn deleting_a_member_is_a_violation() {
         let key = |broker| ReplicaKey { broker: BrokerId(broker), directory: DirectoryId::from_u128(1) };
         let first = Configuration::first((1..=2).map(|one| Voter { key: key(one), role: VoterRole::Data }).collect());
         let mut ghost = Ghost::default();
         let check = |ghost: &Ghost, key| check(ghost, key, Part::Replica);
-        assert_eq!(check(&ghost, key(2)), Ok(()), "nobody knows any members");
+        assert_eq!(check(&ghost, key(2)), Ok(()), "no configuration is known");
         ghost.holds(key(1), &first);
         assert!(check(&ghost, key(2)).is_err());
-        let without = first.after(Change::RemoveVoter(key(2))).expect("a change that applies");
+        let without = first.after(Change::RemoveVoter(key(2))).expect("a valid change");
         ghost.holds(key(1), &without);
         ghost.holds(key(2), &first);
-        assert_eq!(check(&ghost, key(2)), Ok(()), "that it does not know it is none changes nothing");
-        let learns = without.after(Change::AddLearner(key(2))).expect("a change that applies");
+        assert_eq!(check(&ghost, key(2)), Ok(()), "a removed replica need not know of its removal");
+        let learns = without.after(Change::AddLearner(key(2))).expect("a valid change");
         ghost.holds(key(1), &learns);
         assert!(check(&ghost, key(2)).is_err(), "a learner is a member");
         ghost.holds(key(2), &without);
-        assert_eq!(check(&ghost, key(2)), Ok(()), "which it does not know yet");
+        assert_eq!(check(&ghost, key(2)), Ok(()), "the replica does not know yet that it is a learner");
         ghost.holds(key(2), &learns);
-        assert!(check(&ghost, key(2)).is_err(), "and now does");
-        let given_up = learns.after(Change::RemoveLearner(key(2))).expect("a change that applies");
+        assert!(check(&ghost, key(2)).is_err(), "the replica knows that it is a learner");
+        let given_up = learns.after(Change::RemoveLearner(key(2))).expect("a valid change");
         let witness = Voter { key: key(2), role: VoterRole::Witness };
-        let witnesses = given_up.after(Change::AddVoter(witness)).expect("a change that applies");
+        let witnesses = given_up.after(Change::AddVoter(witness)).expect("a valid change");
         ghost.holds(key(2), &witnesses);
-        assert_eq!(check(&ghost, key(2)), Ok(()), "the witness begins in its place");
-        assert!(super::check(&ghost, key(2), Part::Witness).is_err(), "and stays");
+        assert_eq!(check(&ghost, key(2)), Ok(()), "the witness replaces the replica");
+        assert!(super::check(&ghost, key(2), Part::Witness).is_err(), "the witness is a member");
         let promoted = Voter { key: key(2), role: VoterRole::Data };
         let steps = [Change::RemoveVoter(key(2)), Change::AddLearner(key(2)), Change::AddVoter(promoted)];
-        let votes = steps.into_iter().fold(witnesses, |known, step| known.after(step).expect("a change that applies"));
+        let votes = steps.into_iter().fold(witnesses, |known, step| known.after(step).expect("a valid change"));
         ghost.holds(key(1), &votes);
-        assert_eq!(super::check(&ghost, key(2), Part::Witness), Ok(()), "until the replica in its place votes");
+        assert_eq!(super::check(&ghost, key(2), Part::Witness), Ok(()), "a data voter has replaced the witness");
     }
 }

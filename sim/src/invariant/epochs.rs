@@ -33,7 +33,7 @@ impl Epochs {
         let (latest, led) = self.latest.get(&(partition, broker)).copied().unwrap_or((0, process));
         if owner != process || epoch < latest {
             let text = format!(
-                "{partition}: process {process} leads in epoch {epoch}, {owner} did too, {led} led in {latest}"
+                "{partition}: process {process} leads epoch {epoch}, first led by {owner}; {led} led epoch {latest}"
             );
             return violation("epochs", text);
         }
@@ -53,7 +53,7 @@ impl Epochs {
     pub fn started(&mut self, broker: BrokerId, incarnation: Incarnation) -> Result<(), Violation> {
         let latest = self.incarnations.entry(broker).or_default();
         if incarnation <= *latest {
-            return violation("epochs", format!("incarnation {incarnation} of {broker} after {latest}"));
+            return violation("epochs", format!("incarnation {incarnation} of broker {broker} is not above {latest}"));
         }
         *latest = incarnation;
         Ok(())

@@ -9,10 +9,14 @@ use millrace_types::BrokerId;
 ///
 /// # Errors
 /// The sender is not one of these processes.
-pub fn check(from: &ReplicaInstance, at: BrokerId, heard: &BTreeMap<BrokerId, ReplicaInstance>) -> Result<(), String> {
-    match heard.get(&from.key.broker) {
+pub fn check(
+    from: &ReplicaInstance,
+    at: BrokerId,
+    reachable: &BTreeMap<BrokerId, ReplicaInstance>,
+) -> Result<(), String> {
+    match reachable.get(&from.key.broker) {
         Some(known) if known == from => Ok(()),
-        _ => Err(format!("{from:?} speaks to {at}, which hears {heard:?}")),
+        _ => Err(format!("a message from {from:?} reached broker {at}, whose sessions are with {reachable:?}")),
     }
 }
 
@@ -23,12 +27,12 @@ mod tests {
     use millrace_types::DirectoryId;
 
     #[test]
-    fn an_earlier_process_is_found() {
+    fn a_message_from_an_earlier_incarnation_is_a_violation() {
         let key = ReplicaKey { broker: BrokerId(2), directory: DirectoryId::from_u128(1) };
         let now = ReplicaInstance { key, incarnation: 4 };
-        let heard = BTreeMap::from([(BrokerId(2), now)]);
-        assert_eq!(check(&now, BrokerId(1), &heard), Ok(()));
-        assert!(check(&ReplicaInstance { incarnation: 3, ..now }, BrokerId(1), &heard).is_err());
+        let reachable = BTreeMap::from([(BrokerId(2), now)]);
+        assert_eq!(check(&now, BrokerId(1), &reachable), Ok(()));
+        assert!(check(&ReplicaInstance { incarnation: 3, ..now }, BrokerId(1), &reachable).is_err());
         assert!(check(&now, BrokerId(1), &BTreeMap::new()).is_err());
     }
 }

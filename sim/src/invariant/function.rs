@@ -9,11 +9,11 @@ use millrace_types::Offset;
 /// # Errors
 /// A client has seen a different value at this offset.
 pub fn check(partition: &mut Partition, part: &Part, offset: Offset, value: Value, who: &str) -> Result<(), Violation> {
-    let misleads = partition.misleads();
+    let has_corruption = partition.has_corruption();
     match *partition.seen.entry(offset).or_insert(value) {
         before if before == value => Ok(()),
         // No checksum covers a batch's base offset. Readers cannot detect corruption there, only the next scan can.
-        _ if misleads => Ok(()),
+        _ if has_corruption => Ok(()),
         before => {
             violation("function", format!("{who} sees {value} at {part} {offset}, where {before} was seen before"))
         }

@@ -8,12 +8,12 @@ use crate::ghost::Mirror;
 /// # Errors
 /// An acknowledged batch is missing.
 pub fn check(before: &Mirror, now: &Mirror) -> Result<(), String> {
-    let owed = before.batches.range(now.start..).filter(|(_, batch)| batch.last < before.acknowledged);
-    for (base, batch) in owed {
+    let required = before.batches.range(now.start..).filter(|(_, batch)| batch.last < before.acknowledged);
+    for (base, batch) in required {
         let found = now.batches.get(base);
         if found != Some(batch) {
             return Err(format!(
-                "{found:?} is at {base} after a start, where {batch:?} was acknowledged, as all below {}",
+                "{found:?} is at {base} after a restart instead of {batch:?}; offsets below {} were acknowledged",
                 before.acknowledged
             ));
         }

@@ -13,5 +13,5 @@ pub fn check(raft: &Raft, end: Offset) -> Result<(), String> {
     if ordered && epochs.iter().all(|known| known.start <= end) {
         return Ok(());
     }
-    Err(format!("epochs {epochs:?}, the log ends at {end}"))
+    Err(format!("epochs {epochs:?} are out of order or begin after the log end offset {end}"))
 }

@@ -17,7 +17,7 @@ pub fn check(ghost: &mut Ghost, mirror: &Mirror, added: &[Offset]) -> Result<(),
         let before = before.map(|(_, before)| before.epoch);
         let known = ghost.batches.entry((*base, batch.epoch)).or_insert((*batch, before));
         if known.0 != *batch {
-            return Err(format!("at {base} there is {batch:?}, and was {:?}", known.0));
+            return Err(format!("offset {base} has {batch:?}, but had {:?} before", known.0));
         }
         match (known.1, before) {
             (Some(known), Some(before)) if known != before => {

@@ -10,10 +10,10 @@ use crate::observed::{Churned, Violation};
 pub fn check(topic: Option<&Churned>, name: &str, exists: bool) -> Result<(), Violation> {
     match topic {
         Some(topic) if topic.created && !exists => {
-            violation("metadata", format!("the topic {name} was created and is gone"))
+            violation("metadata", format!("the topic {name} was created, but is missing"))
         }
         Some(topic) if topic.deleted && exists => {
-            violation("metadata", format!("the topic {name} was deleted and is there"))
+            violation("metadata", format!("the topic {name} was deleted, but still exists"))
         }
         _ => Ok(()),
     }

@@ -28,14 +28,14 @@ impl Position {
         let trimmed = std::mem::replace(&mut self.trimmed, partition.trim_acked);
         let lossy = std::mem::replace(&mut self.losses, partition.losses) != partition.losses;
         // After the log loses a suffix, the consumer restarts at the new end of the log, or at its start.
-        if lossy || partition.misleads() {
+        if lossy || partition.has_corruption() {
             return Ok(());
         }
         let expected = next.unwrap_or(if self.anywhere { offset } else { 0 });
         // If the record at its position is deleted, the consumer restarts at the leader's log start offset. A new
         // leader may not know about the deletion yet. Once the deletion is acknowledged, all in-sync replicas know
         // about it.
-        let deleted = !partition.told.is_empty() && expected < partition.trim_asked && offset >= trimmed;
+        let deleted = !partition.high_watermarks.is_empty() && expected < partition.trim_asked && offset >= trimmed;
         if next.is_some() && offset < expected && !deleted {
             return violation("reads", format!("a consumer of {part} went back from {expected} to {offset}"));
         }
@@ -51,7 +51,7 @@ impl Position {
 /// # Errors
 /// The final log lacks such a record, or has a gap.
 pub fn check_final(partition: &Partition, part: &Part, log: &FinalLog) -> Result<(), Violation> {
-    for (offset, value) in partition.seen.range(log.start..).filter(|_| !partition.rotten) {
+    for (offset, value) in partition.seen.range(log.start..).filter(|_| !partition.has_corrupt_replica) {
         if log.records.get(offset) != Some(value) {
             let found = log.records.get(offset);
             return violation("reads", format!("{part} has {found:?} at {offset}, where {value} was seen"));

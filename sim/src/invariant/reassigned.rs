@@ -26,29 +26,29 @@ pub struct Held {
 pub fn check(image: &Image, broker: BrokerId, held: &Held) -> Result<(), String> {
     for topic in image.topics() {
         if let Some(at) = topic.partitions.iter().position(|assignment| assignment.reassignment.is_some()) {
-            return Err(format!("{}-{at} still moves: {:?}", topic.name, topic.partitions[at]));
+            return Err(format!("{}-{at} is still being reassigned: {:?}", topic.name, topic.partitions[at]));
         }
     }
     let replicas: BTreeSet<_> = image.topics().flat_map(|topic| topic.partitions_on(broker)).collect();
     let witnesses: BTreeSet<_> = image.topics().flat_map(|topic| topic.witnessed_on(broker)).collect();
     let same = |what, named: &BTreeSet<_>, held: &BTreeSet<_>| {
-        same(what, named, held).map_err(|why| format!("of broker {broker}: {why}"))
+        same(what, named, held).map_err(|why| format!("broker {broker}: {why}"))
     };
     same("replicas", &replicas, &held.replicas)?;
     same("witnesses", &witnesses, &held.witnesses)?;
     let has = |partition: &&TopicPartition| held.written.contains(*partition) || held.directories.contains(*partition);
-    let shall: BTreeSet<_> = replicas.iter().filter(has).copied().collect();
-    same("directories", &shall, &held.directories)
+    let expected: BTreeSet<_> = replicas.iter().filter(has).copied().collect();
+    same("directories", &expected, &held.directories)
 }
 
 fn same(what: &str, named: &BTreeSet<TopicPartition>, held: &BTreeSet<TopicPartition>) -> Result<(), String> {
     if named == held {
         return Ok(());
     }
-    let tell = |some: &BTreeSet<TopicPartition>, others| {
+    let difference = |some: &BTreeSet<TopicPartition>, others| {
         some.difference(others).map(ToString::to_string).collect::<Vec<_>>().join(", ")
     };
-    Err(format!("{what} that are left behind: [{}], and that are missing: [{}]", tell(held, named), tell(named, held)))
+    Err(format!("leftover {what}: [{}], missing {what}: [{}]", difference(held, named), difference(named, held)))
 }
 
 #[cfg(test)]
@@ -58,7 +58,7 @@ mod tests {
     use uuid::Uuid;
 
     #[test]
-    fn what_is_missing_or_left_behind_is_found() {
+    fn missing_and_leftover_partitions_are_violations() {
         let partition = |number| TopicPartition::new(TopicId(Uuid::from_u128(1)), number);
         let of = |numbers: &[i32]| numbers.iter().map(|number| partition(*number)).collect::<BTreeSet<_>>();
         assert_eq!(same("replicas", &of(&[1, 2]), &of(&[2, 1])), Ok(()));

@@ -8,7 +8,7 @@ use millrace_raft::{RoleKind, Status};
 /// The replica leads while it is recovering.
 pub fn check(status: &Status) -> Result<(), String> {
     if status.role == RoleKind::Leader && status.recovering {
-        return Err(format!("it leads epoch {} and recovers", status.epoch));
+        return Err(format!("the replica leads epoch {} while it is recovering", status.epoch));
     }
     Ok(())
 }

@@ -56,7 +56,7 @@ impl Recreated {
             let place = |log: TopicPartition| self.order.iter().position(|seen| *seen == log);
             if let Some((other, ..)) = self.acked.get(&value).filter(|(other, ..)| place(*other) < place(partition)) {
                 let text =
-                    format!("{value} comes into {partition} at {offset}, and was acknowledged in {other} before");
+                    format!("{value} is committed in {partition} at {offset}, but was acknowledged in {other} before");
                 return violation(NAME, text);
             }
         }
@@ -82,7 +82,7 @@ impl Recreated {
     pub fn acked(&mut self, value: Value, offset: Offset, acked: Tick) -> Result<(), Violation> {
         let places = self.places.get(&value).into_iter().flatten();
         let Some((partition, _)) = places.rev().find(|(_, at)| *at == offset) else {
-            let text = format!("{value} was acknowledged at {offset}, it is at {:?}", self.places.get(&value));
+            let text = format!("{value} was acknowledged at {offset}, but is at {:?}", self.places.get(&value));
             return violation(NAME, text);
         };
         if let Some(sent) = self.sent.get_mut(&value) {
@@ -103,7 +103,7 @@ impl Recreated {
         let logs: Reading = logs.collect();
         if logs.is_empty() {
             let places = self.places.get(&value);
-            let text = format!("a consumer at {reading:?} was given {value} at {offset}, which is at {places:?}");
+            let text = format!("a consumer at {reading:?} received {value} at {offset}, which is at {places:?}");
             return violation(NAME, text);
         }
         reading.extend(logs);
@@ -114,9 +114,9 @@ impl Recreated {
     ///
     /// # Errors
     /// The first violation.
-    pub fn check_final(&mut self, there: &BTreeMap<TopicPartition, FinalLog>) -> Result<(), Violation> {
+    pub fn check_final(&mut self, existing: &BTreeMap<TopicPartition, FinalLog>) -> Result<(), Violation> {
         for (partition, known) in &self.logs {
-            let log = there.get(partition).unwrap_or(known);
+            let log = existing.get(partition).unwrap_or(known);
             let acked = self.acked.values().filter(|(log, ..)| log == partition);
             let sent = known.records.values().filter_map(|value| Some((*value, *self.sent.get(value)?)));
             let history = Partition {
@@ -131,7 +131,7 @@ impl Recreated {
             idempotent::check(&history, &part, log)?;
             order::check(&history, &part)?;
             reads::check_final(&history, &part, log)?;
-            self.deleted += u64::from(!there.contains_key(partition) && !known.records.is_empty());
+            self.deleted += u64::from(!existing.contains_key(partition) && !known.records.is_empty());
         }
         Ok(())
     }

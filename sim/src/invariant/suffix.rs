@@ -11,14 +11,14 @@ use crate::observed::{Part, Partition, Violation};
 ///
 /// # Errors
 /// Acknowledged records are missing, and the loss was not allowed or not reported.
-pub fn came_back(
+pub fn check_reopened(
     partition: &mut Partition,
     part: &Part,
     end: Offset,
     may_lose: bool,
     reported: bool,
 ) -> Result<(), Violation> {
-    if partition.damaged {
+    if partition.corrupt {
         return Ok(());
     }
     let first = partition.acked.range(end..).next().map(|(offset, _)| *offset);
@@ -27,7 +27,7 @@ pub fn came_back(
         if partition.durable || !may_lose {
             return violation(
                 "suffix",
-                format!("{part} came back ending at {end}; {first} to {last} were acknowledged"),
+                format!("{part} was reopened with log end offset {end}; {first} to {last} were acknowledged"),
             );
         }
         if !reported {

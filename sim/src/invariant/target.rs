@@ -15,7 +15,7 @@ pub fn check(configuration: &Configuration, target: &[Voter]) -> Result<(), Stri
     if configuration.learners.is_empty() && sorted(&configuration.voters) == sorted(target) {
         return Ok(());
     }
-    Err(format!("{configuration:?} are the members, and shall be {target:?}"))
+    Err(format!("the configuration is {configuration:?}, but the target is {target:?}"))
 }
 
 #[cfg(test)]
@@ -36,7 +36,7 @@ mod tests {
         for other in [voter(2, 3, data), voter(3, 2, data), voter(2, 2, VoterRole::Witness)] {
             assert!(check(&members, &[voter(1, 1, data), other]).is_err(), "{other:?}");
         }
-        let learns = members.after(Change::AddLearner(voter(3, 3, data).key)).expect("a change that applies");
+        let learns = members.after(Change::AddLearner(voter(3, 3, data).key)).expect("a valid change");
         assert!(check(&learns, &members.voters).is_err());
     }
 }

@@ -11,12 +11,12 @@ use crate::ghost::Ghost;
 /// An in-sync replica has not durably stored its log up to the witness's position.
 pub fn check(
     ghost: &Ghost,
-    told: &Status,
+    witness: &Status,
     leader: (ReplicaKey, &Status),
     in_sync: &[(ReplicaKey, Status)],
 ) -> Result<(), String> {
     let (leads, leader) = leader;
-    if told.epoch != leader.epoch || told.role != RoleKind::Follower {
+    if witness.epoch != leader.epoch || witness.role != RoleKind::Follower {
         return Ok(());
     }
     for (key, held) in in_sync.iter().filter(|(_, held)| held.epoch == leader.epoch && !held.recovering) {
@@ -24,11 +24,11 @@ pub fn check(
         if *key == leads && held.acknowledged.epoch < leader.epoch {
             continue;
         }
-        let said = ghost.words.get(&(leader.epoch, *key)).copied().unwrap_or(0);
-        let is_durable = told.position.epoch < leader.epoch || said >= told.position.offset;
-        if held.position < told.position || !is_durable {
-            let has = format!("holds {:?}, {said} of it durably", held.position);
-            return Err(format!("{key} {has}, and is in sync; the witness was told {:?}", told.position));
+        let acknowledged = ghost.acks.get(&(leader.epoch, *key)).copied().unwrap_or(0);
+        let is_durable = witness.position.epoch < leader.epoch || acknowledged >= witness.position.offset;
+        if held.position < witness.position || !is_durable {
+            let has = format!("holds {:?}, {acknowledged} of it durably", held.position);
+            return Err(format!("{key} {has}, and is in sync; the witness is ahead at {:?}", witness.position));
         }
     }
     Ok(())
@@ -59,19 +59,19 @@ mod tests {
     }
 
     #[test]
-    fn a_witness_ahead_of_a_replica_in_sync_is_found() {
+    fn a_witness_ahead_of_an_in_sync_replica_is_a_violation() {
         let key = |broker| ReplicaKey { broker: BrokerId(broker), directory: DirectoryId::from_u128(1) };
         let leader = status(RoleKind::Leader, 3, 10);
         let follower = status(RoleKind::Follower, 3, 8);
         let in_sync = [(key(1), leader.clone()), (key(2), follower)];
         let mut ghost = Ghost::default();
-        ghost.words.extend([((3, key(1)), 10), ((3, key(2)), 7)]);
-        let check = |told: Status, ghost: &Ghost| check(ghost, &told, (key(1), &leader), &in_sync);
+        ghost.acks.extend([((3, key(1)), 10), ((3, key(2)), 7)]);
+        let check = |witness: Status, ghost: &Ghost| check(ghost, &witness, (key(1), &leader), &in_sync);
         assert_eq!(check(status(RoleKind::Follower, 3, 7), &ghost), Ok(()));
-        assert!(check(status(RoleKind::Follower, 3, 8), &ghost).is_err(), "it is not durable there");
-        ghost.words.insert((3, key(2)), 8);
+        assert!(check(status(RoleKind::Follower, 3, 8), &ghost).is_err(), "the follower has not flushed");
+        ghost.acks.insert((3, key(2)), 8);
         assert_eq!(check(status(RoleKind::Follower, 3, 8), &ghost), Ok(()));
-        assert!(check(status(RoleKind::Follower, 3, 9), &ghost).is_err(), "it is not there");
-        assert_eq!(check(status(RoleKind::Unattached, 4, 9), &ghost), Ok(()), "it is in another epoch");
+        assert!(check(status(RoleKind::Follower, 3, 9), &ghost).is_err(), "the follower is behind");
+        assert_eq!(check(status(RoleKind::Unattached, 4, 9), &ghost), Ok(()), "the witness is in another epoch");
     }
 }

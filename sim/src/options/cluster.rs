@@ -44,7 +44,7 @@ pub struct ClusterOptions {
     /// Whether socket writes still complete while the route is blocked.
     pub sockets_take: bool,
     /// The event loop lag that is reported to the sessions after a process pause.
-    pub lag_told: Duration,
+    pub reported_lag: Duration,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
     /// When more bytes than this are queued for a broker, its followers that are far behind must wait.
@@ -54,7 +54,7 @@ pub struct ClusterOptions {
     /// Whether the disk of one machine is replaced.
     pub replaced: Option<Replaced>,
     /// The index of the only machine whose replicated logs get corrupted.
-    pub rotting: Option<usize>,
+    pub corrupt_machine: Option<usize>,
     /// `log.scrub.bytes.per.second`.
     pub scrub: u64,
     /// Mean time between two reassignment requests; 0 for no reassignments.
@@ -79,7 +79,7 @@ pub struct ClusterOptions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replaced {
     /// Whether the disk is first restored from an old copy, before it is replaced by an empty one.
-    pub set_back: bool,
+    pub restore: bool,
 }
 
 impl Default for ClusterOptions {
@@ -93,12 +93,12 @@ impl Default for ClusterOptions {
             wire_delay: (0, 0),
             bandwidth: 0,
             sockets_take: false,
-            lag_told: Duration::ZERO,
+            reported_lag: Duration::ZERO,
             sessions: PeerSettings::default(),
             room: 64 << 20,
             timing: Settings::default(),
             replaced: None,
-            rotting: None,
+            corrupt_machine: None,
             scrub: 0,
             moves_ms: 0,
             witness_any: false,
@@ -146,12 +146,12 @@ impl ClusterOptions {
             drift: Drift(dice.pick(&[0, 200, 20_000])),
             wire_delay: dice.pick(&[(20, 100), (50, 1_000), (500, 10_000)]),
             sockets_take: dice.chance(50),
-            lag_told: Duration::from_millis(dice.pick(&[0, 100, 5_000])),
+            reported_lag: Duration::from_millis(dice.pick(&[0, 100, 5_000])),
             room: size(dice, &[10_000, 1 << 20, 64 << 20]).min(sessions.queue_bytes / 4),
             sessions,
             timing: timing(dice),
             replaced: None,
-            rotting: None,
+            corrupt_machine: None,
             scrub: 0,
             moves_ms: 0,
             witness_any: false,
@@ -191,7 +191,7 @@ impl Options {
     /// Partitions lack a voter until their membership changes, so a unanimous election (rule R13) cannot succeed.
     /// Therefore no other replica may lose acknowledged records.
     pub(super) fn replace_a_disk(&mut self, dice: &mut Dice) {
-        self.cluster.replaced = Some(Replaced { set_back: dice.chance(40) });
+        self.cluster.replaced = Some(Replaced { restore: dice.chance(40) });
         self.faults.replace_ms = dice.pick(&[300, 1_000]);
         self.faults.flush_ms = 0;
         for topic in &mut self.topics {
@@ -217,7 +217,8 @@ impl Options {
     pub(super) fn draw_policies(&mut self, dice: &mut Dice) {
         let (quorum, manual) = (dice.chance(25), dice.chance(25));
         // No operator is simulated, so `manual` is used only if a clean majority will exist after the faults.
-        let loses = self.cluster.replaced.is_some() || self.cluster.rotting.is_some() || self.faults.flush_ms > 0;
+        let loses =
+            self.cluster.replaced.is_some() || self.cluster.corrupt_machine.is_some() || self.faults.flush_ms > 0;
         for topic in &mut self.topics {
             topic.quorum = quorum && dice.chance(50);
             topic.manual = manual && topic.is_durable() && !loses;
@@ -256,7 +257,7 @@ impl Options {
     /// copies.
     #[must_use]
     pub const fn moved_replicas_min(&self) -> u64 {
-        if self.cluster.replaced.is_some() || self.cluster.rotting.is_some() { 3 } else { 1 }
+        if self.cluster.replaced.is_some() || self.cluster.corrupt_machine.is_some() { 3 } else { 1 }
     }
 
     /// Whether leaders have no reason to change: the run has no faults, reassignments or early preferred leader

@@ -29,10 +29,10 @@ const METADATA: i16 = 9;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Doing {
     /// Creates a permanent topic.
-    Found(String),
+    CreatePermanent(String),
     Create(String),
     Delete(String),
-    Look,
+    ListTopics,
     Move,
     ListMoves,
 }
@@ -42,7 +42,7 @@ enum Doing {
 pub struct Admin {
     raw: Raw,
     /// The permanent topics whose creation is not acknowledged yet.
-    to_found: Vec<TopicOptions>,
+    to_create: Vec<TopicOptions>,
     /// Number of brokers that hold replicas.
     brokers: u64,
     replicas_min: u64,
@@ -65,7 +65,7 @@ impl Admin {
         let every = dice.pick(&[20_000, 200_000, 1_000_000]);
         Self {
             raw: Raw::new(options.cluster.brokers),
-            to_found: options.topics.clone(),
+            to_create: options.topics.clone(),
             brokers: options.data_brokers() as u64,
             replicas_min: options.replicas_min(),
             doing: None,
@@ -81,14 +81,14 @@ impl Admin {
 
     /// Whether all permanent topics have been created.
     #[must_use]
-    pub fn has_founded(&self) -> bool {
-        self.to_found.is_empty()
+    pub fn has_created_topics(&self) -> bool {
+        self.to_create.is_empty()
     }
 
     fn begin(&mut self, cx: &mut Context<'_>) -> bool {
-        if let Some(topic) = self.to_found.last() {
+        if let Some(topic) = self.to_create.last() {
             let request = create(topic.name, (topic.partitions, topic.replicas as u64), &configs(topic));
-            self.doing = Some(Doing::Found(topic.name.to_owned()));
+            self.doing = Some(Doing::CreatePermanent(topic.name.to_owned()));
             self.raw.ask(cx.now, CREATE, &request);
             return true;
         }
@@ -101,19 +101,19 @@ impl Admin {
         self.next = cx.now.instant.after(Duration::from_micros(1 + self.dice.below(self.every)));
         let known = self.dice.below(self.churned.len() as u64 + 1);
         let known = usize::try_from(known).ok().and_then(|at| self.churned.iter().nth(at));
-        let known = known.map(|(name, there)| (name.clone(), *there));
+        let known = known.map(|(name, existing)| (name.clone(), *existing));
         let doing = match known {
-            _ if self.dice.chance(30) => Doing::Look,
+            _ if self.dice.chance(30) => Doing::ListTopics,
             Some((name, true)) => Doing::Delete(name),
             Some((name, false)) => Doing::Create(name),
             None if self.names < self.names_max => {
                 self.names += 1;
                 Doing::Create(format!("churn-{}", self.names))
             }
-            None => Doing::Look,
+            None => Doing::ListTopics,
         };
         match &doing {
-            Doing::Create(name) | Doing::Found(name) => {
+            Doing::Create(name) | Doing::CreatePermanent(name) => {
                 cx.history.churned.entry(name.clone()).or_default().deleted = false;
                 let partitions = i32::try_from(self.dice.between(1, 2)).unwrap_or(1);
                 let replicas = if self.brokers == 1 { 1 } else { self.dice.between(self.replicas_min, self.brokers) };
@@ -125,7 +125,7 @@ impl Admin {
                 let request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(2_000);
                 self.raw.ask(cx.now, DELETE, &request);
             }
-            Doing::Look | Doing::Move | Doing::ListMoves => {
+            Doing::ListTopics | Doing::Move | Doing::ListMoves => {
                 self.raw.ask(cx.now, METADATA, &MetadataRequest::default().with_topics(None));
             }
         }
@@ -162,10 +162,10 @@ impl Admin {
             Reply::Unknown => None,
         };
         match doing {
-            Doing::Found(name) => {
+            Doing::CreatePermanent(name) => {
                 let code = body.and_then(created);
                 if matches!(code, Some(ErrorCode::None | ErrorCode::TopicAlreadyExists)) {
-                    self.to_found.retain(|topic| topic.name != name);
+                    self.to_create.retain(|topic| topic.name != name);
                     cx.history.churned.entry(name).or_default().created = true;
                 }
             }
@@ -186,11 +186,11 @@ impl Admin {
             // The result does not matter: the final check compares the replicas with the final metadata.
             Doing::Move => {}
             Doing::ListMoves => body.into_iter().for_each(|body| self.moves.listed(cx.calm, body)),
-            Doing::Look => {
+            Doing::ListTopics => {
                 if let Some(mut body) = body
                     && let Ok(response) = MetadataResponse::decode(&mut body, METADATA)
                 {
-                    look(cx, &response);
+                    check_topics(cx, &response);
                 }
             }
         }
@@ -198,16 +198,16 @@ impl Admin {
 }
 
 /// Compares the topics in a Metadata response with the acknowledged creations and deletions.
-fn look(cx: &mut Context<'_>, response: &MetadataResponse) {
+fn check_topics(cx: &mut Context<'_>, response: &MetadataResponse) {
     // In a cluster, an isolated broker may return stale metadata.
     if cx.options.is_cluster() {
         return;
     }
-    let there: Vec<String> =
+    let existing: Vec<String> =
         response.topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect();
     let names: Vec<String> = cx.history.churned.keys().cloned().collect();
     for name in names {
-        let exists = there.contains(&name);
+        let exists = existing.contains(&name);
         let result = metadata::check(cx.history.churned.get(&name), &name, exists);
         cx.history.check(result);
     }

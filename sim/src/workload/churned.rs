@@ -176,7 +176,7 @@ impl ChurnedConsumer {
         for record in records {
             cx.history.reads += 1;
             let Some(value) = record.value.as_ref().and_then(|value| decode(value)) else {
-                let text = format!("a consumer of {} was given broken bytes at {}", self.partition, record.offset);
+                let text = format!("a consumer of {} received corrupt bytes at {}", self.partition, record.offset);
                 return cx.history.violated("recreated", text);
             };
             let result = cx.history.recreated.read(&mut self.reading, record.offset, value);
@@ -202,7 +202,7 @@ impl Client for ChurnedConsumer {
                     busy = true;
                     self.read(cx, &records);
                 }
-                Ok(Polled::Rebalance(told)) => self.core.rebalanced(cx.now, &told),
+                Ok(Polled::Rebalance(rebalance)) => self.core.rebalanced(cx.now, &rebalance),
                 Ok(Polled::Nothing) => return busy,
                 Err(error) => {
                     if let ClientError::Truncated { .. } = &error {

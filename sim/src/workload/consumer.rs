@@ -96,7 +96,7 @@ impl Client for Consumer {
                     busy = true;
                     read(cx, &mut self.positions, &records);
                 }
-                Ok(Polled::Rebalance(told)) => self.core.rebalanced(cx.now, &told),
+                Ok(Polled::Rebalance(rebalance)) => self.core.rebalanced(cx.now, &rebalance),
                 Ok(Polled::Nothing) => break,
                 Err(error) => {
                     self.errors += 1;
@@ -151,12 +151,12 @@ pub(super) fn read(cx: &mut Context<'_>, positions: &mut BTreeMap<Part, Position
     for record in records {
         let part = Part::new(&record.topic, record.partition);
         cx.history.reads += 1;
-        let misled = cx.history.parts.get(&part).is_some_and(crate::observed::Partition::misleads);
+        let has_corruption = cx.history.parts.get(&part).is_some_and(crate::observed::Partition::has_corruption);
         let Some(value) = record.value.as_ref().and_then(|value| decode(value)) else {
-            if misled {
+            if has_corruption {
                 continue;
             }
-            let text = format!("a consumer of {part} was given broken bytes at {}", record.offset);
+            let text = format!("a consumer of {part} received corrupt bytes at {}", record.offset);
             return cx.history.violated("reads", text);
         };
         let Some(partition) = cx.history.parts.get(&part) else { continue };
@@ -177,9 +177,10 @@ pub(super) fn failed(
     match error {
         ClientError::Truncated { topic, partition, .. } => {
             let part = Part::new(topic, *partition);
-            let lossless = cx.history.parts.get(&part).is_none_or(|part| part.losses == 0 && !part.misleads());
+            let lossless = cx.history.parts.get(&part).is_none_or(|part| part.losses == 0 && !part.has_corruption());
             if lossless {
-                cx.history.violated("reads", format!("a consumer of {part} is told of a truncation: {error}"));
+                cx.history
+                    .violated("reads", format!("a consumer of {part} got an unexpected truncation error: {error}"));
             }
             positions.remove(&part);
             // The seek cannot fail, because the poll has just reported this partition.
@@ -187,7 +188,7 @@ pub(super) fn failed(
         }
         ClientError::Corrupt { topic, partition, .. } => {
             let part = Part::new(topic, *partition);
-            if cx.history.parts.get(&part).is_none_or(|part| !part.misleads()) {
+            if cx.history.parts.get(&part).is_none_or(|part| !part.has_corruption()) {
                 cx.history.violated("reads", format!("a consumer of {part} was sent a corrupt batch: {error}"));
             }
         }

@@ -156,8 +156,8 @@ impl Client for Member {
 
     fn missing(&mut self, ends: &BTreeMap<Part, Offset>) -> Option<String> {
         // A partition with a corrupt tail does not report its end offset, so there may be no position to commit.
-        let is_whole = |partition: &millrace_client::TopicPartition| ends.contains_key(&part(partition));
-        let idle = !self.core.assignment().iter().any(is_whole);
+        let is_intact = |partition: &millrace_client::TopicPartition| ends.contains_key(&part(partition));
+        let idle = !self.core.assignment().iter().any(is_intact);
         let done = self.committing.is_none() && (self.settled || idle);
         (!done).then(|| {
             format!("member of {}: committing {:?}, last error {:?}", self.group, self.committing, self.last_error)

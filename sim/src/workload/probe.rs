@@ -10,14 +10,14 @@ use millrace_types::{Instant, Offset};
 
 use super::{Client, Context, Wire, client_config};
 use crate::dice::Dice;
-use crate::invariant::latest::{self, Question};
+use crate::invariant::latest::{self, LatestRequest};
 use crate::observed::Part;
 use crate::options::Options;
 
 /// A request in progress.
 #[derive(Debug)]
 enum Asked {
-    Latest(Part, Question),
+    Latest(Part, LatestRequest),
     Delete(Part, Offset),
 }
 
@@ -47,9 +47,9 @@ impl Probe {
         let AdminEvent::Lookup(id, found) = event else { return };
         let (Some(asked), Some(Ok(found))) = (self.asked.remove(&id), found.into_values().next()) else { return };
         match asked {
-            Asked::Latest(part, question) => {
+            Asked::Latest(part, request) => {
                 let Some(partition) = cx.history.parts.get(&part) else { return };
-                let result = latest::check(partition, &part, &question, (found.offset, found.leader_epoch));
+                let result = latest::check(partition, &part, &request, (found.offset, found.leader_epoch));
                 cx.history.check(result);
             }
             Asked::Delete(part, before) => {
@@ -76,9 +76,9 @@ impl Probe {
         } else {
             let invoked = cx.history.tick();
             let Some(partition) = cx.history.parts.get(&part) else { return };
-            let question = Question::new(partition, invoked);
+            let request = LatestRequest::new(partition, invoked);
             let id = self.core.offsets(cx.now, &BTreeMap::from([(wire, OffsetSpec::Latest)]));
-            self.asked.insert(id, Asked::Latest(part, question));
+            self.asked.insert(id, Asked::Latest(part, request));
         }
     }
 }

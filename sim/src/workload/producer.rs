@@ -24,14 +24,14 @@ pub struct Producer {
     topic: TopicOptions,
     idempotent: bool,
     /// Whether acknowledged records must survive: true with `acks=all` or a single broker.
-    binding: bool,
+    acks_must_survive: bool,
     batches: BTreeMap<BatchId, Vec<(i32, Part, Value)>>,
     left: u64,
     gap: u64,
     padding: u64,
     next: Instant,
     /// The partitions that must still acknowledge a record after the faults. `None` until the faults end.
-    owed: Option<Vec<i32>>,
+    awaiting_ack: Option<Vec<i32>>,
     remade: bool,
     dice: Dice,
 }
@@ -58,20 +58,20 @@ impl Producer {
             config.client.request_timeout + Duration::from_millis(dice.pick(&[500, 5_000, 60_000]));
         config.max_in_flight = usize::try_from(dice.between(1, 5)).unwrap_or(1);
         config.codec = codec(options.codec);
-        let binding = config.acks == Acks::All || options.copies() == 1;
+        let acks_must_survive = config.acks == Acks::All || options.copies() == 1;
         let core = ProducerCore::new(config.clone(), Random::new(dice.number()))?;
         Ok(Self {
             config,
             core,
             topic: topic.clone(),
             idempotent,
-            binding,
+            acks_must_survive,
             batches: BTreeMap::new(),
             left: options.records,
             gap: options.send_gap,
             padding: options.padding,
             next: Instant::ZERO,
-            owed: None,
+            awaiting_ack: None,
             remade: false,
             dice,
         })
@@ -82,7 +82,7 @@ impl Producer {
         for (position, part, value) in self.batches.remove(&batch).unwrap_or_default() {
             match &result {
                 // With `acks=1`, the next leader may lack an acknowledged record.
-                Ok(_) if !self.binding => self.settled(part.partition),
+                Ok(_) if !self.acks_must_survive => self.settled(part.partition),
                 Ok(written) if written.base_offset >= 0 => {
                     cx.history.acked(&part, value, written.base_offset + i64::from(position));
                     self.settled(part.partition);
@@ -98,15 +98,15 @@ impl Producer {
     }
 
     fn settled(&mut self, partition: i32) {
-        if let Some(owed) = &mut self.owed {
-            owed.retain(|known| *known != partition);
+        if let Some(awaiting_ack) = &mut self.awaiting_ack {
+            awaiting_ack.retain(|known| *known != partition);
         }
     }
 
     /// The partition of the next record, if one is to be sent.
     fn next_partition(&mut self, cx: &Context<'_>) -> Option<i32> {
-        if let Some(owed) = &self.owed {
-            return owed.first().copied().filter(|_| self.batches.is_empty() && self.next <= cx.now.instant);
+        if let Some(awaiting_ack) = &self.awaiting_ack {
+            return awaiting_ack.first().copied().filter(|_| self.batches.is_empty() && self.next <= cx.now.instant);
         }
         if self.left == 0 || self.batches.len() >= OUTSTANDING || self.next > cx.now.instant {
             return None;
@@ -157,12 +157,12 @@ impl Client for Producer {
             self.take(cx, event);
             busy = true;
         }
-        if cx.calm && self.owed.is_none() {
-            let whole = |partition: &i32| {
+        if cx.calm && self.awaiting_ack.is_none() {
+            let is_intact = |partition: &i32| {
                 let part = Part::new(self.topic.name, *partition);
-                cx.history.parts.get(&part).is_none_or(|part| !part.damaged)
+                cx.history.parts.get(&part).is_none_or(|part| !part.corrupt)
             };
-            self.owed = Some((0..self.topic.partitions).filter(whole).collect());
+            self.awaiting_ack = Some((0..self.topic.partitions).filter(is_intact).collect());
         }
         if let Some(partition) = self.next_partition(cx) {
             if self.send(cx, partition) {
@@ -175,17 +175,19 @@ impl Client for Producer {
     }
 
     fn wake(&self) -> Instant {
-        let wants = match &self.owed {
-            Some(owed) => !owed.is_empty() && self.batches.is_empty(),
+        let wants = match &self.awaiting_ack {
+            Some(awaiting_ack) => !awaiting_ack.is_empty() && self.batches.is_empty(),
             None => self.left > 0 && self.batches.len() < OUTSTANDING,
         };
         if wants { self.next } else { Instant::NEVER }
     }
 
     fn missing(&mut self, _ends: &BTreeMap<Part, Offset>) -> Option<String> {
-        let owed = self.owed.as_ref()?;
-        let done = owed.is_empty() && self.batches.is_empty();
-        (!done).then(|| format!("producer of {}: {} batches, partitions {owed:?}", self.topic.name, self.batches.len()))
+        let awaiting_ack = self.awaiting_ack.as_ref()?;
+        let done = awaiting_ack.is_empty() && self.batches.is_empty();
+        (!done).then(|| {
+            format!("producer of {}: {} batches, partitions {awaiting_ack:?}", self.topic.name, self.batches.len())
+        })
     }
 
     fn take_remade(&mut self) -> bool {

@@ -15,7 +15,7 @@ use crate::workload::{
 const ROUNDS: usize = 1_000;
 
 /// The delay before a blocked client tries again.
-const LOOK_AGAIN: std::time::Duration = std::time::Duration::from_millis(5);
+const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(5);
 
 /// A client and when it wakes up.
 pub(super) struct Seat {
@@ -98,7 +98,7 @@ impl World {
     fn seat_made<C: Client + 'static, E: std::fmt::Display>(&mut self, made: Result<C, E>) {
         match made {
             Ok(client) => self.seat(Box::new(client)),
-            Err(error) => self.history.violated("simulator", format!("a client cannot be made: {error}")),
+            Err(error) => self.history.violated("simulator", format!("cannot create a client: {error}")),
         }
     }
 
@@ -110,17 +110,20 @@ impl World {
     }
 
     /// Calls `deliver` on a client, then runs the client until it is idle.
-    pub(super) fn with_client(&mut self, seat: usize, tell: impl FnOnce(&mut dyn Client)) {
+    pub(super) fn with_client(&mut self, seat: usize, deliver: impl FnOnce(&mut dyn Client)) {
         let Some(mut client) = self.seats.get_mut(seat).and_then(|known| known.client.take()) else { return };
-        tell(client.as_mut());
+        deliver(client.as_mut());
         for _ in 0..ROUNDS {
             client.wire().advance(self.now);
             let mut cx = Context {
                 now: self.now,
                 history: &mut self.history,
                 options: &self.options,
-                calm: matches!(self.phase, Phase::Healing | Phase::Asking),
-                coordinated: self.hears.and_then(|at| self.brokers.get(at)).map_or(&[], |machine| &machine.coordinated),
+                calm: matches!(self.phase, Phase::Healing | Phase::Comparison),
+                coordinated: self
+                    .responding_broker
+                    .and_then(|at| self.brokers.get(at))
+                    .map_or(&[], |machine| &machine.coordinated),
             };
             let mut busy = client.work(&mut cx);
             if client.take_remade() {
@@ -140,7 +143,7 @@ impl World {
         }
         let deadline = client.wire().deadline(self.now);
         // A blocked client retries after a short delay, or on its next network event.
-        let soon = self.now.instant.after(LOOK_AGAIN);
+        let soon = self.now.instant.after(RETRY_DELAY);
         let wake = match client.wake() {
             wake if wake <= self.now.instant => soon,
             wake => wake,

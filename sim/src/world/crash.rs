@@ -18,8 +18,8 @@ impl World {
         machine.paused = None;
         machine.channels.clear();
         machine.disk = machine.disk.crash(if power { CrashKind::Power } else { CrashKind::Process });
-        machine.haunted = (machine.haunted || machine.tainted) && !power;
-        machine.tainted = false;
+        machine.earlier_disk_fault = (machine.earlier_disk_fault || machine.disk_fault) && !power;
+        machine.disk_fault = false;
         machine.power_armed = false;
         machine.off = power;
         machine.boot += u64::from(power);
@@ -27,7 +27,7 @@ impl World {
         // record the loss then. Drop acknowledgements in flight, because they could arrive after that.
         let silent = power || !machine.unflushable.is_empty();
         self.trace.line(self.micros(), format_args!("crash of {number} power={power}"));
-        self.cut_off(at, number, power);
+        self.close_wires_of(at, number, power);
         let links: Vec<u64> = self.links.keys().copied().filter(|link| home(*link) == at).collect();
         for link in links {
             if silent {
@@ -43,7 +43,7 @@ impl World {
                 self.send_down(link, Net::Lost(link));
             }
         }
-        self.rot(at);
+        self.maybe_corrupt(at);
         let pause = self.fault_dice.pick(&[1_000, 50_000, 200_000]);
         let pause = self.fault_dice.between(1, pause);
         self.after(pause, Happening::Start(at));
@@ -57,7 +57,7 @@ impl World {
         self.starts += 1;
         self.copy_disk(at);
         let percent = self.options.faults.start_power_percent;
-        if self.phase == Phase::Safety && self.fault_dice.chance(percent) && self.brokers[at].may_fall() {
+        if self.phase == Phase::Safety && self.fault_dice.chance(percent) && self.brokers[at].may_restart() {
             let changes = self.fault_dice.below(80);
             self.arm_power(at, changes);
             let within = self.fault_dice.between(1, 60_000);
@@ -68,7 +68,7 @@ impl World {
         let machine = &mut self.brokers[at];
         machine.off = false;
         for other in self.cluster.brokers.iter().filter(|other| **other != machine.broker) {
-            *machine.unheard.entry(*other).or_default() += 1;
+            *machine.missed_starts.entry(*other).or_default() += 1;
         }
         let started = broker::start(broker::Start {
             number: self.starts,
@@ -110,7 +110,7 @@ impl World {
     /// Passes a notice from the process to the checkers.
     pub(super) fn notice(&mut self, at: usize, notice: &Notice) {
         match notice {
-            Notice::Opened { partition, end, suffix_lost, damaged } => {
+            Notice::Opened { partition, end, suffix_lost, damaged: reported_corrupt } => {
                 let machine = &mut self.brokers[at];
                 let boot = machine.boot;
                 let before = machine.opened_in.insert(*partition, boot);
@@ -121,18 +121,18 @@ impl World {
                 machine.reopened.insert(*partition, may_lose);
                 let Some(part) = self.part(at, *partition) else { return };
                 self.names.insert(*partition, part.clone());
-                let rotten = self.brokers[at].rotten.contains(partition);
-                if *damaged && !rotten && self.history.parts.get(&part).is_some_and(|part| !part.damaged) {
-                    self.history.violated("rot", format!("{part} is said to be damaged, and nobody damaged it"));
+                let corrupted = self.brokers[at].corrupted.contains(partition);
+                if *reported_corrupt && !corrupted && self.history.parts.get(&part).is_some_and(|part| !part.corrupt) {
+                    self.history.violated("corruption", format!("{part} is intact, but was reported as corrupt"));
                 }
                 // With several replicas, the others may still have the records that this one lost.
                 if before.is_some() && self.options.is_alone(&part.topic) {
-                    self.history.came_back(&part, *end, may_lose, *suffix_lost);
+                    self.history.check_reopened(&part, *end, may_lose, *suffix_lost);
                 }
             }
             Notice::Heard { peer, by } => {
                 if let Some(other) = self.brokers.iter_mut().find(|machine| machine.broker == *peer) {
-                    other.unheard.insert(*by, 0);
+                    other.missed_starts.insert(*by, 0);
                 }
             }
             Notice::Stray { what } => self.history.violated("fence", what.clone()),
@@ -141,14 +141,14 @@ impl World {
                 if !machine.is_disk_at_fault() && !machine.disk_is_limited() {
                     self.history.violated("start", format!("the log of {partition} cannot be opened"));
                 }
-                machine.tainted = true;
+                machine.disk_fault = true;
                 machine.unflushable.insert(*partition);
             }
             Notice::Stopped { partition, status, view } => {
                 self.watch_recreated(at, view);
                 let machine = &mut self.brokers[at];
                 if let (Some(key), Some(mirror)) = (machine.key, machine.mirrors.get_mut(partition)) {
-                    self.ghosts.entry(*partition).or_default().heard(key, mirror, status);
+                    self.ghosts.entry(*partition).or_default().record_acknowledged(key, mirror, status);
                 }
             }
             Notice::Left { partition, members } => {

@@ -30,7 +30,7 @@ impl World {
             faults.reset_ms,
             faults.clock_ms,
             faults.wire_ms,
-            faults.cut_ms,
+            faults.outage_ms,
             faults.pause_ms,
             faults.blackout_ms,
             faults.transfer_ms,
@@ -71,17 +71,17 @@ impl World {
         }
         self.trace.line(self.micros(), format_args!("fault {kind}"));
         let at = self.any_machine();
-        let falls = self.brokers[at].may_fall();
+        let may_restart = self.brokers[at].may_restart();
         match kind {
-            0 if falls && self.brokers[at].process.is_some() => self.crash(at, false),
-            1 if falls => self.lose_power(at),
-            2 if falls => self.stop(at),
+            0 if may_restart && self.brokers[at].process.is_some() => self.crash(at, false),
+            1 if may_restart => self.lose_power(at),
+            2 if may_restart => self.stop(at),
             3 => self.fail_a_flush(at),
             4 => self.fill_the_disk(at),
             5 => self.reset_a_link(),
             6 => self.jump_a_clock(at),
             7 => self.reset_a_wire(),
-            8 => self.cut_ways(at),
+            8 => self.block_routes(at),
             9 => {
                 let length = self.fault_dice.pick(&[1_000, 20_000, 200_000, 600_000, 2_000_000, 30_000_000]);
                 let length = self.fault_dice.between(1_000, length);
@@ -131,7 +131,7 @@ impl World {
     fn black_out(&mut self) {
         let all = self.fault_dice.chance(50);
         for at in 0..self.brokers.len() {
-            if self.brokers[at].may_fall() && (all || self.fault_dice.chance(50)) {
+            if self.brokers[at].may_restart() && (all || self.fault_dice.chance(50)) {
                 self.lose_power(at);
             }
         }
@@ -144,7 +144,7 @@ impl World {
         let path = self.fault_dice.pick(&["topics", "topics", "qstate", "metadata", ""]);
         let machine = &mut self.brokers[at];
         machine.disk.inject(Fault::new(operation, nth).on(path));
-        machine.tainted = true;
+        machine.disk_fault = true;
     }
 
     /// Delays the machine's current and new disk operations for 1 to 10 seconds.
@@ -189,8 +189,10 @@ impl World {
         let to = usize::try_from(self.fault_dice.below(voters.len() as u64)).unwrap_or(0);
         let Some(to) = voters.get(to).copied() else { return };
         let event = Event::Replica(led[chosen], ReplicaEvent::Transfer { to });
-        self.trace
-            .line(self.micros(), format_args!("{} is to hand {} over to {to}", self.brokers[at].broker, led[chosen]));
+        self.trace.line(
+            self.micros(),
+            format_args!("{} is asked to hand {} over to {to}", self.brokers[at].broker, led[chosen]),
+        );
         self.broker(at, event);
     }
 
@@ -209,7 +211,7 @@ impl World {
         for at in 0..self.brokers.len() {
             self.calm_machine(at);
         }
-        self.mend_all();
+        self.unblock_all_routes();
         self.end_replacement();
         for seat in 0..self.seats.len() {
             self.with_client(seat, |_| {});

@@ -12,7 +12,7 @@ use crate::invariant::watermark::Watermarks;
 use crate::queue::Micros;
 
 /// How many starts of a broker another broker may miss. It must be below 32, the number of starts that a hello lists.
-const STARTS_UNHEARD: u64 = 4;
+const MISSED_STARTS_MAX: u64 = 4;
 
 /// One machine and the broker on it.
 pub(super) struct Machine {
@@ -22,14 +22,14 @@ pub(super) struct Machine {
     /// No disk operation completes before this time.
     pub(super) disk_hangs_until: Micros,
     /// Whether a disk fault was injected for the current process. The fault may not have triggered yet.
-    pub(super) tainted: bool,
+    pub(super) disk_fault: bool,
     /// Whether an earlier process had a disk fault since the machine booted. The kernel reports a failed write-back to
     /// the next process that flushes the file.
-    pub(super) haunted: bool,
+    pub(super) earlier_disk_fault: bool,
     /// Whether the power will fail during one of the next operations that modify the disk.
     pub(super) power_armed: bool,
     /// The replicated partitions whose log was corrupted on this machine.
-    pub(super) rotten: BTreeSet<TopicPartition>,
+    pub(super) corrupted: BTreeSet<TopicPartition>,
     /// The key of this machine's replicas. `None` until a process has started on the current disk.
     pub(super) key: Option<ReplicaKey>,
     /// Whether the machine is powered off, so that connection attempts get no answer.
@@ -53,7 +53,7 @@ pub(super) struct Machine {
     /// The logs that were opened but not checked yet, and whether each may have lost unflushed records.
     pub(super) reopened: BTreeMap<TopicPartition, bool>,
     /// For each other broker, how many starts of this broker it has missed since their last contact.
-    pub(super) unheard: BTreeMap<BrokerId, u64>,
+    pub(super) missed_starts: BTreeMap<BrokerId, u64>,
 }
 
 impl Machine {
@@ -63,10 +63,10 @@ impl Machine {
             clock: Clock::default(),
             disk,
             disk_hangs_until: 0,
-            tainted: false,
-            haunted: false,
+            disk_fault: false,
+            earlier_disk_fault: false,
             power_armed: false,
-            rotten: BTreeSet::new(),
+            corrupted: BTreeSet::new(),
             key: None,
             off: false,
             process: None,
@@ -80,14 +80,14 @@ impl Machine {
             coordinated: Vec::new(),
             mirrors: BTreeMap::new(),
             reopened: BTreeMap::new(),
-            unheard: BTreeMap::new(),
+            missed_starts: BTreeMap::new(),
         }
     }
 
     /// Whether a fault may restart this broker. Other brokers no longer recognize it if they miss too many of its
     /// starts.
-    pub(super) fn may_fall(&self) -> bool {
-        self.unheard.values().all(|starts| *starts < STARTS_UNHEARD)
+    pub(super) fn may_restart(&self) -> bool {
+        self.missed_starts.values().all(|starts| *starts < MISSED_STARTS_MAX)
     }
 
     /// Forgets a removed replica, so that a later replica of the partition starts without state.
@@ -96,7 +96,7 @@ impl Machine {
         self.reopened.remove(&partition);
         self.opened_in.remove(&partition);
         self.unflushable.remove(&partition);
-        self.rotten.remove(&partition);
+        self.corrupted.remove(&partition);
         self.watermarks.forget(partition);
     }
 
@@ -111,7 +111,7 @@ impl Machine {
     }
 
     /// Records the truncations that began in a step that lost power. The checkers do not run after such a step.
-    pub(super) fn note_cuts(&mut self) {
+    pub(super) fn record_truncations(&mut self) {
         let Some(process) = self.process.as_deref() else { return };
         for (partition, mirror) in
             self.mirrors.iter_mut().filter(|(partition, _)| !self.reopened.contains_key(partition))
@@ -123,7 +123,7 @@ impl Machine {
     }
 
     pub(super) const fn is_disk_at_fault(&self) -> bool {
-        self.tainted || self.haunted
+        self.disk_fault || self.earlier_disk_fault
     }
 
     pub(super) fn disk_is_limited(&self) -> bool {

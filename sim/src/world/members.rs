@@ -38,19 +38,19 @@ impl World {
         let Some(members) = &ghost.newest else { return };
         let Some(witness) = members.voters.iter().find(|voter| voter.role == VoterRole::Witness) else { return };
         let Some((_, witness)) = self.running(witness.key, partition) else { return };
-        let told = witness.status();
+        let status = witness.status();
         let keys = || members.data_voters().filter_map(|key| self.running(key, partition));
-        let leads = |raft: &Raft| raft.role() == RoleKind::Leader && raft.epoch() == told.epoch;
+        let leads = |raft: &Raft| raft.role() == RoleKind::Leader && raft.epoch() == status.epoch;
         let leader = keys().map(|(_, raft)| raft).find(|raft| leads(raft));
-        let mut found = vec![witness.check().map_err(|broken| format!("{} does not hold: {told:?}", broken.0))];
+        let mut found = vec![witness.check().map_err(|broken| format!("{} does not hold: {status:?}", broken.0))];
         if let Some(leader) = leader {
             let running = |key| self.running(key, partition);
-            let whole = |(machine, _): &(&Machine, &Raft)| !machine.rotten.contains(&partition);
+            let is_intact = |(machine, _): &(&Machine, &Raft)| !machine.corrupted.contains(&partition);
             // Skip replicas on a disk restored from an old copy: they have lost records, and their votes are rejected.
             let kept = |key: &ReplicaKey| !self.gone.contains(key);
-            let in_sync = leader.in_sync_full().into_iter().filter(kept).filter_map(running).filter(whole);
+            let in_sync = leader.in_sync_full().into_iter().filter(kept).filter_map(running).filter(is_intact);
             let in_sync: Vec<_> = in_sync.map(|(_, raft)| (raft.me().key, raft.status())).collect();
-            found.push(witness::check(ghost, &told, (leader.me().key, &leader.status()), &in_sync));
+            found.push(witness::check(ghost, &status, (leader.me().key, &leader.status()), &in_sync));
         }
         for result in found {
             self.judge("witness", partition, result);
@@ -73,7 +73,7 @@ impl World {
         self.retired += u64::from(retired.is_some());
         if let (true, Some(key)) = (is_there, machine.key) {
             let ghost = self.ghosts.entry(partition).or_default();
-            ghost.former.extend(ghost.words.extract_if(.., |(_, said), _| *said == key));
+            ghost.former_acks.extend(ghost.acks.extract_if(.., |(_, replica), _| *replica == key));
             let result = deleted::check(ghost, key, retired.unwrap_or(Part::Replica));
             self.judge("deleted", partition, result);
         }
@@ -81,21 +81,21 @@ impl World {
 
     /// Describes the first difference between the brokers and the metadata: an unregistered data directory, a
     /// configuration that is not the target, an unfinished reassignment, or leftover data.
-    pub(super) fn unmoved(&self) -> Option<String> {
+    pub(super) fn membership_mismatch(&self) -> Option<String> {
         self.brokers.iter().find_map(|machine| {
             let process = machine.process.as_deref()?;
             let (key, image) = (process.key(), process.image());
             if image.broker(key.broker).is_none_or(|registered| registered.directory != key.directory) {
                 return Some(format!("the directory of {key} is not registered"));
             }
-            let unmoved = image.topics().find_map(|topic| unmoved(process, topic));
-            unmoved.or_else(|| reassigned::check(&image, key.broker, &held(machine, process)).err())
+            let membership_mismatch = image.topics().find_map(|topic| membership_mismatch(process, topic));
+            membership_mismatch.or_else(|| reassigned::check(&image, key.broker, &held(machine, process)).err())
         })
     }
 }
 
 /// Describes a replica of `topic` in this process whose configuration is not the target.
-fn unmoved(process: &Process, topic: &Topic) -> Option<String> {
+fn membership_mismatch(process: &Process, topic: &Topic) -> Option<String> {
     let image = process.image();
     let broker = process.broker();
     topic.partitions_on(broker).chain(topic.witnessed_on(broker)).find_map(|partition: TopicPartition| {

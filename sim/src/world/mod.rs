@@ -1,6 +1,7 @@
 //! One simulation run, with its machines, brokers, clients and networks, from the first event to the final checks.
 
 mod clients;
+mod corruption;
 mod crash;
 mod faults;
 mod machine;
@@ -9,7 +10,6 @@ mod network;
 mod recreated;
 mod replace;
 mod report;
-mod rot;
 mod setup;
 mod step;
 mod verdict;
@@ -52,13 +52,13 @@ const MAX_EVENTS: u64 = 2_000_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// The topics are created, without faults.
-    Founding,
+    Setup,
     /// The clients work while faults are injected.
     Safety,
     /// The faults have ended, and all work in progress must finish.
     Healing,
     /// New clients read the final records and committed offsets.
-    Asking,
+    Comparison,
     /// The final checks have run.
     Done,
 }
@@ -90,7 +90,7 @@ struct World {
     seats: Vec<Seat>,
     links: BTreeMap<u64, Link>,
     /// The index of the broker whose response is being delivered to a client.
-    hears: Option<usize>,
+    responding_broker: Option<usize>,
     next_link: u64,
     history: History,
     epochs: Epochs,
@@ -112,12 +112,12 @@ pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
     world.prepare();
     while world.phase != Phase::Done && world.history.violation().is_none() {
         let Some((at, happening)) = world.queue.pop() else {
-            world.history.violated("liveness", "nothing is left to happen".to_owned());
+            world.history.violated("liveness", "the event queue is empty before the end of the run".to_owned());
             break;
         };
         world.events += 1;
         if world.events > MAX_EVENTS {
-            world.history.violated("liveness", format!("{MAX_EVENTS} events and no end"));
+            world.history.violated("liveness", format!("the run did not end within {MAX_EVENTS} events"));
         }
         world.advance_to(at);
         world.happen(happening);

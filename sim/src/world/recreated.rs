@@ -52,7 +52,7 @@ impl World {
     pub(super) fn recreated_ends(&self) -> Result<BTreeMap<Part, Offset>, String> {
         let end = |(part, (_, leader)): (Part, (_, Option<Arc<PartitionView>>))| match leader {
             Some(view) if view.tells_latest() => Ok((part, view.log.high_watermark())),
-            Some(_) => Err(format!("the leader of {part} does not know its end")),
+            Some(_) => Err(format!("the leader of {part} does not know its high watermark")),
             None => Err(format!("{part} has no leader")),
         };
         self.recreated().into_iter().map(end).collect()
@@ -60,14 +60,14 @@ impl World {
 
     /// Compares the logs of all deleted and recreated topics with the clients' results.
     pub(super) fn check_recreated(&mut self) {
-        let mut there = BTreeMap::new();
+        let mut existing = BTreeMap::new();
         for (part, (partition, leader)) in self.recreated() {
             match leader.map_or_else(|| Err("it has no leader".to_owned()), |view| read_all(&view)) {
-                Ok(log) => drop(there.insert(partition, log)),
+                Ok(log) => drop(existing.insert(partition, log)),
                 Err(why) => self.history.violated("final log", format!("{part}: {why}")),
             }
         }
-        let result = Recreated::check_final(&mut self.history.recreated, &there);
+        let result = Recreated::check_final(&mut self.history.recreated, &existing);
         self.history.check(result);
     }
 }

@@ -22,7 +22,7 @@ pub(super) enum Replacement {
     /// The disk was copied when this broker was about to start.
     Copied(BrokerId, SimDisk),
     /// The broker runs on the old copy, and other brokers reject it.
-    SetBack(BrokerId),
+    Restored(BrokerId),
     /// The broker runs on a wiped disk.
     Wiped,
 }
@@ -31,7 +31,7 @@ impl World {
     /// Copies the disk of machine `at` if this run will restore one. Called before a start, so the copy lacks that
     /// start.
     pub(super) fn copy_disk(&mut self, at: usize) {
-        let wanted = self.options.cluster.replaced.is_some_and(|replaced| replaced.set_back);
+        let wanted = self.options.cluster.replaced.is_some_and(|replaced| replaced.restore);
         if wanted && self.phase == Phase::Safety && matches!(self.replacement, Replacement::None) {
             let machine = &self.brokers[at];
             self.replacement = Replacement::Copied(machine.broker, machine.disk.crash(CrashKind::Process));
@@ -43,12 +43,12 @@ impl World {
         let Some(replaced) = self.options.cluster.replaced else { return };
         let replacement = std::mem::take(&mut self.replacement);
         self.replacement = match replacement {
-            Replacement::None if !replaced.set_back && self.brokers[at].may_fall() => self.wipe(at),
+            Replacement::None if !replaced.restore && self.brokers[at].may_restart() => self.wipe(at),
             Replacement::Copied(broker, disk) => match self.place_of(broker) {
-                Some(at) if self.is_heard_by_all(at) => self.set_back(at, disk),
+                Some(at) if self.is_known_to_all(at) => self.restore(at, disk),
                 _ => Replacement::Copied(broker, disk),
             },
-            Replacement::SetBack(broker) => match self.place_of(broker) {
+            Replacement::Restored(broker) => match self.place_of(broker) {
                 Some(at) => self.wipe(at),
                 None => Replacement::Wiped,
             },
@@ -58,14 +58,14 @@ impl World {
 
     /// Wipes the disk if the broker still runs on an old copy.
     pub(super) fn end_replacement(&mut self) {
-        if matches!(self.replacement, Replacement::SetBack(_)) {
+        if matches!(self.replacement, Replacement::Restored(_)) {
             self.replace_disk(0);
         }
     }
 
     /// Whether every other broker has had contact with the current process of machine `at`.
-    fn is_heard_by_all(&self, at: usize) -> bool {
-        self.brokers[at].process.is_some() && self.brokers[at].unheard.values().all(|starts| *starts == 0)
+    fn is_known_to_all(&self, at: usize) -> bool {
+        self.brokers[at].process.is_some() && self.brokers[at].missed_starts.values().all(|starts| *starts == 0)
     }
 
     fn wipe(&mut self, at: usize) -> Replacement {
@@ -74,9 +74,9 @@ impl World {
         Replacement::Wiped
     }
 
-    fn set_back(&mut self, at: usize, disk: SimDisk) -> Replacement {
+    fn restore(&mut self, at: usize, disk: SimDisk) -> Replacement {
         self.swap(at, disk);
-        Replacement::SetBack(self.brokers[at].broker)
+        Replacement::Restored(self.brokers[at].broker)
     }
 
     /// Powers the machine off and replaces its disk.
@@ -98,7 +98,7 @@ impl World {
         machine.reopened.clear();
         machine.opened_in.clear();
         machine.unflushable.clear();
-        machine.unheard.clear();
-        (machine.tainted, machine.haunted) = (false, false);
+        machine.missed_starts.clear();
+        (machine.disk_fault, machine.earlier_disk_fault) = (false, false);
     }
 }

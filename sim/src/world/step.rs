@@ -10,7 +10,7 @@ use crate::observed::Part;
 use crate::queue::Micros;
 
 /// The interval between checks whether a disk still hangs, in microseconds.
-const HELD: u64 = 100_000;
+const HUNG_DISK_POLL: u64 = 100_000;
 
 impl World {
     pub(super) fn advance_to(&mut self, at: Micros) {
@@ -31,7 +31,10 @@ impl World {
     }
 
     pub(super) fn happen(&mut self, happening: Happening) {
-        let Some(happening) = self.hold_back(happening).and_then(|happening| self.hold_up(happening)) else { return };
+        let Some(happening) = self.defer_if_paused(happening).and_then(|happening| self.defer_if_disk_hangs(happening))
+        else {
+            return;
+        };
         match happening {
             Happening::Broker(process, event) => {
                 if let Some(at) = self.machine_of(process) {
@@ -49,7 +52,7 @@ impl World {
             }
             Happening::Start(at) => self.start(at),
             Happening::Resume(process) => self.resume(process),
-            Happening::Mended(cut) => self.mend(cut),
+            Happening::Mended(outage) => self.unblock_routes(outage),
             Happening::DiskFreed(at) => self.brokers[at].disk.set_capacity(None),
             Happening::Calm => self.calm(),
             Happening::Look => self.look(),
@@ -57,7 +60,7 @@ impl World {
     }
 
     /// Queues the event if its process is paused. Otherwise returns it.
-    fn hold_back(&mut self, happening: Happening) -> Option<Happening> {
+    fn defer_if_paused(&mut self, happening: Happening) -> Option<Happening> {
         let at = match &happening {
             Happening::Broker(process, _) | Happening::Wire(Wire::Dialed { process, .. }) => self.machine_of(*process),
             Happening::Wire(
@@ -83,7 +86,7 @@ impl World {
     }
 
     /// Postpones the event if it completes an operation on a hung disk. Otherwise returns it.
-    fn hold_up(&mut self, happening: Happening) -> Option<Happening> {
+    fn defer_if_disk_hangs(&mut self, happening: Happening) -> Option<Happening> {
         let Happening::Broker(process, Event::Flushed | Event::Committed | Event::JobDone | Event::Journaled) =
             &happening
         else {
@@ -94,7 +97,7 @@ impl World {
             return Some(happening);
         }
         // Poll, because the hang ends early when the faults end. A fixed interval keeps the completions in order.
-        self.queue.push(self.micros() + HELD, happening);
+        self.queue.push(self.micros() + HUNG_DISK_POLL, happening);
         None
     }
 
@@ -112,12 +115,12 @@ impl World {
     pub(super) fn resume(&mut self, process: u64) {
         let Some(at) = self.machine_of(process) else { return };
         let Some(waiting) = self.brokers[at].paused.take() else { return };
-        self.trace.line(self.now.instant.as_micros(), format_args!("process {process} goes on"));
+        self.trace.line(self.now.instant.as_micros(), format_args!("process {process} resumes"));
         let is_timer = |happening: &Happening| matches!(happening, Happening::Broker(_, Event::Timer(..)));
         let (timers, others): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_timer);
         others.into_iter().for_each(|happening| self.happen(happening));
         if self.machine_of(process) == Some(at) {
-            let lag = self.options.cluster.lag_told;
+            let lag = self.options.cluster.reported_lag;
             self.broker(at, Event::Peers(vec![PeersEvent::Lag(lag)]));
         }
         timers.into_iter().for_each(|happening| self.happen(happening));
@@ -151,7 +154,7 @@ impl World {
         let (sent, number) = (process.take_sent(), process.number());
         machine.process = Some(process);
         if machine.power_went_off() {
-            machine.note_cuts();
+            machine.record_truncations();
             // Drop this step's output: a machine without power could not have sent it.
             self.crash(at, true);
             return None;

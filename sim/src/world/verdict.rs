@@ -15,7 +15,7 @@ use crate::observed::Part;
 use crate::workload::decode;
 
 /// The interval between checks whether the current phase is over, in microseconds.
-const LOOK: u64 = 20_000;
+const PHASE_POLL: u64 = 20_000;
 /// The largest uncompressed batch that the checkers read, in bytes.
 const BATCH_MAX: usize = 16 << 20;
 /// The maximum number of cold ranges to load while reading one log. No correct run comes close.
@@ -25,52 +25,52 @@ impl World {
     /// Advances to the next phase if the current one is over, and restarts brokers after disk failures.
     pub(super) fn look(&mut self) {
         let late = self.micros() > self.deadline && self.phase != Phase::Safety;
-        let through = match self.phase {
-            Phase::Founding => self.founded(),
-            Phase::Healing | Phase::Asking => self.settled(),
+        let is_over = match self.phase {
+            Phase::Setup => self.founded(),
+            Phase::Healing | Phase::Comparison => self.settled(),
             Phase::Safety | Phase::Done => false,
         };
         match self.phase {
-            Phase::Founding if through => self.begin_safety(),
-            Phase::Healing if through => {
-                self.phase = Phase::Asking;
+            Phase::Setup if is_over => self.begin_safety(),
+            Phase::Healing if is_over => {
+                self.phase = Phase::Comparison;
                 self.trace.line(self.micros(), format_args!("healed"));
                 self.seat_readers();
             }
-            Phase::Asking if through => self.verdict(),
+            Phase::Comparison if is_over => self.verdict(),
             _ => {}
         }
         self.check_leaders();
         self.check_chains();
         if late && self.phase != Phase::Done {
             let missing = self.missing().unwrap_or_else(|| "the broker is not ready".to_owned());
-            self.history.violated("liveness", format!("not healed in time: {missing}"));
+            self.history.violated("liveness", format!("the cluster did not recover in time: {missing}"));
         }
-        if self.micros() % 10_000_000 < LOOK && self.phase != Phase::Safety {
+        if self.micros() % 10_000_000 < PHASE_POLL && self.phase != Phase::Safety {
             let missing = self.missing();
             self.trace.line(self.micros(), format_args!("missing {missing:?}"));
         }
         // Act as the operator: after a failed disk operation, only a restart makes the broker work again.
         for at in 0..self.brokers.len() {
-            let hurt = self.brokers[at].process.as_deref().is_some_and(crate::broker::Process::is_hurt);
-            if hurt && !self.damaged_only(at) && self.fault_dice.chance(10) {
+            let needs_restart = self.brokers[at].process.as_deref().is_some_and(crate::broker::Process::is_hurt);
+            if needs_restart && !self.has_only_corruption(at) && self.fault_dice.chance(10) {
                 self.crash(at, false);
             }
         }
         if self.phase != Phase::Done {
-            self.after(LOOK, Happening::Look);
+            self.after(PHASE_POLL, Happening::Look);
         }
     }
 
     /// Whether all failures on this broker come from injected corruption, which a restart cannot fix.
-    fn damaged_only(&self, at: usize) -> bool {
+    fn has_only_corruption(&self, at: usize) -> bool {
         let Some(process) = &self.brokers[at].process else { return true };
         let healthy = |view: &&Arc<PartitionView>| view.readable_end() == i64::MAX;
         let failed: Vec<_> = process.views().filter(|view| !healthy(view)).map(|view| view.partition).collect();
-        let rotten =
-            |part: Option<Part>| part.and_then(|part| self.history.parts.get(&part)).is_some_and(|known| known.damaged);
+        let corrupted =
+            |part: Option<Part>| part.and_then(|part| self.history.parts.get(&part)).is_some_and(|known| known.corrupt);
         !failed.is_empty()
-            && failed.into_iter().all(|partition| rotten(self.part(at, partition)))
+            && failed.into_iter().all(|partition| corrupted(self.part(at, partition)))
             && !process.is_closed()
     }
 
@@ -99,8 +99,8 @@ impl World {
 
     /// The high watermarks of the permanent topics.
     fn ends(&self) -> BTreeMap<Part, Offset> {
-        let whole = |part: &Part| self.history.parts.get(part).is_some_and(|known| !known.damaged);
-        let leaders = self.leaders().into_iter().filter(|(part, _)| whole(part));
+        let is_intact = |part: &Part| self.history.parts.get(part).is_some_and(|known| !known.corrupt);
+        let leaders = self.leaders().into_iter().filter(|(part, _)| is_intact(part));
         leaders.map(|(part, view)| (part, view.log.high_watermark())).collect()
     }
 
@@ -116,15 +116,16 @@ impl World {
             let unready = self.brokers.iter().find(|machine| !machine.is_ready())?;
             Some(format!("broker {} is not ready", unready.broker))
         };
-        let missing = missing.or_else(unready).or_else(|| if self.options.copies() > 1 { self.apart() } else { None });
-        missing.or_else(|| self.rotten()).or_else(|| self.unmoved()).or_else(|| self.leaderless())
+        let missing =
+            missing.or_else(unready).or_else(|| if self.options.copies() > 1 { self.lagging_replicas() } else { None });
+        missing.or_else(|| self.unrepaired()).or_else(|| self.membership_mismatch()).or_else(|| self.leaderless())
     }
 
     /// Describes an intact partition that has no leader, for example during a leadership transfer.
     fn leaderless(&self) -> Option<String> {
         let leaders = self.leaders();
-        let mut whole = self.history.parts.iter().filter(|(_, known)| !known.damaged).map(|(part, _)| part);
-        whole.find(|part| !leaders.contains_key(*part)).map(|part| format!("{part} has no leader"))
+        let mut intact = self.history.parts.iter().filter(|(_, known)| !known.corrupt).map(|(part, _)| part);
+        intact.find(|part| !leaders.contains_key(*part)).map(|part| format!("{part} has no leader"))
     }
 
     /// Checks that brokers at the same metadata epoch have applied the same entries.
@@ -154,7 +155,7 @@ impl World {
         let mut logs = BTreeMap::new();
         let mut found = Vec::new();
         for (part, view) in self.leaders() {
-            if self.history.parts.get(&part).is_some_and(|known| known.damaged) {
+            if self.history.parts.get(&part).is_some_and(|known| known.corrupt) {
                 continue;
             }
             match read_all(&view) {
@@ -163,9 +164,9 @@ impl World {
             }
         }
         let image = process.image();
-        for part in self.history.parts.iter().filter(|(_, known)| !known.damaged).map(|(part, _)| part) {
+        for part in self.history.parts.iter().filter(|(_, known)| !known.corrupt).map(|(part, _)| part) {
             if !logs.contains_key(part) {
-                found.push(format!("{part} is not there"));
+                found.push(format!("{part} is missing"));
             }
         }
         for why in found {
@@ -198,7 +199,7 @@ pub(super) fn read_from(view: &PartitionView, start: Offset) -> Result<FinalLog,
             job.run();
             warmed += 1;
             if warmed > WARMED_MAX {
-                return Err(format!("what is at {next} stays cold"));
+                return Err(format!("the pages at offset {next} cannot be loaded into memory"));
             }
             continue;
         }
@@ -211,7 +212,7 @@ pub(super) fn read_from(view: &PartitionView, start: Offset) -> Result<FinalLog,
             for record in batch.records(BATCH_MAX).map_err(|error| error.to_string())? {
                 let record = record.map_err(|error| error.to_string())?;
                 let value = record.value.as_ref().and_then(|value| decode(value));
-                let value = value.ok_or_else(|| format!("broken bytes at {}", record.offset))?;
+                let value = value.ok_or_else(|| format!("corrupt bytes at {}", record.offset))?;
                 if record.offset >= start && record.offset < end {
                     log.records.insert(record.offset, value);
                 }

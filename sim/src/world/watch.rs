@@ -12,7 +12,7 @@ use super::{Phase, World};
 use crate::broker::Process;
 use crate::ghost::Mirror;
 use crate::invariant::copies::{self, Copies};
-use crate::invariant::{calm, completeness, election, forgiven, kept, markers, matching, recovering, told};
+use crate::invariant::{calm, completeness, election, kept, markers, matching, monotonic, recovering, unanimous};
 use crate::observed::{Part, Violation};
 use crate::workload::group_partition;
 
@@ -71,12 +71,12 @@ impl World {
         let name = self.names.get(&partition);
         let alone = votes_alone || name.is_some_and(|part| self.options.is_alone(&part.topic));
         let part = name.and_then(|part| self.history.parts.get_mut(part));
-        let damaged = part.is_some_and(|part| {
+        let corrupt = part.is_some_and(|part| {
             part.limited |= !intact && alone;
-            part.damaged
+            part.corrupt
         });
         // A corrupt log elects no leader. It serves reads in the epoch of the previous start.
-        if let Some(epoch) = epoch.filter(|_| !damaged) {
+        if let Some(epoch) = epoch.filter(|_| !corrupt) {
             let result = self.epochs.check(partition, epoch, broker, number);
             self.history.check(result);
         }
@@ -91,8 +91,8 @@ impl World {
         let mut reopened = machine.reopened.remove(&partition);
         let has_started = reopened.is_some();
         let mirror = machine.mirrors.entry(partition).or_default();
-        let is_rotten = machine.rotten.contains(&partition);
-        if is_rotten {
+        let is_corrupted = machine.corrupted.contains(&partition);
+        if is_corrupted {
             // Read the whole log again, because any step can repair its corrupt batches.
             reopened = Some(true);
         }
@@ -100,19 +100,19 @@ impl World {
         let ghost = self.ghosts.entry(partition).or_default();
         let added = mirror.follow(&view);
         let kept = match &before {
-            Some((lossy, before)) if (durable || !lossy) && !is_rotten => kept::check(before, mirror),
+            Some((lossy, before)) if (durable || !lossy) && !is_corrupted => kept::check(before, mirror),
             _ => Ok(()),
         };
         let status = raft.status();
-        ghost.heard(process.key(), mirror, &status);
-        let is_known = !is_rotten || matching::knows(ghost, mirror);
+        ghost.record_acknowledged(process.key(), mirror, &status);
+        let is_known = !is_corrupted || matching::knows(ghost, mirror);
         let followed = added.and_then(|added| matching::check(ghost, mirror, &added));
         let begins = matching::check_epochs(ghost, raft);
         let marked = if has_started { markers::check(raft, view.log.log_end()) } else { Ok(()) };
         let state = raft.check().map_err(|broken| format!("{} does not hold: {status:?}", broken.0));
         // Skip the log checks if a failed or corrupt disk cannot return the batches that were in the log.
-        let spoilt = is_rotten && (followed.is_err() || !is_known);
-        let intact = view.readable_end() == Offset::MAX && !spoilt;
+        let is_unreadable = is_corrupted && (followed.is_err() || !is_known);
+        let intact = view.readable_end() == Offset::MAX && !is_unreadable;
         if intact {
             self.judge("matching", partition, followed);
             self.judge("kept", partition, kept);
@@ -150,11 +150,11 @@ impl World {
         let mut found = vec![("election", elected.map(drop))];
         if is_new && status.unanimous && !durable {
             // Too few voters were clean, so the election was unanimous. Records that all voters have lost are given up.
-            let end = forgiven::end(ghost, mirror).min(status.epoch_start.unwrap_or(mirror.end));
+            let end = unanimous::end(ghost, mirror).min(status.epoch_start.unwrap_or(mirror.end));
             let kept = |key: &ReplicaKey| !self.gone.contains(key);
             let log = |key| log_of(&self.brokers, key, partition);
             let voters: Vec<_> = raft.configuration().data_voters().filter(kept).filter_map(log).collect();
-            found.push(("forgiven", forgiven::check(ghost, end, &voters)));
+            found.push(("unanimous", unanimous::check(ghost, end, &voters)));
             ghost.lose(end);
             if let Some(part) = &part {
                 self.history.lost(part, end);
@@ -168,10 +168,10 @@ impl World {
         found.push(("copies", self.copied(at, partition, &status)));
         let ghost = self.ghosts.entry(partition).or_default();
         if let Some(known) = part.as_ref().and_then(|part| self.history.parts.get_mut(part)) {
-            known.told.clone_from(&ghost.high_watermarks);
+            known.high_watermarks.clone_from(&ghost.high_watermarks);
         }
         if let Some(latest) = latest.filter(|_| view.tells_latest()) {
-            found.push(("told", told::check(ghost, status.epoch, latest)));
+            found.push(("monotonic", monotonic::check(ghost, status.epoch, latest)));
         }
         if self.options.leaders_stay() {
             found.push(("calm", calm::check(ghost)));
@@ -188,9 +188,9 @@ impl World {
         let (Some(raft), Some(mirror)) = (raft, machine.mirrors.get(&partition)) else { return Ok(()) };
         let log = |key: ReplicaKey| {
             let machine = self.brokers.iter().find(|other| other.key == Some(key));
-            let is_rotten = machine.is_some_and(|machine| machine.rotten.contains(&partition));
+            let is_corrupted = machine.is_some_and(|machine| machine.corrupted.contains(&partition));
             let mirror = machine.and_then(|machine| machine.mirrors.get(&partition));
-            (key, mirror, is_rotten || self.gone.contains(&key))
+            (key, mirror, is_corrupted || self.gone.contains(&key))
         };
         let logs: Vec<_> = raft.configuration().data_voters().map(log).collect();
         let needed = self.min_in_sync(self.names.get(&partition)).min(logs.len());
@@ -211,24 +211,25 @@ impl World {
         }
         let (leaders, now) = (self.leaders(), self.micros());
         self.leaderless.retain(|part, _| !leaders.contains_key(part));
-        let whole = self.history.parts.iter().filter(|(_, known)| !known.damaged).map(|(part, _)| part);
-        for part in whole.filter(|part| !leaders.contains_key(*part)) {
+        let intact = self.history.parts.iter().filter(|(_, known)| !known.corrupt).map(|(part, _)| part);
+        for part in intact.filter(|part| !leaders.contains_key(*part)) {
             self.leaderless.entry(part.clone()).or_insert(now);
         }
-        // A corrupt replica waits for `LEADER_WITHIN` so that another one can lead. It may be the only electable
+        // A corrupt replica waits five seconds so that another one can lead. It may be the only electable
         // replica, so allow twice the time.
-        let within = if self.options.cluster.rotting.is_some() { 2 * LEADER_WITHIN } else { LEADER_WITHIN };
+        let within = if self.options.cluster.corrupt_machine.is_some() { 2 * LEADER_WITHIN } else { LEADER_WITHIN };
         let missing = self.leaderless.iter().find(|(_, since)| now >= **since + within);
         if let Some(part) = missing.map(|(part, _)| part.clone()) {
             let states = self.replicas_of(&part);
-            self.history.violated("leader", format!("{part} has none so long after the faults: {states}"));
+            self.history
+                .violated("leader", format!("{part} has had no leader for too long after the faults: {states}"));
         }
     }
 
     /// Describes a partition whose replicas have not all caught up with the leader.
-    pub(super) fn apart(&self) -> Option<String> {
+    pub(super) fn lagging_replicas(&self) -> Option<String> {
         let leaders = self.leaders();
-        let whole = |part: &Part| self.history.parts.get(part).is_some_and(|known| !known.damaged);
+        let is_intact = |part: &Part| self.history.parts.get(part).is_some_and(|known| !known.corrupt);
         let behind = |part: &Part, leader: &PartitionView| {
             let processes = self.brokers.iter().filter_map(|machine| machine.process.as_deref());
             let views = processes.filter_map(|process| process.view(leader.partition));
@@ -236,9 +237,9 @@ impl World {
                 (view.log.log_end(), view.log.high_watermark()) == (leader.log.log_end(), leader.log.log_end())
             };
             let mut views = views.filter(|view| !same(view));
-            views.next().map(|_| format!("replicas of {part} are apart: {}", self.replicas_of(part)))
+            views.next().map(|_| format!("replicas of {part} differ: {}", self.replicas_of(part)))
         };
-        leaders.iter().filter(|(part, _)| whole(part)).find_map(|(part, leader)| behind(part, leader))
+        leaders.iter().filter(|(part, _)| is_intact(part)).find_map(|(part, leader)| behind(part, leader))
     }
 
     /// Formats the state of a partition's replicas for a violation message.
@@ -255,6 +256,7 @@ impl World {
 /// Returns the log of a replica, if the replica is running and not corrupt.
 fn log_of(machines: &[Machine], key: ReplicaKey, partition: TopicPartition) -> Option<(ReplicaKey, &Mirror)> {
     let machine = machines.iter().find(|machine| machine.key == Some(key))?;
-    let is_well = machine.process.as_deref()?.consensus(partition).is_some() && !machine.rotten.contains(&partition);
-    machine.mirrors.get(&partition).filter(|_| is_well).map(|mirror| (key, mirror))
+    let is_intact =
+        machine.process.as_deref()?.consensus(partition).is_some() && !machine.corrupted.contains(&partition);
+    machine.mirrors.get(&partition).filter(|_| is_intact).map(|mirror| (key, mirror))
 }

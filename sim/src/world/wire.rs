@@ -21,7 +21,7 @@ struct End {
     /// Whether the process has this end open.
     open: bool,
     /// Whether this end has received a frame, not counting the hello that opened the connection.
-    spoken_to: bool,
+    has_received: bool,
     /// The arrival time of the last message to this end.
     last: Micros,
     /// The time at which the other end finishes transmitting its last byte.
@@ -46,8 +46,8 @@ pub(super) struct Wires {
     cables: BTreeMap<LinkId, Cable>,
     next: LinkId,
     /// The blocked routes as (from, to) machine indexes, each with the number of the outage that blocks it.
-    cut: BTreeMap<(usize, usize), u64>,
-    cuts: u64,
+    blocked: BTreeMap<(usize, usize), u64>,
+    outages: u64,
 }
 
 impl Wires {
@@ -56,8 +56,8 @@ impl Wires {
         self.cables.get(&link).map(|cable| cable.ends[usize::from(accepted)].process)
     }
 
-    fn is_cut(&self, from: usize, to: usize) -> bool {
-        self.cut.contains_key(&(from, to))
+    fn is_blocked(&self, from: usize, to: usize) -> bool {
+        self.blocked.contains_key(&(from, to))
     }
 
     /// Returns which end of `link` the process has open: `true` for the accepting end, `false` for the dialing end.
@@ -88,17 +88,19 @@ impl World {
     fn transmit(&mut self, link: LinkId, accepted: bool, bytes: usize) -> Micros {
         let (now, bandwidth) = (self.micros(), self.options.cluster.bandwidth);
         let Some(cable) = self.wires.cables.get_mut(&link).filter(|_| bandwidth > 0) else { return 0 };
-        let is_cut =
-            self.wires.cut.contains_key(&(cable.ends[usize::from(!accepted)].at, cable.ends[usize::from(accepted)].at));
+        let is_blocked = self
+            .wires
+            .blocked
+            .contains_key(&(cable.ends[usize::from(!accepted)].at, cable.ends[usize::from(accepted)].at));
         let (dead, end) = (cable.dead, &mut cable.ends[usize::from(accepted)]);
         let begins = end.sent.max(now);
         end.sent = begins + bytes as u64 * 1_000_000 / bandwidth;
         let leaves = end.sent;
         let every = u64::try_from(self.options.cluster.sessions.keepalive.as_micros()).unwrap_or(u64::MAX) / 2;
-        let mut told = begins + every;
-        while told < leaves && !dead && !is_cut {
-            self.queue.push(told, Happening::Wire(Wire::Progress { link, accepted }));
-            told += every.max(1);
+        let mut progress_at = begins + every;
+        while progress_at < leaves && !dead && !is_blocked {
+            self.queue.push(progress_at, Happening::Wire(Wire::Progress { link, accepted }));
+            progress_at += every.max(1);
         }
         leaves - now
     }
@@ -110,7 +112,7 @@ impl World {
         let Some(cable) = self.wires.cables.get_mut(&link).filter(|cable| !cable.dead) else { return };
         let (from, to) = (cable.ends[usize::from(!accepted)].at, cable.ends[usize::from(accepted)].at);
         let end = &mut cable.ends[usize::from(accepted)];
-        if self.wires.cut.contains_key(&(from, to)) {
+        if self.wires.blocked.contains_key(&(from, to)) {
             end.held.push_back(wire);
             return;
         }
@@ -150,7 +152,7 @@ impl World {
 
     fn dial(&mut self, at: usize, process: u64, (broker, shard, attempt): (BrokerId, u8, u64)) {
         let Some(to) = self.place_of(broker) else { return };
-        if self.wires.is_cut(at, to) || self.wires.is_cut(to, at) {
+        if self.wires.is_blocked(at, to) || self.wires.is_blocked(to, at) {
             return self.dial_fails(process, (broker, shard, attempt), false);
         }
         self.wires.next += 1;
@@ -177,7 +179,7 @@ impl World {
         let on_the_way = self.put_on_wire(link, side, frame);
         let written = Wire::Written { link, accepted: side, bytes };
         // On a blocked route, writes complete until the socket buffer is full. Then they wait for the route.
-        if !self.wires.is_cut(own, to) || self.options.cluster.sockets_take {
+        if !self.wires.is_blocked(own, to) || self.options.cluster.sockets_take {
             let delay = self.net_dice.below(200) + on_the_way;
             self.after(delay, Happening::Wire(written));
         } else {
@@ -193,7 +195,7 @@ impl World {
         let on_the_way = self.transmit(link, !side, frame.len() + 4);
         if is_dead || !other_open {
             // The other machine does not know this connection. It answers with a reset if it is reachable.
-            if !self.brokers[to].off && !self.wires.is_cut(own, to) && !self.wires.is_cut(to, own) {
+            if !self.brokers[to].off && !self.wires.is_blocked(own, to) && !self.wires.is_blocked(to, own) {
                 let delay = self.wire_delay();
                 self.after(2 * delay, Happening::Wire(Wire::End { link, accepted: side }));
             }
@@ -213,10 +215,10 @@ impl World {
             }
             Wire::Frame { link, accepted, frame } => self.arrive(link, accepted, frame),
             Wire::End { link, accepted } => {
-                self.tell_end(link, accepted, |connection, _| PeerEvent::Closed { connection }, true)
+                self.notify_end(link, accepted, |connection, _| PeerEvent::Closed { connection }, true)
             }
             Wire::Written { link, accepted, bytes } => {
-                self.tell_end(link, accepted, |connection, _| PeerEvent::Written { connection, bytes }, false);
+                self.notify_end(link, accepted, |connection, _| PeerEvent::Written { connection, bytes }, false);
             }
             Wire::Progress { link, accepted } => self.progress(link, accepted),
             Wire::Keepalive { link, accepted, tick, every } => self.keep_alive(link, accepted, tick, every),
@@ -232,7 +234,7 @@ impl World {
             return self.dial_fails(from.0, (broker, shard, attempt), refused);
         }
         let end =
-            |at, process| End { at, process, open: true, spoken_to: false, last: 0, sent: 0, held: VecDeque::new() };
+            |at, process| End { at, process, open: true, has_received: false, last: 0, sent: 0, held: VecDeque::new() };
         let ends = [end(dialer, from.0), end(at, machine.number())];
         self.wires.cables.insert(link, Cable { ends, greeted: false, dead: false });
         let event = PeerEvent::Connected { shard, attempt, connection: link };
@@ -255,10 +257,10 @@ impl World {
         let (at, broker) = (end.at, self.brokers[other].broker);
         let first = accepted && !cable.greeted;
         cable.greeted |= accepted;
-        if end.spoken_to && is_keepalive(&frame) {
+        if end.has_received && is_keepalive(&frame) {
             return self.progress(link, accepted);
         }
-        end.spoken_to |= !first;
+        end.has_received |= !first;
         self.trace.line(
             self.now.instant.as_micros(),
             format_args!(
@@ -278,12 +280,12 @@ impl World {
 
     /// Notifies one end that bytes have arrived.
     fn progress(&mut self, link: LinkId, accepted: bool) {
-        self.tell_end(link, accepted, |connection, at| PeerEvent::Progress { connection, at }, false);
+        self.notify_end(link, accepted, |connection, at| PeerEvent::Progress { connection, at }, false);
     }
 
     /// Delivers an event to one end of a connection, if that end is open. `event` gets the time of that machine's
     /// clock.
-    fn tell_end(
+    fn notify_end(
         &mut self,
         link: LinkId,
         accepted: bool,
@@ -322,7 +324,7 @@ impl World {
     }
 
     /// Closes the connections of a process that has ended. The other ends are notified unless the machine lost power.
-    pub(super) fn cut_off(&mut self, at: usize, process: u64, power: bool) {
+    pub(super) fn close_wires_of(&mut self, at: usize, process: u64, power: bool) {
         let ours = |cable: &Cable| cable.ends.iter().any(|end| end.at == at && end.process == process && end.open);
         let links: Vec<LinkId> =
             self.wires.cables.iter().filter(|(_, cable)| ours(cable)).map(|(link, _)| *link).collect();
@@ -343,9 +345,10 @@ impl World {
         let Some((link, cable)) = self.wires.cables.iter_mut().nth(chosen) else { return };
         let link = *link;
         cable.dead = true;
-        let told = self.fault_dice.pick(&[[true, true], [true, true], [true, false], [false, true], [false, false]]);
-        self.trace.line(self.now.instant.as_micros(), format_args!("wire {link} is reset, told {told:?}"));
-        for (side, _) in told.into_iter().enumerate().filter(|(_, told)| *told) {
+        let notified =
+            self.fault_dice.pick(&[[true, true], [true, true], [true, false], [false, true], [false, false]]);
+        self.trace.line(self.now.instant.as_micros(), format_args!("wire {link} is reset, notified {notified:?}"));
+        for (side, _) in notified.into_iter().enumerate().filter(|(_, notified)| *notified) {
             let slow = self.net_dice.pick(&[0, 1_000, 300_000]);
             let late = self.net_dice.below(slow + 1);
             self.after(late, Happening::Wire(Wire::End { link, accepted: side == 1 }));
@@ -353,11 +356,11 @@ impl World {
     }
 
     /// Blocks routes between machines for a while.
-    pub(super) fn cut_ways(&mut self, at: usize) {
+    pub(super) fn block_routes(&mut self, at: usize) {
         let (count, kind) = (self.brokers.len(), self.fault_dice.below(5));
         let other = self.any_machine();
         let group: Vec<bool> = (0..count).map(|_| self.fault_dice.chance(50)).collect();
-        let is_cut = |from: usize, to: usize| match kind {
+        let is_blocked = |from: usize, to: usize| match kind {
             // Block all traffic to one machine, from it, or both.
             0 => to == at,
             1 => from == at,
@@ -366,27 +369,27 @@ impl World {
             3 => (from, to) == (at, other),
             _ => group[from] != group[to],
         };
-        self.wires.cuts += 1;
-        let cut = self.wires.cuts;
+        self.wires.outages += 1;
+        let outage = self.wires.outages;
         for (from, to) in (0..count).flat_map(|from| (0..count).map(move |to| (from, to))) {
-            if from != to && is_cut(from, to) {
-                self.wires.cut.insert((from, to), cut);
+            if from != to && is_blocked(from, to) {
+                self.wires.blocked.insert((from, to), outage);
             }
         }
-        self.trace.line(self.now.instant.as_micros(), format_args!("cut {cut}: {:?}", self.wires.cut));
+        self.trace.line(self.now.instant.as_micros(), format_args!("outage {outage}: {:?}", self.wires.blocked));
         let length = self.fault_dice.pick(&[10_000, 300_000, 1_000_000, 5_000_000]);
         let length = self.fault_dice.between(1_000, length);
-        self.after(length, Happening::Mended(cut));
+        self.after(length, Happening::Mended(outage));
     }
 
     /// Unblocks the routes of this outage.
-    pub(super) fn mend(&mut self, cut: u64) {
-        self.wires.cut.retain(|_, number| *number != cut);
+    pub(super) fn unblock_routes(&mut self, outage: u64) {
+        self.wires.blocked.retain(|_, number| *number != outage);
         self.release_held();
     }
 
-    pub(super) fn mend_all(&mut self) {
-        self.wires.cut.clear();
+    pub(super) fn unblock_all_routes(&mut self) {
+        self.wires.blocked.clear();
         self.release_held();
     }
 
@@ -395,7 +398,7 @@ impl World {
         for (link, cable) in &mut self.wires.cables {
             for side in [false, true] {
                 let (from, to) = (cable.ends[usize::from(!side)].at, cable.ends[usize::from(side)].at);
-                if !self.wires.cut.contains_key(&(from, to)) {
+                if !self.wires.blocked.contains_key(&(from, to)) {
                     waiting.extend(cable.ends[usize::from(side)].held.drain(..).map(|wire| (*link, side, wire)));
                 }
             }

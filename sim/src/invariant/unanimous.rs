@@ -9,8 +9,8 @@ use crate::ghost::{Ghost, Mirror};
 /// none in place of the committed batch.
 #[must_use]
 pub fn end(ghost: &Ghost, leader: &Mirror) -> Offset {
-    let owed = [&ghost.committed, &ghost.passed].into_iter().flat_map(|owed| owed.range(leader.start..));
-    let lost = owed.filter(|(base, (batch, _))| leader.batches.get(base) != Some(batch));
+    let required = [&ghost.committed, &ghost.passed].into_iter().flat_map(|required| required.range(leader.start..));
+    let lost = required.filter(|(base, (batch, _))| leader.batches.get(base) != Some(batch));
     lost.map(|(base, _)| *base).min().unwrap_or(Offset::MAX)
 }
 
@@ -20,11 +20,11 @@ pub fn end(ghost: &Ghost, leader: &Mirror) -> Offset {
 /// # Errors
 /// A voter still has an acknowledged or committed batch at `end` or above.
 pub fn check(ghost: &Ghost, end: Offset, voters: &[(ReplicaKey, &Mirror)]) -> Result<(), String> {
-    for (what, owed) in [("committed", &ghost.committed), ("acknowledged", &ghost.passed)] {
-        for (base, (batch, since)) in owed.iter().rev().take_while(|(_, (batch, _))| batch.last >= end) {
+    for (what, required) in [("committed", &ghost.committed), ("acknowledged", &ghost.passed)] {
+        for (base, (batch, since)) in required.iter().rev().take_while(|(_, (batch, _))| batch.last >= end) {
             if let Some((key, _)) = voters.iter().find(|(_, mirror)| mirror.batches.get(base) == Some(batch)) {
                 return Err(format!(
-                    "{batch:?} at {base}, {what} in {since}, is lost from {end} on, and {key} holds it"
+                    "{batch:?} at {base}, {what} in epoch {since}, is given up (from {end} on), but {key} has it"
                 ));
             }
         }
@@ -39,7 +39,7 @@ mod tests {
     use millrace_types::{BrokerId, DirectoryId};
 
     #[test]
-    fn what_a_voter_still_holds_is_not_forgiven() {
+    fn giving_up_a_batch_that_a_voter_has_is_a_violation() {
         let batch = |last| Rec { last, epoch: 1, crc: 7 };
         let key = ReplicaKey { broker: BrokerId(1), directory: DirectoryId::from_u128(1) };
         let mut ghost = Ghost::default();
@@ -48,13 +48,13 @@ mod tests {
         let mut mirror = Mirror { end: 10, ..Mirror::default() };
         mirror.batches.insert(0, batch(4));
         assert_eq!(end(&ghost, &mirror), 5);
-        assert_eq!(check(&ghost, 5, &[(key, &mirror)]), Ok(()), "what it had above is gone");
+        assert_eq!(check(&ghost, 5, &[(key, &mirror)]), Ok(()), "the voter has lost the batch too");
         mirror.batches.insert(5, batch(9));
         assert!(check(&ghost, 5, &[(key, &mirror)]).is_err());
         assert_eq!(check(&ghost, 10, &[(key, &mirror)]), Ok(()), "nothing is given up");
-        assert_eq!(end(&ghost, &mirror), Offset::MAX, "such a leader gives up nothing");
+        assert_eq!(end(&ghost, &mirror), Offset::MAX, "a leader with all batches gives up nothing");
         mirror.batches.insert(5, Rec { crc: 8, ..batch(9) });
-        assert_eq!(end(&ghost, &mirror), 5, "this one has something else from there on");
-        assert_eq!(check(&ghost, 5, &[(key, &mirror)]), Ok(()), "that is something else");
+        assert_eq!(end(&ghost, &mirror), 5, "the leader has a different batch at offset 5");
+        assert_eq!(check(&ghost, 5, &[(key, &mirror)]), Ok(()), "a different batch is not a copy");
     }
 }

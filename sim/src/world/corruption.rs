@@ -26,22 +26,22 @@ struct Extent {
 
 impl World {
     /// Corrupts a log file on machine `at`, with the probability that the options set.
-    pub(super) fn rot(&mut self, at: usize) {
-        let percent = self.options.faults.rot_percent;
+    pub(super) fn maybe_corrupt(&mut self, at: usize) {
+        let percent = self.options.faults.corruption_percent;
         if self.phase != Phase::Safety || !self.fault_dice.chance(percent) {
             return;
         }
         if self.options.is_cluster() {
             // Try several times, because few of a disk's files are eligible.
-            let _none_found = (0..20).find(|_| self.rot_one_of_several(at));
+            let _none_found = (0..20).find(|_| self.corrupt_sealed_segment(at));
             return;
         }
         let Some((partition, path, first, last)) = self.draw_log_file(at) else { return };
         let Some(part) = self.names.get(&partition).cloned() else { return };
         let Some(extent) = self.extent(at, partition, &path, first) else { return };
         let bit = u8::try_from(self.fault_dice.below(8)).unwrap_or(0);
-        let deep = self.fault_dice.chance(50) && extent.flushed > 0;
-        let position = if deep {
+        let in_flushed = self.fault_dice.chance(50) && extent.flushed > 0;
+        let position = if in_flushed {
             self.fault_dice.below(extent.flushed)
         } else if last && extent.used < extent.len {
             // No data follows the last batch, so a flipped bit there looks like a torn write.
@@ -49,19 +49,20 @@ impl World {
         } else {
             return;
         };
-        self.trace.line(self.micros(), format_args!("rot {} at {position} deep={deep}", path.display()));
-        if self.brokers[at].disk.flip_bit(&path, position, bit).is_ok() && deep {
-            self.damage(&part);
+        self.trace
+            .line(self.micros(), format_args!("corruption {} at {position} in_flushed={in_flushed}", path.display()));
+        if self.brokers[at].disk.flip_bit(&path, position, bit).is_ok() && in_flushed {
+            self.mark_corrupt(&part);
         }
     }
 
     /// Draws a segment and corrupts it if it is eligible: sealed, on the designated machine, and safely stored on other
     /// replicas. Returns whether it was eligible.
-    fn rot_one_of_several(&mut self, at: usize) -> bool {
+    fn corrupt_sealed_segment(&mut self, at: usize) -> bool {
         let Some((partition, path, first, last)) = self.draw_log_file(at) else { return false };
         let Some(part) = self.names.get(&partition).cloned() else { return false };
         let survives = self.is_durable(partition) && self.options.replicas_of(&part.topic) >= 3;
-        if self.options.cluster.rotting != Some(at) || !survives || last {
+        if self.options.cluster.corrupt_machine != Some(at) || !survives || last {
             return false;
         }
         let extent = self.extent(at, partition, &path, first);
@@ -74,37 +75,37 @@ impl World {
         let length = 1 + self.fault_dice.below(extent.flushed - from);
         let bit = u8::try_from(self.fault_dice.below(8)).unwrap_or(0);
         let disk = self.brokers[at].disk.clone();
-        let spoil = || match kind {
+        let inject = || match kind {
             0 => disk.flip_bit(&path, from, bit),
             1 => disk.open(&path, 0).and_then(|file| file.zero(from..from + length).and_then(|()| file.flush())),
             _ => disk.open(&path, 0).and_then(|file| file.truncate(from).and_then(|()| file.flush())),
         };
-        let spoiled = spoil();
+        let injected = inject();
         self.trace.line(
             self.micros(),
-            format_args!("rot {kind} of {} at {from}, {length} bytes: {}", path.display(), spoiled.is_ok()),
+            format_args!("corruption {kind} of {} at {from}, {length} bytes: {}", path.display(), injected.is_ok()),
         );
-        self.brokers[at].rotten.insert(partition);
+        self.brokers[at].corrupted.insert(partition);
         if let Some(known) = self.history.parts.get_mut(&part) {
-            known.rotten = true;
+            known.has_corrupt_replica = true;
         }
         true
     }
 
     /// Describes a corrupt replica that has not been repaired yet.
-    pub(super) fn rotten(&self) -> Option<String> {
+    pub(super) fn unrepaired(&self) -> Option<String> {
         self.brokers.iter().find_map(|machine| {
-            machine.rotten.iter().find_map(|partition| {
+            machine.corrupted.iter().find_map(|partition| {
                 let view = machine.process.as_deref()?.view(*partition)?;
                 let why = read_all(view).err()?;
-                Some(format!("{partition} on {} is rotten: {why}", machine.broker))
+                Some(format!("{partition} on {} is corrupted: {why}", machine.broker))
             })
         })
     }
 
-    fn damage(&mut self, part: &Part) {
+    fn mark_corrupt(&mut self, part: &Part) {
         if let Some(known) = self.history.parts.get_mut(part) {
-            known.damaged = true;
+            known.corrupt = true;
         }
     }
 

@@ -9,6 +9,10 @@ use crate::ghost::Ghost;
 /// # Errors
 /// An earlier leader had a higher high watermark.
 pub fn check(ghost: &Ghost, epoch: LeaderEpoch, latest: Offset) -> Result<(), String> {
-    let before = ghost.high_watermarks.range(..epoch).map(|(_, told)| *told).max().unwrap_or(0);
-    if latest >= before { Ok(()) } else { Err(format!("{latest} is told in epoch {epoch}, {before} was told before")) }
+    let before = ghost.high_watermarks.range(..epoch).map(|(_, offset)| *offset).max().unwrap_or(0);
+    if latest >= before {
+        Ok(())
+    } else {
+        Err(format!("epoch {epoch} reports latest offset {latest}, but an earlier epoch reached {before}"))
+    }
 }
