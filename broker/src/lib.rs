@@ -10,9 +10,9 @@ mod descriptors;
 mod election_log;
 mod error;
 mod http;
+mod inbox;
 mod life;
 mod listener;
-mod local_request;
 mod logging;
 pub mod metrics;
 mod net;
@@ -24,5 +24,6 @@ mod random;
 mod repeated_log;
 mod server_state;
 mod signals;
+mod workers;
 
 pub use error::StartError;

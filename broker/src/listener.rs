@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpSocket};
 
-use crate::actor::parcel::{Accepted, Order, Parcel};
 use crate::error::StartError;
+use crate::inbox::parcel::{Accepted, Parcel};
 use crate::net::address::ListenerAddress;
 use crate::net::limits::Exceeded;
 use crate::server_state::ServerState;
@@ -88,10 +88,12 @@ async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>)
         }
         match listener.accept().await {
             // The broker hangs, and the client should use another one.
-            Ok((_, peer)) if shared.leaves_clients() => tracing::debug!(%peer, "closed a connection: the broker hangs"),
-            Ok((stream, peer)) => {
-                if let Err(error) = admit(stream, peer, &name, &shared) {
-                    tracing::debug!(%peer, %error, "a connection cannot be accepted");
+            Ok((_, client)) if shared.leaves_clients() => {
+                tracing::debug!(%client, "closed a connection: the broker hangs")
+            }
+            Ok((stream, client)) => {
+                if let Err(error) = admit(stream, client, &name, &shared) {
+                    tracing::debug!(%client, %error, "a connection cannot be accepted");
                 }
             }
             Err(error) => {
@@ -104,10 +106,10 @@ async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>)
 }
 
 /// Gives a connection to the arbiter with the fewest, or closes it when a limit is reached.
-fn admit(stream: tokio::net::TcpStream, peer: SocketAddr, name: &Arc<str>, shared: &ServerState) -> io::Result<()> {
+fn admit(stream: tokio::net::TcpStream, client: SocketAddr, name: &Arc<str>, shared: &ServerState) -> io::Result<()> {
     let limits = &shared.node.settings.limits;
     let (wanted, possible) = (limits.max_connections(), shared.descriptors.clients);
-    let permit = shared.limits.acquire(peer.ip(), wanted.min(possible), limits.max_connections_per_ip());
+    let permit = shared.limits.acquire(client.ip(), wanted.min(possible), limits.max_connections_per_ip());
     let permit = match permit {
         Ok(permit) => permit,
         Err(exceeded) => {
@@ -119,7 +121,7 @@ fn admit(stream: tokio::net::TcpStream, peer: SocketAddr, name: &Arc<str>, share
                 Exceeded::Total => shared.meters.refused_in_all.increment(1),
                 Exceeded::PerAddress => shared.meters.refused_per_ip.increment(1),
             }
-            tracing::debug!(%peer, ?exceeded, "closed a connection: too many connections");
+            tracing::debug!(%client, ?exceeded, "closed a connection: too many connections");
             return Ok(());
         }
     };
@@ -128,9 +130,9 @@ fn admit(stream: tokio::net::TcpStream, peer: SocketAddr, name: &Arc<str>, share
     stream.set_nodelay(true)?;
     let stream = stream.into_std()?;
     let hang_up = shared.hang_ups.add(&stream)?;
-    let accepted = Accepted { stream, peer, listener: Arc::clone(name), permit, hang_up };
+    let accepted = Accepted { stream, client, listener: Arc::clone(name), permit, hang_up };
     shared.meters.connections_accepted.increment(1);
     let arbiter = shared.least_loaded();
-    shared.inbox(arbiter).send(&mut vec![Parcel::Order(Order::Accept(Box::new(accepted)))]);
+    shared.inbox(arbiter).send(Parcel::Accept(Box::new(accepted)));
     Ok(())
 }

@@ -73,7 +73,7 @@ metrics! {
     ARBITER_PARCELS = "millrace_arbiter_parcels", Gauge, Count, "arbiter",
         "Messages from other arbiters that wait for an arbiter.";
     ARBITER_PARCELS_BOUND = "millrace_arbiter_parcels_bound", Gauge, Count, "",
-        "Messages above which calls to an arbiter are refused.";
+        "Waiting calls above which further calls to an arbiter are refused.";
     ARBITER_TIMERS = "millrace_arbiter_timers", Gauge, Count, "arbiter",
         "Active timers of an arbiter.";
     ARBITERS_HUNG = "millrace_arbiters_hung", Gauge, Count, "",

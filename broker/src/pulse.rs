@@ -20,7 +20,7 @@ use std::time::Duration;
 use millrace_types::Instant;
 use parking_lot::{Condvar, Mutex};
 
-use crate::server_state::ServerState;
+use crate::clock::Clock;
 use thread_state::ThreadState;
 
 /// How often each arbiter increments its counter, and how often the counters are checked.
@@ -171,27 +171,23 @@ impl Watch {
     }
 }
 
-/// Starts the thread that checks the arbiters; it ends after [`Pulse::stop`].
+/// Starts the thread that checks the arbiters, and calls `after_check` each time. It ends after [`Pulse::stop`].
 ///
 /// # Errors
 /// When the process can start no thread.
-pub(crate) fn start(shared: &Arc<ServerState>) -> io::Result<()> {
-    let shared = Arc::clone(shared);
-    Builder::new().name("pulse".to_owned()).spawn(move || watch_arbiters(&shared)).map(drop)
+pub(crate) fn start(pulse: Arc<Pulse>, clock: Clock, after_check: impl Fn() + Send + 'static) -> io::Result<()> {
+    Builder::new().name("pulse".to_owned()).spawn(move || watch_arbiters(&pulse, clock, after_check)).map(drop)
 }
 
-fn watch_arbiters(shared: &ServerState) {
-    let pulse = &shared.pulse;
-    let mut watch = Watch::new(pulse, shared.clock.instant());
+fn watch_arbiters(pulse: &Pulse, clock: Clock, after_check: impl Fn()) {
+    let mut watch = Watch::new(pulse, clock.instant());
     let (mut silent, mut hung) = (Since::default(), Since::default());
     let mut waited = false;
     while pulse.wait() {
-        let now = shared.clock.instant();
+        let now = clock.instant();
         let arbiters = watch.check(pulse, now);
         pulse.silent.store(arbiters.len(), Ordering::Release);
-        if shared.leaves_clients() {
-            shared.hang_ups.hang_up_all();
-        }
+        after_check();
         match silent.note(now, !arbiters.is_empty()) {
             Some(None) => {
                 tracing::error!(

@@ -12,20 +12,20 @@ use millrace_storage::{Disk, OpenSegments, StorageHandle, Upkeep};
 use millrace_types::{BrokerId, DirectoryId};
 use tokio::sync::Notify;
 
-use crate::actor::checks::Checks;
-use crate::actor::inbox::Inbox;
-use crate::actor::placement::Placement;
 use crate::clock::Clock;
 use crate::config::Members;
 use crate::descriptors::Shares;
 use crate::election_log::Replication;
+use crate::inbox::Inbox;
+use crate::inbox::placement::Placement;
 use crate::metrics::Meters;
 use crate::net::arriving::Arriving;
 use crate::net::hang_up::HangUps;
 use crate::net::limits::Limits;
 use crate::peer::ends::Ends;
-use crate::peer::handoff::{Arrivals, Orders};
+use crate::peer::handoff::{Arrivals, SocketQueue};
 use crate::pulse::Pulse;
+use crate::workers::Workers;
 
 /// The state that all threads of one broker process share: arbiters, storage threads, peer sockets and the HTTP interface.
 #[derive(Debug)]
@@ -65,13 +65,13 @@ pub(crate) struct ServerState {
     /// The brokers of the cluster; `None` without a cluster file.
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
     /// The queues to and from the thread of the peer sockets; `None` without a cluster file.
-    pub(crate) peer_queues: Option<(Arc<Orders>, Arc<Arrivals>)>,
+    pub(crate) peer_queues: Option<(Arc<SocketQueue>, Arc<Arrivals>)>,
     /// The memory of queued messages to other brokers.
     pub(crate) room: Arc<Room>,
     /// Worker threads that check records which must be decompressed or compressed.
-    pub(crate) checks: Checks,
+    pub(crate) checks: Workers,
     /// Worker threads that build large responses.
-    pub(crate) builds: Checks,
+    pub(crate) builds: Workers,
     /// Whether arbiters or disk hang.
     pub(crate) pulse: Arc<Pulse>,
     /// New replicas without a leader epoch.
@@ -201,16 +201,16 @@ impl ServerState {
         let peer_queues = parts
             .members
             .as_ref()
-            .and_then(|_| inboxes.get(placement.peers()))
-            .map(|inbox| (Arc::<Orders>::default(), Arrivals::new(Arc::clone(inbox))));
+            .and_then(|_| inboxes.get(placement.sessions()))
+            .map(|inbox| (Arc::<SocketQueue>::default(), Arrivals::new(Arc::clone(inbox))));
         let others = parts.members.iter().flat_map(|members| members.brokers.keys().copied());
         let room = Arc::new(Room::new(others, ROOM_BOUND));
         let hang_ups = Arc::<HangUps>::default();
         let arriving = Arriving::new(parts.node.settings.queued_max_request_bytes, Arc::clone(&hang_ups));
         Arc::new(Self {
             room,
-            checks: Checks::default(),
-            builds: Checks::default(),
+            checks: Workers::default(),
+            builds: Workers::default(),
             pulse: Arc::new(Pulse::new(placement.arbiters())),
             clock: parts.clock,
             placement,

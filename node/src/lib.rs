@@ -12,7 +12,7 @@ mod deadline;
 mod fetch_session;
 mod front_state;
 pub mod group;
-pub mod hosting;
+pub mod host;
 pub mod loggers;
 pub mod metadata_store;
 pub mod mutation;

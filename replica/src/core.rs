@@ -1,7 +1,8 @@
 //! The interface of a core, and the duties of its host.
 //!
 //! A core is a deterministic state machine: it owns its state, has no clock, thread, socket, file handle or random
-//! source, and answers one call. The actors of the broker and the simulator are its two hosts.
+//! source, and answers one call. The actors of the broker and the simulator are its two hosts. Both carry out
+//! effects with the code in `node/src/host/`.
 //!
 //! # The host's duties, in order
 //!

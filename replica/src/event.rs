@@ -5,14 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_raft::{Change, Envelope, Message, ReplicaInstance, ReplicaKey, Voter};
 use millrace_storage::wal;
-use millrace_storage::{
-    DiskError, FlushWork, LogConfig, PrepareJob, Prepared, StorageJob, TruncationDone, TruncationJob, UpkeepJob,
-    UpkeepResult, WarmJob,
-};
+use millrace_storage::{DiskError, FlushWork, LogConfig, Prepared, StorageJob, TruncationDone, UpkeepResult};
 use millrace_types::{BrokerId, DirectoryId, Instant, LeaderEpoch, Offset};
 use thiserror::Error;
 
 use crate::call::{PartitionAnswer, PartitionOp, ReplyTo};
+use crate::job::DiskJob;
 use crate::settings::Replication;
 
 /// The intended voters of a partition.
@@ -68,7 +66,7 @@ pub enum ReplicaEvent {
     Truncated(TruncationDone),
     /// A cold range was read into memory.
     Warmed {
-        /// The token of the `Warm` effect.
+        /// The number of the response that waits for it.
         token: u64,
     },
     /// Space allocated ahead is ready.
@@ -155,20 +153,9 @@ pub enum ReplicaEffect {
     /// Make appended data durable; completes as [`ReplicaEvent::Flushed`]. A replica has at most one flush under way. With a
     /// full queue the host keeps it, as a `Write`.
     Flush(FlushWork),
-    /// Allocate ahead on a storage thread; completes as [`ReplicaEvent::Prepared`].
-    Prepare(PrepareJob),
-    /// Check or repair a sealed segment on a storage thread; completes as [`ReplicaEvent::Upkept`]. A replica has at most a
-    /// few of these under way. A host whose queue is full keeps them until there is room.
-    Upkeep(UpkeepJob),
-    /// Truncate the log on a storage thread; completes as [`ReplicaEvent::Truncated`].
-    Truncate(TruncationJob),
-    /// Read a cold range on a storage thread; completes as [`ReplicaEvent::Warmed`].
-    Warm {
-        /// The replica's number for it.
-        token: u64,
-        /// The work.
-        job: WarmJob,
-    },
+    /// Run a job on a storage thread, and deliver the event that it returns. A replica has only a few jobs in progress. A
+    /// host whose queue is full keeps them until there is room.
+    Job(DiskJob<ReplicaEvent>),
     /// Do a job on a storage thread, such as the removal of files. No event reports its end.
     Run(StorageJob),
     /// An answer.

@@ -23,7 +23,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::ValidBatches;
-use millrace_storage::{AppendError, Appended, DiskError, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob};
+use millrace_storage::{
+    AppendError, Appended, DiskError, FlushWork, Log, LogConfig, PrepareJob, Prepared, Recovery, StorageJob,
+};
 use millrace_types::{Instant, LeaderEpoch, Now, Offset};
 
 use self::disk_health::DiskHealth;
@@ -33,7 +35,7 @@ use self::truncation::Truncating;
 use self::writes::Writes;
 pub(crate) use self::writes::Written;
 use crate::flush::Flushing;
-use crate::{PartitionView, ReplicaEffect};
+use crate::{DiskJob, PartitionView, ReplicaEffect, ReplicaEvent};
 
 /// A write or flush failed, or the log cannot be truncated. The log takes no more writes, and the replica has to give up.
 #[derive(Debug, PartialEq, Eq)]
@@ -151,7 +153,10 @@ impl LogWriter {
 
     /// Requests an allocation of space ahead of the next appends, if there is too little.
     pub(crate) fn allocate_ahead(&mut self, out: &mut Vec<ReplicaEffect>) {
-        out.extend(self.log.prepare().map(ReplicaEffect::Prepare));
+        let Some((growth, others)) = self.log.prepare().map(PrepareJob::split) else { return };
+        let work = |job: PrepareJob| move || ReplicaEvent::Prepared(job.run());
+        out.extend(growth.map(|job| ReplicaEffect::Job(DiskJob::new("allocate ahead", work(job)))));
+        out.extend(others.map(|job| ReplicaEffect::Job(DiskJob::background("finish segments", work(job)))));
     }
 
     /// Space allocated ahead is ready.

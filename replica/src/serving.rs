@@ -19,7 +19,7 @@ use millrace_types::{Instant, Now, Offset};
 
 use crate::state::State;
 use crate::upkeep::Upkeep;
-use crate::{ReplicaEffect, Room};
+use crate::{DiskJob, ReplicaEffect, ReplicaEvent, Room};
 
 /// The pause before the room for a broker is checked again.
 const ROOM_PAUSE: Duration = Duration::from_millis(50);
@@ -123,7 +123,10 @@ impl Serving {
                     self.last_token += 1;
                     let token = self.last_token;
                     self.warming.insert(token, response);
-                    return out.push(ReplicaEffect::Warm { token, job });
+                    return out.push(ReplicaEffect::Job(DiskJob::new("warm", move || {
+                        job.run();
+                        ReplicaEvent::Warmed { token }
+                    })));
                 }
                 // The follower fetches again.
                 Some(_) => (Bytes::new(), from),

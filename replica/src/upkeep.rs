@@ -14,15 +14,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_storage::{Log, ScrubTurn, UpkeepResult, intact_prefix};
+use millrace_storage::{Log, ScrubTurn, UpkeepJob, UpkeepResult, intact_prefix};
 use millrace_types::{Instant, Now, Offset};
 
 use self::checks::{Check, Checking};
 use self::lending::Lending;
 use self::repair::Repair;
-use crate::ReplicaEffect;
 use crate::log::LogFailed;
 use crate::state::State;
+use crate::{DiskJob, ReplicaEffect, ReplicaEvent};
 
 /// Most repairs that wait at the same time. The scrub finds further corruption again later.
 const MAX_REPAIRS: usize = 64;
@@ -171,4 +171,9 @@ impl Upkeep {
         self.check_later(next);
         (records.slice(..len), next)
     }
+}
+
+/// Returns the effect that runs `job`; [`Upkeep::done`] gets its result.
+fn on_storage_thread(job: UpkeepJob) -> ReplicaEffect {
+    ReplicaEffect::Job(DiskJob::new("upkeep", move || ReplicaEvent::Upkept(job.run())))
 }

@@ -1,4 +1,4 @@
-//! The actor of a client connection: its core between a socket and the other actors.
+//! The actor of a client connection: it reads frames from the socket for the core, and writes the responses.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -6,74 +6,34 @@ use std::sync::atomic::Ordering;
 
 use actix_rt::task::JoinHandle;
 use millrace_node::api::asks_for_leaders;
-use millrace_node::connection::{Connection, ConnectionEffect, ConnectionEvent, Origin};
+use millrace_node::connection::{Connection, ConnectionEvent, Origin};
+use millrace_node::host::{ClientSocket, HostedConnection};
 use millrace_node::wire::Frame;
-use millrace_replica::{Caller, ConnectionId, ReplyTo};
+use millrace_replica::ConnectionId;
+use millrace_types::Now;
 use tokio::net::TcpStream;
 
 use super::arbiter::Local;
-use super::checks::Beside;
 use super::counted::Counted;
-use super::host::{After, Host, Ports};
+use super::host::ArbiterHost;
 use super::mail::Mail;
-use super::parcel::Accepted;
-use super::timers::Fire;
+use super::turn::{self, After, Behaviour};
+use crate::inbox::parcel::Accepted;
 use crate::metrics::Latencies;
 use crate::net::arriving::Arrival;
 use crate::net::hang_up::HangUp;
 use crate::net::limits::Permit;
 use crate::net::socket::{Incoming, Socket};
 
-/// What an effect leaves to the end that the connection's frames go to.
-pub(super) enum Outgoing {
-    /// Send this.
-    Send(Frame),
-    /// Close; the text says why.
-    Close(&'static str),
-}
-
-/// Carries out what is the same for every connection. `beside` keeps the work beside the arbiter that it has begun.
-pub(super) fn carry_out(
-    local: &Rc<Local>,
-    id: ConnectionId,
-    effect: ConnectionEffect,
-    mail: &Rc<Mail<ConnectionEvent>>,
-    beside: &mut Beside,
-) -> Option<Outgoing> {
-    let caller = Caller::Connection(id);
-    match effect {
-        ConnectionEffect::Send(frame) => return Some(Outgoing::Send(frame)),
-        ConnectionEffect::Close(why) => return Some(Outgoing::Close(why)),
-        ConnectionEffect::Call { token, call } => local.call(ReplyTo { caller, token }, call),
-        ConnectionEffect::CancelWatch { token, partition } => local.cancel(ReplyTo { caller, token }, partition),
-        ConnectionEffect::Warm { token, job } => local.storage.warm(caller, token, job),
-        ConnectionEffect::Check { token, job } => {
-            let mail = Rc::clone(mail);
-            let done = move |checked| mail.push(ConnectionEvent::Checked { token, checked });
-            beside.add(local.shared.checks.run(move || job.run(), done));
-        }
-        ConnectionEffect::Build { token, job } => {
-            let mail = Rc::clone(mail);
-            let done = move |body| mail.push(ConnectionEvent::Built { token, body });
-            beside.add(local.shared.builds.run(move || job.run(), done));
-        }
-        ConnectionEffect::Timer(at) => {
-            let timer: Rc<dyn Fire> = Rc::<Mail<ConnectionEvent>>::clone(mail);
-            local.timers.set(&timer, at);
-        }
-    }
-    None
-}
-
 /// Serves a client on the calling thread's arbiter.
 pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
-    let Accepted { stream, peer, listener, permit, hang_up } = accepted;
+    let Accepted { stream, client, listener, permit, hang_up } = accepted;
     if local.connections.is_stopping() {
         return;
     }
     let stream = match TcpStream::from_std(stream) {
         Ok(stream) => stream,
-        Err(error) => return tracing::warn!(%peer, %error, "a connection cannot be served"),
+        Err(error) => return tracing::warn!(%client, %error, "a connection cannot be served"),
     };
     let id = local.next_connection();
     let arrival = Arrival::new(Arc::clone(&local.shared.arriving), hang_up.number());
@@ -84,10 +44,10 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
     let readiness = actix_rt::spawn(Rc::clone(&socket).wait_ready(move || waker.schedule()));
     local.connections.insert(id, Rc::clone(&mail), Some(Rc::clone(&socket)));
     local.shared.load(local.number).fetch_add(1, Ordering::Relaxed);
-    tracing::debug!(%peer, listener = &*listener, connection = id.0, "connected");
-    let origin = Origin { listener, client_host: peer.ip().to_canonical().to_string().into() };
-    let core = Connection::new(id, origin, Arc::clone(&local.shared.node));
-    let ports = SocketPorts {
+    tracing::debug!(%client, listener = &*listener, connection = id.0, "connected");
+    let origin = Origin { listener, client_host: client.ip().to_canonical().to_string().into() };
+    let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
+    let client = Client {
         id,
         local: Rc::clone(local),
         socket,
@@ -98,53 +58,73 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
         has_more: false,
         congested: false,
         end: End::Open,
-        beside: Beside::default(),
         _permit: permit,
         _hang_up: hang_up,
     };
-    Host::start(core, ports, Rc::clone(&mail), Rc::clone(local));
+    turn::start(ConnectionActor { hosted, client }, Rc::clone(&mail), local);
     mail.schedule();
 }
 
-/// How far a connection's end has come.
+/// The stages in which a connection ends.
 ///
 /// ```text
 /// Open -> Lost -> Closing        Open -> Ended -> Closing        Open -> Closing
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// It serves.
+    /// The connection serves requests.
     Open,
-    /// The client has sent its last. A producer that wants no answers does so right behind its records.
+    /// The client has closed its side. A producer with acks=0 does so right after its records, which must still be appended.
     Ended,
-    /// The core is to be told that the socket is closed.
+    /// The socket is closed, and the core does not know it yet.
     Lost,
-    /// The core has closed; with `drain`, what it has sent before is written first.
+    /// The core has closed; with `drain`, its earlier responses are written first.
     Closing { drain: bool },
 }
 
-/// The effects and events of a connection with a socket.
-struct SocketPorts {
+struct ConnectionActor {
+    hosted: HostedConnection,
+    client: Client,
+}
+
+impl Behaviour for ConnectionActor {
+    type Event = ConnectionEvent;
+    const IS_PACED: bool = true;
+
+    fn pull(&mut self, _local: &Local) -> Option<ConnectionEvent> {
+        self.client.pull(self.hosted.core())
+    }
+
+    fn step(&mut self, now: Now, event: ConnectionEvent, local: &Rc<Local>) {
+        self.hosted.step(now, event, &mut self.client, &mut ArbiterHost(local));
+    }
+
+    fn end_turn(&mut self, _now: Now, _local: &Rc<Local>) -> After {
+        self.client.end_turn(self.hosted.core())
+    }
+}
+
+/// The socket of a client, with its state and metrics.
+struct Client {
     id: ConnectionId,
     local: Rc<Local>,
     socket: Rc<Socket>,
     readiness: JoinHandle<()>,
     latencies: Latencies,
     counted: Counted,
-    /// Sweeps in a row that found no byte moved.
+    /// The number of consecutive sweeps without a byte read or written.
     silent_for: u32,
-    /// The last look at the socket found more than one turn may take.
+    /// Whether the socket had more bytes than one turn may read.
     has_more: bool,
-    /// The last look at the socket was left out because the client had too much to read.
+    /// Whether the last read was skipped because too many responses wait for the client.
     congested: bool,
     end: End,
-    beside: Beside,
     _permit: Permit,
     _hang_up: HangUp,
 }
 
-impl SocketPorts {
-    /// A connection that is silent for the idle limit is closed, unless the broker is what it waits for.
+impl Client {
+    /// A connection that is silent for the idle limit is closed, unless it waits for a response.
     fn sweep(&mut self, core: &Connection) {
         let Some(moved) = self.socket.take_sweep() else { return };
         let waits_for_broker = !core.is_idle() && self.socket.is_drained();
@@ -185,10 +165,6 @@ impl SocketPorts {
         self.end = End::Closing { drain: false };
         Some(ConnectionEvent::Closed)
     }
-}
-
-impl Ports<Connection> for SocketPorts {
-    const IS_PACED: bool = true;
 
     fn pull(&mut self, core: &Connection) -> Option<ConnectionEvent> {
         let connections = &self.local.connections;
@@ -210,30 +186,13 @@ impl Ports<Connection> for SocketPorts {
         over.then_some(ConnectionEvent::Closed)
     }
 
-    fn carry_out(&mut self, effect: ConnectionEffect, mail: &Rc<Mail<ConnectionEvent>>) {
-        let meters = &self.local.shared.meters;
-        match carry_out(&self.local, self.id, effect, mail, &mut self.beside) {
-            None => {}
-            Some(Outgoing::Send(frame)) => {
-                meters.bytes_out.increment(frame.len() as u64);
-                self.latencies.end(&frame, self.local.shared.clock.instant(), meters);
-                self.socket.enqueue(frame);
-            }
-            Some(Outgoing::Close(why)) => {
-                tracing::debug!(connection = self.id.0, why, "closed");
-                meters.requests_refused.increment(1);
-                self.end = End::Closing { drain: true };
-            }
-        }
-    }
-
     fn end_turn(&mut self, core: &Connection) -> After {
         self.socket.flush();
         self.sweep(core);
-        self.counted.show(core.load());
+        self.counted.set(core.load());
         let drained = self.socket.is_drained();
         let has_more = std::mem::take(&mut self.has_more);
-        // What was left unread wakes nobody.
+        // Bytes that were left in the socket cause no new wake-up, so the actor takes another turn.
         let uncongested = self.congested && !self.socket.is_congested();
         let served = self.local.connections.is_stopping() && core.is_idle() && drained;
         if self.end == End::Open && (served || self.socket.is_broken()) {
@@ -250,7 +209,22 @@ impl Ports<Connection> for SocketPorts {
     }
 }
 
-impl Drop for SocketPorts {
+impl ClientSocket for Client {
+    fn respond(&mut self, frame: Frame) {
+        let meters = &self.local.shared.meters;
+        meters.bytes_out.increment(frame.len() as u64);
+        self.latencies.end(&frame, self.local.shared.clock.instant(), meters);
+        self.socket.enqueue(frame);
+    }
+
+    fn close(&mut self, why: &'static str) {
+        tracing::debug!(connection = self.id.0, why, "closed");
+        self.local.shared.meters.requests_refused.increment(1);
+        self.end = End::Closing { drain: true };
+    }
+}
+
+impl Drop for Client {
     fn drop(&mut self) {
         self.readiness.abort();
         self.local.connections.remove(self.id);

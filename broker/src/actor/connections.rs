@@ -1,4 +1,4 @@
-//! The connections of one arbiter, and what an arbiter does to all of them: idle limit, shutdown.
+//! The connections of one arbiter, with their idle limit and their shutdown.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,9 +8,10 @@ use std::time::Duration;
 use millrace_node::connection::{ConnectionEvent, ConnectionLoad};
 use millrace_replica::ConnectionId;
 
-use super::countdown::Countdown;
 use super::mail::Mail;
+use crate::inbox::countdown::Countdown;
 use crate::net::socket::Socket;
+use crate::workers::{Jobs, Workers};
 
 /// The longest time between two sweeps; a sweep also gives back memory of silent connections.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
@@ -18,7 +19,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 /// The shortest time between two sweeps.
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// Sweeps within the idle limit, or more when it is long.
+/// The minimum number of sweeps within the idle limit.
 const SWEEPS_PER_LIMIT: u32 = 4;
 
 /// One connection.
@@ -26,6 +27,7 @@ struct Entry {
     mail: Rc<Mail<ConnectionEvent>>,
     /// `None` for a connection of the process itself.
     socket: Option<Rc<Socket>>,
+    jobs: Jobs,
 }
 
 /// The connections of one arbiter; their number is bounded by the permits of their listeners.
@@ -36,14 +38,14 @@ pub(crate) struct Connections {
     sweep_interval: Duration,
     stopping: Cell<bool>,
     killed: Cell<bool>,
-    /// What all of them have in flight.
+    /// The sum of their requests in flight.
     load: Cell<ConnectionLoad>,
     /// Dropped when the broker stops and the last connection has ended.
     countdown: RefCell<Option<Countdown>>,
 }
 
 impl Connections {
-    /// No connection; `idle_limit` is how long one may be silent.
+    /// `idle_limit` is how long a connection may be silent.
     pub(crate) fn new(idle_limit: Option<Duration>) -> Self {
         let interval = idle_limit.map_or(SWEEP_INTERVAL, |limit| SWEEP_INTERVAL.min(limit / SWEEPS_PER_LIMIT));
         Self {
@@ -66,7 +68,7 @@ impl Connections {
 
     /// Adds a connection.
     pub(crate) fn insert(&self, id: ConnectionId, mail: Rc<Mail<ConnectionEvent>>, socket: Option<Rc<Socket>>) {
-        self.entries.borrow_mut().insert(id, Entry { mail, socket });
+        self.entries.borrow_mut().insert(id, Entry { mail, socket, jobs: Jobs::default() });
     }
 
     /// Removes a connection.
@@ -75,7 +77,20 @@ impl Connections {
         self.drop_countdown_if_empty();
     }
 
-    /// Where the events of a connection wait.
+    /// Runs `job` on a worker thread and delivers its result, unless the connection ends first.
+    pub(crate) fn compute(
+        &self,
+        id: ConnectionId,
+        workers: &Workers,
+        job: impl FnOnce() -> ConnectionEvent + Send + 'static,
+    ) {
+        if let Some(entry) = self.entries.borrow_mut().get_mut(&id) {
+            let mail = Rc::clone(&entry.mail);
+            entry.jobs.add(workers.run(job, move |event| mail.push(event)));
+        }
+    }
+
+    /// Returns the mail of a connection.
     pub(crate) fn mail(&self, id: ConnectionId) -> Option<Rc<Mail<ConnectionEvent>>> {
         self.entries.borrow().get(&id).map(|entry| Rc::clone(&entry.mail))
     }
@@ -85,12 +100,12 @@ impl Connections {
         self.entries.borrow().values().map(|entry| entry.mail.len()).sum()
     }
 
-    /// What all connections have in flight.
+    /// Returns the requests in flight of all connections.
     pub(crate) fn load(&self) -> ConnectionLoad {
         self.load.get()
     }
 
-    /// A connection has `after` in flight instead of `before`.
+    /// Updates one connection's share of the requests in flight.
     pub(crate) fn exchange_load(&self, before: ConnectionLoad, after: ConnectionLoad) {
         self.load.set(self.load.get().exchanged(before, after));
     }
@@ -105,7 +120,7 @@ impl Connections {
         self.idle_limit.is_some_and(|limit| self.sweep_interval.saturating_mul(sweeps) >= limit)
     }
 
-    /// Lets every connection look whether it has been silent for too long, and give back memory it does not use.
+    /// Asks every connection to check the idle limit, and to release unused buffers.
     pub(crate) fn sweep(&self) {
         for entry in self.entries.borrow().values() {
             if let Some(socket) = &entry.socket {
@@ -126,7 +141,7 @@ impl Connections {
         self.drop_countdown_if_empty();
     }
 
-    /// Ends every connection, whatever it still waits for.
+    /// Ends every connection, even with pending requests.
     pub(crate) fn kill(&self) {
         self.stopping.set(true);
         self.killed.set(true);

@@ -1,4 +1,4 @@
-//! What one connection has in flight, as the sum of its arbiter counts it.
+//! One connection's share in the sums of requests in flight.
 
 use std::rc::Rc;
 
@@ -6,30 +6,30 @@ use millrace_node::connection::ConnectionLoad;
 
 use super::arbiter::Local;
 
-/// The share of a connection; taken back when the connection ends.
+/// The share of a connection; it is subtracted when the connection ends.
 pub(super) struct Counted {
     local: Rc<Local>,
-    shown: ConnectionLoad,
+    counted: ConnectionLoad,
 }
 
 impl Counted {
     /// A connection without a request.
     pub(super) fn new(local: &Rc<Local>) -> Self {
-        Self { local: Rc::clone(local), shown: ConnectionLoad::default() }
+        Self { local: Rc::clone(local), counted: ConnectionLoad::default() }
     }
 
-    /// The connection has this in flight now.
-    pub(super) fn show(&mut self, load: ConnectionLoad) {
-        if load != self.shown {
-            self.local.connections.exchange_load(self.shown, load);
-            self.local.shared.arriving.exchange_in_flight(self.shown.bytes, load.bytes);
-            self.shown = load;
+    /// Sets the requests that the connection has in flight.
+    pub(super) fn set(&mut self, load: ConnectionLoad) {
+        if load != self.counted {
+            self.local.connections.exchange_load(self.counted, load);
+            self.local.shared.arriving.exchange_in_flight(self.counted.bytes, load.bytes);
+            self.counted = load;
         }
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        self.show(ConnectionLoad::default());
+        self.set(ConnectionLoad::default());
     }
 }

@@ -1,58 +1,33 @@
-//! Configurations that an operator forces: the way from the HTTP interface to a replica and back (`docs/operating/cluster.md`).
+//! The HTTP requests that wait until a replica has forced a configuration (`docs/operating/cluster.md`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
-use millrace_replica::{ForceRefusal, Forced, ReplicaEvent};
-use millrace_types::{BrokerId, TopicPartition};
+use millrace_replica::{ForceRefusal, Forced};
 use tokio::sync::oneshot;
 
-use super::arbiter::Local;
+type Reply = oneshot::Sender<Result<Forced, ForceRefusal>>;
 
-/// What comes back.
-pub(crate) type ForceAnswer = Result<Forced, ForceRefusal>;
-
-/// A configuration to force.
-#[derive(Debug)]
-pub(crate) struct ForceRequest {
-    /// The partition.
-    pub(crate) partition: TopicPartition,
-    /// Who votes from now on.
-    pub(crate) voters: Vec<BrokerId>,
-    /// Who waits; it is dropped where the replica stops.
-    pub(crate) reply: oneshot::Sender<ForceAnswer>,
-}
-
-/// Who waits for replicas of one arbiter; as many at most as the HTTP interface has connections.
+/// The requests that wait for replicas of one arbiter: at most one for each HTTP connection.
 #[derive(Debug, Default)]
-pub(crate) struct Forcing {
-    last: Cell<u64>,
-    waiting: RefCell<BTreeMap<u64, oneshot::Sender<ForceAnswer>>>,
+pub(super) struct Forcing {
+    last_token: Cell<u64>,
+    waiting: RefCell<BTreeMap<u64, Reply>>,
 }
 
 impl Forcing {
-    /// Answers the request that has this number.
-    pub(super) fn answer(&self, token: u64, result: ForceAnswer) {
-        if let Some(reply) = self.waiting.borrow_mut().remove(&token) {
-            // Who has asked may have given up.
-            let _gone = reply.send(result);
-        }
-    }
-
-    fn add(&self, reply: oneshot::Sender<ForceAnswer>) -> u64 {
-        let token = self.last.get() + 1;
-        self.last.set(token);
+    /// Adds a request, and returns its token.
+    pub(super) fn add(&self, reply: Reply) -> u64 {
+        let token = self.last_token.get() + 1;
+        self.last_token.set(token);
         self.waiting.borrow_mut().insert(token, reply);
         token
     }
-}
 
-/// Takes a request to its replica.
-pub(super) fn serve(local: &Rc<Local>, request: ForceRequest) {
-    let ForceRequest { partition, voters, reply } = request;
-    match local.replica(&partition) {
-        Some(mail) => mail.push(ReplicaEvent::Force { token: local.forcing.add(reply), voters }),
-        None => drop(reply.send(Err(ForceRefusal::NotHere))),
+    /// Answers the request with this token.
+    pub(super) fn answer(&self, token: u64, result: Result<Forced, ForceRefusal>) {
+        if let Some(reply) = self.waiting.borrow_mut().remove(&token) {
+            let _timed_out = reply.send(result);
+        }
     }
 }

@@ -1,182 +1,173 @@
-//! The actix actor that hosts a core: mailbox, step, effects, in the order the core's contract asks for.
-//!
-//! One turn takes what waits in the actor's [`Mail`], up to a budget of events and of time, steps the core once for each event, carries the
-//! effects out in the order they were pushed, and then lets everything that was batched leave at once: responses to the
-//! socket, parcels to other arbiters.
+//! An arbiter as the host of cores: real threads, disk, sockets and timers behind the traits of `millrace_node::host`.
 
-use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use actix::{Actor, ActorContext, Context, Handler};
-use millrace_replica::Core;
+use millrace_cluster::sessions::{Refusal, SocketEffect};
+use millrace_node::connection::ConnectionEvent;
+use millrace_node::host::{
+    Address, Completer, Context, DiskIo, Host, HostedGroup, HostedPartition, JournalWrite, LogToOpen, Message, Network,
+    Observer, Pool, Threads, Timers, WalWrite,
+};
+use millrace_raft::ReplicaInstance;
+use millrace_replica::{ConnectionId, ForceRefusal, Forced};
+use millrace_storage::{FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
+use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::arbiter::Local;
-use super::mail::{Mail, Wake};
-use super::pace::{Pace, SHARE};
+use super::storage_queue::Work;
 use super::timers::Fire;
+use super::{group_coordinator, open_logs, partition};
 
-/// Events of one turn. An actor that has more yields, so that timers and sockets of its arbiter get their share.
-const EVENTS_PER_TURN: usize = 128;
+/// The arbiter of the calling thread.
+pub(super) struct ArbiterHost<'a>(pub(super) &'a Rc<Local>);
 
-/// Whether an actor goes on after a turn.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum After {
-    /// It waits for its next event.
-    Wait,
-    /// There is more to do, after others had their turn.
-    Again,
-    /// It ends.
-    Stop,
+impl Host for ArbiterHost<'_> {
+    fn context(&self) -> &Context {
+        &self.0.context
+    }
+
+    fn seed(&mut self) -> u64 {
+        crate::random::seed()
+    }
 }
 
-/// What the effects of a core mean: the part of a host that differs from core to core.
-pub(crate) trait Ports<C: Core>: 'static {
-    /// Whether the actor's turns are put off when those of its kind have taken the arbiter for long ([`Pace`]).
-    const IS_PACED: bool = false;
-
-    /// The next event that comes from elsewhere than the mail, asked for when the mail is empty.
-    fn pull(&mut self, _core: &C) -> Option<C::Event> {
-        None
+impl DiskIo for ArbiterHost<'_> {
+    fn flush(&mut self, partition: TopicPartition, work: FlushWork) {
+        self.0.storage.submit(Work::Flush(partition, work));
     }
 
-    /// The core is about to take `event`.
-    fn took(&mut self, _event: &C::Event) {}
-
-    /// The event that ends a turn, whatever else waits.
-    fn last(&mut self) -> Option<C::Event> {
-        None
+    fn write_wal(&mut self, write: WalWrite) {
+        self.0.storage.submit(Work::Wal(write));
     }
 
-    /// Carries out one effect. What cannot be carried out goes back to the core through `mail` as the event that says
-    /// so.
-    fn carry_out(&mut self, effect: C::Effect, mail: &Rc<Mail<C::Event>>);
+    fn write_journal(&mut self, batch: Vec<JournalWrite>) {
+        if let Some(journal) = self.0.journal.get() {
+            journal.write(batch);
+        }
+    }
 
-    /// The events at hand are handled: what was batched leaves.
-    fn end_turn(&mut self, core: &C) -> After;
+    fn open_logs(&mut self, logs: Vec<LogToOpen>) {
+        self.0.shared.starting.add(logs.len());
+        open_logs::open(self.0, logs);
+    }
 
-    /// An event that the actor, which has ended, will not take: a call is answered that it went nowhere.
-    fn discard(&mut self, _event: C::Event) {}
+    fn run(&mut self, job: StorageJob) {
+        self.0.storage.submit(Work::Run(job));
+    }
+
+    fn completer(&self) -> Completer {
+        let inbox = Arc::clone(self.0.shared.inbox(self.0.number));
+        Arc::new(move |message| inbox.complete(message.into()))
+    }
+
+    fn log_config(&self, config: LogConfig) -> LogConfig {
+        let shared = &self.0.shared;
+        LogConfig { open_segments: shared.open_segments.clone(), upkeep: shared.upkeep.clone(), ..config }
+    }
 }
 
-/// The actor of one core.
-pub(crate) struct Host<C: Core, P> {
-    core: C,
-    ports: P,
-    mail: Rc<Mail<C::Event>>,
-    local: Rc<Local>,
-    effects: Vec<C::Effect>,
-    /// Whether the last turn was long.
-    long: bool,
-    /// Whether a long turn that was put off may begin.
-    granted: Rc<Cell<bool>>,
+impl Network for ArbiterHost<'_> {
+    fn peer_socket(&mut self, effect: SocketEffect) {
+        if let Some(sessions) = self.0.sessions.get() {
+            sessions.queue_for_sockets(effect);
+        }
+    }
 }
 
-impl<C, P> Host<C, P>
-where
-    C: Core + Unpin + 'static,
-    C::Event: 'static,
-    C::Effect: Unpin + 'static,
-    P: Ports<C> + Unpin,
-{
-    /// Starts the actor on the arbiter of the calling thread.
-    pub(crate) fn start(core: C, ports: P, mail: Rc<Mail<C::Event>>, local: Rc<Local>) {
-        let bound = Rc::clone(&mail);
-        let (effects, granted) = (Vec::new(), Rc::default());
-        let address = Self { core, ports, mail, local, effects, long: false, granted }.start();
-        bound.bind(address.recipient());
-    }
-
-    fn turn(&mut self) -> After {
-        let now = self.local.shared.clock.now();
-        let mut budget = EVENTS_PER_TURN;
-        let mut took = Duration::ZERO;
-        while budget > 0 && took < SHARE {
-            let Some(event) = self.mail.pop().or_else(|| self.ports.pull(&self.core)) else { break };
-            self.ports.took(&event);
-            self.core.step(now, event, &mut self.effects);
-            for effect in self.effects.drain(..) {
-                self.ports.carry_out(effect, &self.mail);
-            }
-            budget -= 1;
-            took = self.local.shared.clock.instant().since(now.instant);
-        }
-        if let Some(event) = self.ports.last() {
-            self.core.step(now, event, &mut self.effects);
-            for effect in self.effects.drain(..) {
-                self.ports.carry_out(effect, &self.mail);
-            }
-        }
-        let mut after = self.ports.end_turn(&self.core);
-        if after == After::Stop {
-            while let Some(event) = self.mail.pop() {
-                self.ports.discard(event);
-            }
-        } else if budget == 0 || took >= SHARE || self.mail.len() > 0 {
-            after = After::Again;
-        }
-        self.local.send_outbox();
-        if P::IS_PACED {
-            self.long = Pace::is_long(took);
-            self.local.pace.took(took);
-        }
-        after
-    }
-
-    /// Whether the turn that was asked for is put off.
-    fn is_put_off(&self) -> bool {
-        let pace = &self.local.pace;
-        if !P::IS_PACED || self.granted.replace(false) || pace.admits(self.long) {
-            return false;
-        }
-        let (mail, granted, long) = (Rc::clone(&self.mail), Rc::clone(&self.granted), self.long);
-        let wake = move || {
-            granted.set(long);
-            mail.wake_again();
+impl Timers for ArbiterHost<'_> {
+    fn set_timer(&mut self, core: Address, at: Instant) {
+        let local = self.0;
+        let timer: Option<Rc<dyn Fire>> = match core {
+            Address::Metadata => local.metadata.get().map(|mail| Rc::clone(mail) as _),
+            Address::Replica(partition) => local.replicas.borrow().get(&partition).map(|mail| Rc::clone(mail) as _),
+            Address::Group(number) => local.groups.borrow().get(&number).map(|mail| Rc::clone(mail) as _),
+            Address::Connection(id) => local.connections.mail(id).map(|mail| mail as _),
+            Address::Sessions => local.sessions.get().map(|sessions| sessions.timer_for(at)),
+            Address::Leaders => return local.sessions.get().map_or((), |sessions| sessions.wake_leaders_at(at)),
         };
-        pace.put_off(long, Box::new(wake));
-        true
+        if let Some(timer) = timer {
+            local.timers.set(&timer, at);
+        }
+    }
+
+    fn retry_after(&mut self, pause: Duration, write: WalWrite) {
+        let storage = Rc::clone(&self.0.storage);
+        actix_rt::spawn(async move {
+            tokio::time::sleep(pause).await;
+            storage.submit(Work::Wal(write));
+        });
     }
 }
 
-impl<C, P> Actor for Host<C, P>
-where
-    C: Core + Unpin + 'static,
-    C::Event: 'static,
-    C::Effect: Unpin + 'static,
-    P: Ports<C> + Unpin,
-{
-    type Context = Context<Self>;
+impl Threads for ArbiterHost<'_> {
+    fn send(&mut self, message: Message) {
+        self.0.send(message);
+    }
+
+    fn start_partition(&mut self, partition: HostedPartition) {
+        partition::start(self.0, partition);
+    }
+
+    fn start_group(&mut self, group: HostedGroup) {
+        group_coordinator::start(self.0, group);
+    }
+
+    fn compute(&mut self, pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static) {
+        let workers = match pool {
+            Pool::Checks => &self.0.shared.checks,
+            Pool::Responses => &self.0.shared.builds,
+        };
+        self.0.connections.compute(id, workers, job);
+    }
 }
 
-impl<C, P> Handler<Wake> for Host<C, P>
-where
-    C: Core + Unpin + 'static,
-    C::Event: 'static,
-    C::Effect: Unpin + 'static,
-    P: Ports<C> + Unpin,
-{
-    type Result = ();
+impl Observer for ArbiterHost<'_> {
+    fn image_published(&mut self) {
+        // The first image is the one that registers this broker.
+        self.0.shared.starting.set_registered();
+    }
 
-    fn handle(&mut self, _: Wake, context: &mut Self::Context) {
-        if self.is_put_off() {
-            return;
+    fn log_opened(&mut self, _partition: TopicPartition, result: Result<(&Log, &Recovery), &LogError>) {
+        let meters = &self.0.shared.meters;
+        let Ok((_, recovery)) = result else { return meters.replicas_failed.increment(1) };
+        meters.recovery_cuts.increment(recovery.truncated.is_some().into());
+        meters.recovery_losses.increment(recovery.suffix_lost.into());
+        meters.logs_damaged.increment((recovery.corruption.is_some() || !recovery.corrupt_segments.is_empty()).into());
+    }
+
+    fn log_left_unflushed(&mut self) {
+        self.0.shared.set_unflushed();
+    }
+
+    fn replica_start_ended(&mut self) {
+        self.0.shared.starting.sub();
+    }
+
+    fn started_twice(&mut self, partition: TopicPartition) {
+        tracing::error!(%partition, "the partition is running already, and is not started again");
+    }
+
+    fn session_changed(&mut self, broker: BrokerId, process: Option<ReplicaInstance>) {
+        match process {
+            Some(process) => tracing::info!(%broker, incarnation = process.incarnation, "a broker is reachable"),
+            None => tracing::warn!(%broker, "a broker is unreachable"),
         }
-        self.mail.woken();
-        match self.turn() {
-            After::Wait => self.mail.shrink(),
-            After::Again => {
-                // A wake-up sent from here would be handled before anything else of the arbiter gets its turn.
-                let mail = Rc::clone(&self.mail);
-                actix_rt::spawn(async move {
-                    tokio::task::yield_now().await;
-                    mail.schedule();
-                });
-            }
-            After::Stop => {
-                self.local.timers.forget(self.mail.slot());
-                context.stop();
-            }
+        if let Some(sessions) = self.0.sessions.get() {
+            sessions.report_now();
         }
+    }
+
+    fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal) {
+        self.0.shared.meters.peers.hellos_refused(reason).increment(1);
+        if let Some(sessions) = self.0.sessions.get() {
+            sessions.log_refusal(broker, by_remote, reason);
+            sessions.report_now();
+        }
+    }
+
+    fn forced(&mut self, token: u64, result: Result<Forced, ForceRefusal>) {
+        self.0.forcing.answer(token, result);
     }
 }

@@ -1,10 +1,8 @@
-//! What waits for one actor: its events, in order, and the one wake-up that is on its way.
+//! The queue of events for one actor.
 //!
-//! The mailbox that actix gives an actor carries nothing but [`Wake`]. Its bound does not fit what cores promise each
-//! other: every clone of an address adds a slot, and a completion of the storage threads must never be refused. Here a
-//! call is refused above a bound ([`Mail::offer`]), while what the actor itself asked for ([`Mail::push`]) is always
-//! taken: there is at most one completion for each piece of work the core has under way and one answer for each call
-//! it made, so that what it holds back bounds the queue.
+//! The actix mailbox carries only [`Wake`], because its bound does not fit: every clone of an address adds a slot, and a
+//! completion of the storage threads must never be refused. The arbiter refuses calls when this queue is long. Other events
+//! are always taken: there is at most one completion for each job of the core, and one answer for each of its calls.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -19,7 +17,7 @@ use super::timers::{Fire, TimerSlot};
 #[rtype(result = "()")]
 pub(crate) struct Wake;
 
-/// Capacity that an empty queue keeps; a burst of calls shall not stay with each of ten thousand partitions.
+/// The capacity that an empty queue keeps. Ten thousand partitions must not each keep the memory of a burst of calls.
 const KEPT_CAPACITY: usize = 64;
 
 /// The events that wait for one actor. It stays on the arbiter of its actor.
@@ -38,7 +36,7 @@ impl<E> Mail<E> {
         Self { queue, scheduled: Cell::new(false), actor: OnceCell::new(), timer, timer_event }
     }
 
-    /// Names the actor. What was pushed before wakes it.
+    /// Sets the actor, and wakes it if events are waiting.
     pub(crate) fn bind(&self, actor: Recipient<Wake>) {
         let bound_before = self.actor.set(actor).is_err();
         debug_assert!(!bound_before, "a queue has one actor");
@@ -47,19 +45,10 @@ impl<E> Mail<E> {
         }
     }
 
-    /// Takes what the actor's own core has under way: a completion, an answer, an order.
+    /// Adds an event and wakes the actor.
     pub(crate) fn push(&self, event: E) {
         self.queue.borrow_mut().push_back(event);
         self.schedule();
-    }
-
-    /// Takes a call, or gives it back when `bound` events wait already.
-    pub(crate) fn offer(&self, event: E, bound: usize) -> Result<(), E> {
-        if self.queue.borrow().len() >= bound {
-            return Err(event);
-        }
-        self.push(event);
-        Ok(())
     }
 
     /// The next event.
@@ -72,7 +61,7 @@ impl<E> Mail<E> {
         self.queue.borrow().len()
     }
 
-    /// The actor has seen its wake-up.
+    /// Records that the wake-up has arrived, so that the next event sends another one.
     pub(crate) fn woken(&self) {
         self.scheduled.set(false);
     }
@@ -85,7 +74,7 @@ impl<E> Mail<E> {
         }
     }
 
-    /// Wakes the actor again, which has put off the turn of its last wake-up.
+    /// Wakes an actor that has postponed its turn.
     pub(crate) fn wake_again(&self) {
         self.woken();
         self.schedule();

@@ -1,4 +1,4 @@
-//! The actors: thin hosts of the cores, and what carries messages between them.
+//! The actors, which run the cores on the threads called arbiters.
 //!
 //! ```text
 //! arbiter (thread)      router <- inbox <- other arbiters, storage threads, listeners
@@ -8,30 +8,27 @@
 //!                         |-> metadata store (arbiter 0)
 //!                         `-> sessions with other brokers (the last arbiter) <-> peer thread
 //! ```
+//!
+//! `turn.rs` is the loop of every actor. `millrace_node::host` carries out the effects of the cores, with the threads, disk
+//! and sockets that `host.rs` provides.
 
 pub(crate) mod arbiter;
-pub(crate) mod checks;
 mod connection;
 mod connections;
-pub(crate) mod countdown;
 mod counted;
-pub(crate) mod forcing;
+mod forcing;
 mod group_coordinator;
 mod host;
-mod hosted;
-pub(crate) mod inbox;
 pub(crate) mod journal_thread;
 mod local_connection;
 mod mail;
 mod metadata;
+mod open_logs;
 mod pace;
-pub(crate) mod parcel;
 mod partition;
-pub(crate) mod peers;
-pub(crate) mod placement;
 mod router;
-mod storage_port;
-pub(crate) mod supervisor;
+pub(crate) mod sessions;
+mod storage_queue;
 pub(crate) mod threads;
 mod timers;
-mod witness;
+mod turn;

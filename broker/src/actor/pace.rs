@@ -1,9 +1,9 @@
 //! How connections share an arbiter with its timers, sockets and replicas when their requests are long.
 //!
-//! The runtime looks at clocks and sockets after a number of turns, and not after a time: with requests of thousands of partitions,
-//! sixty turns are seconds, in which no heartbeat is sent and no producer is answered. So once connections have taken [`SHARE`], the
-//! others wait until the runtime has looked. A connection whose last turn was long waits behind all such connections: one of them has
-//! a turn between two looks.
+//! The runtime polls timers and sockets after a number of turns, not after a time. With requests for thousands of partitions,
+//! sixty turns take seconds, in which no heartbeat is sent and no producer is answered. So after connections have used
+//! [`SHARE`], further ones wait until the runtime has polled. Connections whose last turn was long form a queue, and only one
+//! of them gets a turn between two polls.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -13,18 +13,18 @@ use std::time::Duration;
 /// How long one turn may go on taking events, and how long the connections may take together before others have their turn.
 pub(crate) const SHARE: Duration = Duration::from_millis(10);
 
-/// A turn that takes longer is long.
+/// A turn above this duration counts as long.
 const LONG: Duration = Duration::from_millis(5);
 
-/// Wakes the connection whose turn was put off.
+/// Wakes the connection whose turn was postponed.
 type Wake = Box<dyn FnOnce()>;
 
 /// The turns of the connections of one arbiter.
 #[derive(Default)]
 pub(crate) struct Pace {
-    /// Time that long turns have taken since the runtime last looked at clocks and sockets.
+    /// Time that long turns have taken since the runtime last polled timers and sockets.
     spent: Cell<Duration>,
-    /// Whether [`rest`] runs. Invariant: it does while `spent` is above 0 or a turn is put off.
+    /// Whether [`rest`] runs. Invariant: it does while `spent` is above 0 or a turn is postponed.
     resting: Cell<bool>,
     short: RefCell<Vec<Wake>>,
     long: RefCell<VecDeque<Wake>>,
@@ -36,14 +36,14 @@ impl Pace {
         took >= LONG
     }
 
-    /// Whether a connection may have its turn; `long` says that its last one was long. Otherwise [`Self::put_off`] is to be called.
+    /// Whether a connection may have its turn; `long` says that its last one was long. Otherwise [`Self::postpone`] is to be called.
     pub(crate) fn admits(&self, long: bool) -> bool {
         if long { !self.resting.get() } else { self.spent.get() < SHARE }
     }
 
-    /// Has `wake` called when the turn may be asked for again, or, if it is long, begun.
-    pub(crate) fn put_off(&self, long: bool, wake: Wake) {
-        debug_assert!(self.resting.get(), "a turn is put off only while others have taken the time");
+    /// Calls `wake` later: when a long turn may begin, or when a short one may ask again.
+    pub(crate) fn postpone(&self, long: bool, wake: Wake) {
+        debug_assert!(self.resting.get(), "a turn is postponed only while others have taken the time");
         if long {
             self.long.borrow_mut().push_back(wake);
         } else {
@@ -51,7 +51,7 @@ impl Pace {
         }
     }
 
-    /// A turn of a connection took so long.
+    /// Records the duration of a connection's turn.
     pub(crate) fn took(self: &Rc<Self>, took: Duration) {
         if !Self::is_long(took) {
             return;
@@ -62,7 +62,7 @@ impl Pace {
         }
     }
 
-    /// Lets the runtime look at clocks and sockets between long turns, until there are none.
+    /// Lets the runtime poll timers and sockets between long turns, until there are none.
     async fn rest(self: Rc<Self>) {
         loop {
             tokio::task::yield_now().await;
@@ -90,7 +90,7 @@ mod tests {
             while !pace.admits(long) {
                 let woken = Rc::new(tokio::sync::Notify::new());
                 let wake = Rc::clone(&woken);
-                pace.put_off(long, Box::new(move || wake.notify_one()));
+                pace.postpone(long, Box::new(move || wake.notify_one()));
                 woken.notified().await;
                 if long {
                     break;
@@ -123,7 +123,7 @@ mod tests {
                 connection.await.expect("it ends");
             }
             clock.abort();
-            // Without a look at the clock between them, the 80 turns leave room for two.
+            // Without pacing, the timer would fire only twice during the 80 turns.
             assert!(ticks.get() >= 30, "{} times", ticks.get());
             while pace.resting.get() {
                 tokio::task::yield_now().await;

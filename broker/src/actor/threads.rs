@@ -4,14 +4,13 @@ use std::io;
 use std::sync::Arc;
 
 use actix_rt::Arbiter;
-use millrace_node::metadata_store::MetadataStore;
+use millrace_node::host::HostedMetadata;
 
 use super::arbiter::Local;
 use super::journal_thread::JournalThread;
-use super::peers::Sessions;
 use super::router::Router;
-use super::supervisor::Supervisor;
-use super::{metadata, peers};
+use super::sessions::SessionsParts;
+use super::{metadata, sessions};
 use crate::pulse;
 use crate::server_state::ServerState;
 
@@ -19,26 +18,16 @@ use crate::server_state::ServerState;
 #[derive(Debug)]
 pub(crate) struct Arbiters(Vec<Arbiter>);
 
-/// What the arbiter of the metadata store is given.
-pub(crate) struct Metadata {
-    /// The core.
-    pub(crate) store: MetadataStore,
-    /// Its journal.
-    pub(crate) journal: JournalThread,
-    /// Who starts the replicas it asks for.
-    pub(crate) supervisor: Supervisor,
-}
-
 impl Arbiters {
-    /// Starts as many arbiters as `shared` has inboxes, the metadata store on its own, the sessions with other brokers on
-    /// theirs, and the thread that looks whether all of them get on.
+    /// Starts as many arbiters as `shared` has inboxes, the actors of the metadata store and the sessions, and
+    /// the thread that detects arbiters that hang.
     ///
     /// # Errors
     /// When a thread cannot be started.
     pub(crate) fn start(
         shared: &Arc<ServerState>,
-        metadata: Metadata,
-        mut sessions: Option<Sessions>,
+        metadata: (HostedMetadata, JournalThread),
+        mut sessions: Option<SessionsParts>,
     ) -> io::Result<Self> {
         let mut arbiters = Vec::new();
         let mut metadata = Some(metadata);
@@ -46,16 +35,16 @@ impl Arbiters {
             let arbiter = Arbiter::try_new()?;
             let shared = Arc::clone(shared);
             let hosted = if number == shared.placement.metadata() { metadata.take() } else { None };
-            let sessions = if number == shared.placement.peers() { sessions.take() } else { None };
+            let sessions = if number == shared.placement.sessions() { sessions.take() } else { None };
             let alive = arbiter.spawn_fn(move || {
                 shared.pulse.begin(number);
                 let local = Local::new(number, shared);
                 Router::start(std::rc::Rc::clone(&local));
                 if let Some(sessions) = sessions {
-                    peers::start(&local, sessions);
+                    sessions::start(&local, sessions);
                 }
-                if let Some(Metadata { store, journal, supervisor }) = hosted {
-                    metadata::start(&local, store, journal, supervisor);
+                if let Some((store, journal)) = hosted {
+                    metadata::start(&local, store, journal);
                 }
             });
             if !alive {
@@ -63,7 +52,12 @@ impl Arbiters {
             }
             arbiters.push(arbiter);
         }
-        pulse::start(shared)?;
+        let server = Arc::clone(shared);
+        pulse::start(Arc::clone(&shared.pulse), shared.clock, move || {
+            if server.leaves_clients() {
+                server.hang_ups.hang_up_all();
+            }
+        })?;
         Ok(Self(arbiters))
     }
 

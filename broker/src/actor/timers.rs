@@ -1,7 +1,7 @@
 //! The timers of one arbiter: one queue for all its actors, and one task that sleeps until the first is due.
 //!
-//! An actor has one timer. Moving it to a later moment costs nothing: it fires early inside, sees that it was moved and
-//! goes back into the queue. Deadlines of requests move all the time, and always to later moments.
+//! An actor has one timer. Moving it to a later moment costs nothing: its entry stays in the queue, and is
+//! inserted again when it comes up too early. Deadlines of requests move all the time, and always to later moments.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use crate::clock::Clock;
 pub(crate) trait Fire {
     /// Its timer.
     fn slot(&self) -> &TimerSlot;
-    /// The moment has come; `at` is the present.
+    /// Called when the timer is due; `at` is the current time.
     fn fire(&self, at: Instant);
 }
 
@@ -24,9 +24,9 @@ pub(crate) trait Fire {
 #[derive(Debug)]
 pub(crate) struct TimerSlot {
     key: u64,
-    /// When it is in the queue for; [`Instant::NEVER`] when it is not in the queue. Invariant: `queued <= wanted`.
+    /// The time of its entry in the queue; [`Instant::NEVER`] when it is not in the queue. Invariant: `queued <= wanted`.
     queued: Cell<Instant>,
-    /// When it shall fire.
+    /// When it should fire.
     wanted: Cell<Instant>,
 }
 
@@ -38,7 +38,6 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// No timer.
     pub(crate) fn new() -> Self {
         Self { queue: RefCell::default(), last_key: Cell::new(0), earlier: Notify::new() }
     }
@@ -49,7 +48,7 @@ impl Timers {
         TimerSlot { key: self.last_key.get(), queued: Cell::new(Instant::NEVER), wanted: Cell::new(Instant::NEVER) }
     }
 
-    /// Sets the timer of `target` to `at`, in place of the moment set before; [`Instant::NEVER`] takes it back.
+    /// Sets the timer of `target` to `at`, in place of the moment set before; [`Instant::NEVER`] cancels it.
     pub(crate) fn set(&self, target: &Rc<dyn Fire>, at: Instant) {
         let slot = target.slot();
         slot.wanted.set(at);
@@ -71,7 +70,7 @@ impl Timers {
         self.queue.borrow_mut().remove(&(slot.queued.replace(Instant::NEVER), slot.key));
     }
 
-    /// Fires what is due at `now` and says when the next is.
+    /// Fires the timers that are due at `now`, and returns the time of the next one.
     pub(crate) fn fire_due(&self, now: Instant) -> Instant {
         loop {
             let due = {

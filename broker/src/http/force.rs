@@ -13,8 +13,7 @@ use utoipa::ToSchema;
 
 use super::State;
 use super::error::{ApiError, ErrorBody};
-use crate::actor::forcing::ForceRequest;
-use crate::actor::parcel::{Order, Parcel};
+use crate::inbox::parcel::{ForceRequest, Parcel};
 
 /// How long the write to the write-ahead log may take.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -93,9 +92,8 @@ pub(crate) async fn force(
 async fn ask(state: &State, partition: TopicPartition, voters: &[i32]) -> Result<Forced, ApiError> {
     let (reply, answer) = oneshot::channel();
     let voters = voters.iter().copied().map(BrokerId).collect();
-    let order = Order::Force(Box::new(ForceRequest { partition, voters, reply }));
     let arbiter = state.shared.placement.partition(&partition);
-    state.shared.inbox(arbiter).send(&mut vec![Parcel::Order(order)]);
+    state.shared.inbox(arbiter).send(Parcel::Force(ForceRequest { partition, voters, reply }));
     match tokio::time::timeout(TIMEOUT, answer).await {
         Ok(Ok(Ok(forced))) => Ok(forced),
         Ok(Ok(Err(refusal))) => Err(conflict(name(&refusal), &refusal.to_string())),

@@ -15,11 +15,11 @@ use millrace_types::TopicPartition;
 
 use super::State;
 use crate::actor::arbiter::CALL_BOUND;
-use crate::actor::countdown::countdown;
-use crate::actor::inbox::{COMPLETION_BOUND, PARCEL_BOUND};
-use crate::actor::parcel::{Order, Parcel};
+use crate::inbox::countdown::countdown;
+use crate::inbox::parcel::Parcel;
+use crate::inbox::{COMPLETION_BOUND, PARCEL_BOUND};
 use crate::metrics::{self as names, figure};
-use crate::peer::handoff::ORDER_BOUND;
+use crate::peer::handoff::SOCKET_QUEUE_BOUND;
 use crate::server_state::{Counted, ServerState};
 
 /// The most topics whose sizes are shown, to bound the size of a scrape.
@@ -35,7 +35,7 @@ pub(crate) async fn render(state: Data<State>) -> HttpResponse {
     // For an arbiter that does not answer in time, the figures of the previous scrape are shown.
     let (pending, done) = countdown();
     for arbiter in 0..state.shared.placement.arbiters() {
-        state.shared.inbox(arbiter).send(&mut vec![Parcel::Order(Order::Sample(pending.clone()))]);
+        state.shared.inbox(arbiter).send(Parcel::Sample(pending.clone()));
     }
     drop(pending);
     let _late = tokio::time::timeout(SAMPLE_TIMEOUT, done.wait()).await;
@@ -141,7 +141,7 @@ fn sample_upkeep(shared: &ServerState) {
 fn sample_peers(shared: &ServerState) {
     let Some((orders, arrivals)) = &shared.peer_queues else { return };
     gauge!(names::PEER_ORDERS).set(figure(orders.len()));
-    gauge!(names::PEER_ORDERS_BOUND).set(figure(ORDER_BOUND));
+    gauge!(names::PEER_ORDERS_BOUND).set(figure(SOCKET_QUEUE_BOUND));
     gauge!(names::PEER_ARRIVALS).set(figure(arrivals.len()));
     let report = shared.peer_report();
     gauge!(names::PEER_WAITING_REPLICAS).set(figure(report.waiting));

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use millrace_metadata::Image;
-use millrace_node::hosting::Remembered;
+use millrace_node::host::Remembered;
 use millrace_node::metadata_store::Orphans;
 use millrace_raft::ReplicaKey;
 use millrace_replica::HardState;
@@ -59,10 +59,10 @@ pub(crate) fn forget(
         remove_partition_dir(disk, *partition)?;
         tracing::info!(%partition, "removed the data of a replica that a witness has replaced");
     }
-    for (partition, promises) in orphans.retired() {
+    for (partition, hard_state) in orphans.retired() {
         remove_partition_dir(disk, *partition)?;
         tracing::info!(%partition, "removed the data of an interrupted reassignment");
-        remembered.insert(*partition, Remembered::of_retired(promises));
+        remembered.insert(*partition, Remembered::of_retired(hard_state));
     }
     remembered.retain(|partition, _| wal.partition(*partition).is_some());
     Ok(())

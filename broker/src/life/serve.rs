@@ -20,7 +20,7 @@ use millrace_cluster::Directory;
 use millrace_metadata::log::Members;
 use millrace_metadata::{Broker, BrokerRole, Local};
 use millrace_node::Settings;
-use millrace_node::hosting::Remembered;
+use millrace_node::host::{HostedMetadata, Remembered};
 use millrace_node::metadata_store::{MetadataStore, StoreOptions};
 use millrace_raft::ReplicaKey;
 use millrace_storage::wal::{NewStart, Wal};
@@ -30,10 +30,9 @@ use millrace_storage::{
 use millrace_types::{BrokerId, DirectoryId, TopicPartition};
 
 use super::shutdown::Running;
-use super::{banner, janitor, orphans};
+use super::{banner, janitor, orphans, peers};
 use crate::actor::journal_thread::JournalThread;
-use crate::actor::supervisor::Supervisor;
-use crate::actor::threads::{Arbiters, Metadata};
+use crate::actor::threads::Arbiters;
 use crate::clock::Clock;
 use crate::config::{self, Config, own_id};
 use crate::error::StartError;
@@ -42,7 +41,7 @@ use crate::logging::{self, Filter};
 use crate::net::address::ListenerAddress;
 use crate::server_state::{Parts, ServerState};
 use crate::signals::Signals;
-use crate::{descriptors, http, metrics, peer, random};
+use crate::{descriptors, http, metrics, random};
 
 /// How long the start of a single broker waits for the leaders of all its partitions. After that it serves those that have one.
 const LEADERS: Duration = Duration::from_secs(30);
@@ -104,7 +103,7 @@ async fn start(config: Config, filter: Filter) -> Result<(Running, String), Star
     let (mut wal, mut remembered) = open(&data_dir)?;
     let disk = Arc::clone(data_dir.disk());
     let admin = config.admin.map(http::bind).transpose()?;
-    let peers = config.members.as_ref().map(peer::start::bind).transpose()?;
+    let peers = config.members.as_ref().map(peers::bind).transpose()?;
     let bound: Vec<ListenerAddress> = listeners.iter().map(|listener| listener.address.clone()).collect();
 
     let (store, journal) = metadata(&config, &data_dir, &wal, &bound)?;
@@ -120,7 +119,7 @@ async fn start(config: Config, filter: Filter) -> Result<(Running, String), Star
     let node = millrace_node::FrontState::new(directory, settings, random::seed());
     filter.serve(&node.loggers);
 
-    let identity = peer::start::Identity::of(&data_dir, &wal);
+    let identity = peers::Identity::of(&data_dir, &wal);
     let options = StorageOptions {
         flush_threads: usize::try_from(config.broker.number("storage.flush.threads")).unwrap_or(1).max(1),
         ..StorageOptions::default()
@@ -141,11 +140,10 @@ async fn start(config: Config, filter: Filter) -> Result<(Running, String), Star
     });
     let journal = JournalThread::start(journal, Arc::clone(shared.inbox(shared.placement.metadata())));
     let journal = journal.map_err(StartError::Thread)?;
-    let supervisor = Supervisor::new(remembered);
-    let sessions = peer::start::sessions(&shared, identity);
-    let arbiters = Arbiters::start(&shared, Metadata { store, journal, supervisor }, sessions);
+    let sessions = peers::sessions(&shared, identity);
+    let arbiters = Arbiters::start(&shared, (HostedMetadata::new(store, remembered), journal), sessions);
     let arbiters = arbiters.map_err(StartError::Thread)?;
-    let peers = peers.map(|listener| peer::start::sockets(&shared, listener)).transpose()?.flatten();
+    let peers = peers.map(|listener| peers::sockets(&shared, listener)).transpose()?.flatten();
 
     orphans::remove(&found, &shared.disk, &shared.storage);
     janitor::start(&shared, recorder.clone());

@@ -15,11 +15,12 @@ use std::time::Duration;
 
 use actix_rt::task::JoinHandle;
 use actix_web::dev::ServerHandle;
+use millrace_node::host::Stage;
 use millrace_storage::{DataDir, StorageThreads};
 
-use crate::actor::countdown::{Countdown, countdown};
-use crate::actor::parcel::{Order, Parcel};
 use crate::actor::threads::Arbiters;
+use crate::inbox::countdown::{Countdown, countdown};
+use crate::inbox::parcel::Parcel;
 use crate::peer::thread::PeerThread;
 use crate::repeated_log;
 use crate::server_state::ServerState;
@@ -67,7 +68,7 @@ impl Running {
     pub(crate) async fn stop(self) -> bool {
         self.shared.set_ready(false);
         if self.peers.is_some() {
-            if !everywhere(&self.shared, HAND_OVER, Order::HandOver).await {
+            if !everywhere(&self.shared, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
                 tracing::warn!("not all partitions were handed over to other leaders");
             }
             // A client that stays connected after that time has sent no request.
@@ -79,16 +80,16 @@ impl Running {
         if let Some(http) = &self.http {
             http.stop(true).await;
         }
-        let drained = everywhere(&self.shared, DRAIN, Order::StopConnections).await;
+        let drained = everywhere(&self.shared, DRAIN, Parcel::StopConnections).await;
         if !drained {
             tracing::info!("closing connections with pending requests");
-            order_all(&self.shared, |_| Order::KillConnections);
+            send_to_all(&self.shared, || Parcel::KillConnections);
         }
-        let settled = everywhere(&self.shared, DRAIN, Order::StopGroups).await;
+        let settled = everywhere(&self.shared, DRAIN, |done| Parcel::Stop(Stage::StopGroups, done)).await;
         if let Some(peers) = self.peers {
             close_peers(&self.shared, peers).await;
         }
-        let flushed = everywhere(&self.shared, FLUSH, Order::StopReplicas).await && settled;
+        let flushed = everywhere(&self.shared, FLUSH, |done| Parcel::Stop(Stage::StopReplicas, done)).await && settled;
         let storage = self.storage;
         let stopped = actix_rt::task::spawn_blocking(move || storage.handle().stop()).await;
         let durable = flushed && self.shared.is_flushed() && matches!(stopped, Ok(Ok(())));
@@ -110,10 +111,8 @@ async fn without_clients(shared: &ServerState) {
 /// Sends the last messages of the replicas, such as the ends of leaderships, then closes the peer sockets.
 async fn close_peers(shared: &ServerState, peers: PeerThread) {
     // An arbiter that answers has already sent the messages of its replicas.
-    let sent = everywhere(shared, DRAIN_PEERS, Order::Sample).await;
-    let (pending, done) = countdown();
-    shared.inbox(shared.placement.peers()).send(&mut vec![Parcel::Order(Order::DrainPeers(pending))]);
-    let drained = tokio::time::timeout(DRAIN_PEERS, done.wait()).await.is_ok();
+    let sent = everywhere(shared, DRAIN_PEERS, Parcel::Sample).await;
+    let drained = everywhere(shared, DRAIN_PEERS, Parcel::DrainSessions).await;
     let closed = actix_rt::task::spawn_blocking(move || peers.stop()).await.is_ok();
     if !(sent && drained && closed) {
         tracing::warn!("the last messages to other brokers may be lost");
@@ -130,16 +129,16 @@ fn marked(data_dir: &DataDir) -> bool {
     }
 }
 
-/// Sends an order to every arbiter and waits until all have carried it out; returns false after the time limit.
-async fn everywhere(shared: &ServerState, limit: Duration, order: impl Fn(Countdown) -> Order) -> bool {
+/// Sends a parcel to every arbiter and waits until all have carried it out; returns false after the time limit.
+async fn everywhere(shared: &ServerState, limit: Duration, parcel: impl Fn(Countdown) -> Parcel) -> bool {
     let (pending, done) = countdown();
-    order_all(shared, |_| order(pending.clone()));
+    send_to_all(shared, || parcel(pending.clone()));
     drop(pending);
     tokio::time::timeout(limit, done.wait()).await.is_ok()
 }
 
-fn order_all(shared: &ServerState, order: impl Fn(usize) -> Order) {
+fn send_to_all(shared: &ServerState, parcel: impl Fn() -> Parcel) {
     for arbiter in 0..shared.placement.arbiters() {
-        shared.inbox(arbiter).send(&mut vec![Parcel::Order(order(arbiter))]);
+        shared.inbox(arbiter).send(parcel());
     }
 }

@@ -12,8 +12,7 @@ use kafka_protocol::protocol::Request;
 use thiserror::Error;
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::actor::parcel::{Order, Parcel};
-use crate::local_request::LocalRequest;
+use crate::inbox::parcel::{LocalRequest, Parcel};
 use crate::own_client::codec::{self, CodecError};
 use crate::server_state::ServerState;
 
@@ -62,8 +61,7 @@ impl LocalClient {
         let answered = async {
             let _permit = self.permits.acquire().await.map_err(|_| LocalError::Refused)?;
             let arbiter = self.next.fetch_add(1, Ordering::Relaxed) % self.shared.placement.arbiters();
-            let order = Order::Local(Box::new(LocalRequest { frame, reply }));
-            self.shared.inbox(arbiter).send(&mut vec![Parcel::Order(order)]);
+            self.shared.inbox(arbiter).send(Parcel::Local(LocalRequest { frame, reply }));
             response.await.map_err(|_| LocalError::Refused)
         };
         let mut frame = tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| LocalError::Timeout)??;

@@ -1,4 +1,4 @@
-//! Connections that this broker begins.
+//! Outgoing connections to other brokers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,10 +16,10 @@ use super::names::Known;
 use super::thread::Io;
 use crate::net::frame::FrameReader;
 
-/// How long a connection may take: as long as the sessions wait for it.
+/// The timeout for connecting. The sessions wait equally long.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Connects to a broker, says what came of it, and serves the connection.
+/// Connects to a broker, reports the result to the sessions, and serves the connection.
 pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) {
     let address = io.members.load().address(broker).cloned();
     let connected = match &address {
@@ -45,7 +45,7 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
     }
 }
 
-/// Connects to what the name is known to stand for, and begins again when that turns out to have changed.
+/// Connects to the cached addresses of the name, and starts over if a look-up finds other ones.
 async fn reach(mut name: watch::Receiver<Known>) -> io::Result<TcpStream> {
     loop {
         let Known { addresses, failure } = name.borrow_and_update().clone();
@@ -59,8 +59,8 @@ async fn reach(mut name: watch::Receiver<Known>) -> io::Result<TcpStream> {
     }
 }
 
-/// Tries every address for its share of the time, since one may be silent; refused only when all of them refuse, since then nobody
-/// listens.
+/// Tries every address for its share of the time, since one may be silent; the result is "refused" only if
+/// all of them refuse, which shows that the process is gone.
 async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let share = PATIENCE / u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
     let mut failure: Option<io::Error> = None;
@@ -79,8 +79,8 @@ async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     Err(failure.unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the host has no address")))
 }
 
-/// Whether the kernel has connected the socket to itself, as it may where nobody listens on a port that it gives to
-/// clients.
+/// Whether the kernel has connected the socket to itself, which can happen when the target is an unused
+/// local port in the ephemeral range.
 fn is_itself(stream: &TcpStream) -> bool {
     matches!((stream.local_addr(), stream.peer_addr()), (Ok(local), Ok(remote)) if local == remote)
 }

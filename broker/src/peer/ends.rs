@@ -1,7 +1,7 @@
-//! The connections with other brokers, as threads see them that do not serve them: whether the other end has closed.
+//! Lets any thread check whether another broker has closed its connections.
 //!
-//! When a process is killed, the kernel closes its connections within microseconds. A client then asks another broker who leads, and may be
-//! faster than the news on its way from the sockets' thread through the sessions. The answer would name the dead leader.
+//! When a process is killed, the kernel closes its connections within microseconds. A client then asks another broker for the leader,
+//! possibly before the sessions have handled the close. The answer would name the dead leader.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -44,7 +44,7 @@ impl Ends {
         let mut handles: Vec<PollFd<'_>> =
             links.values().map(|(_, stream)| PollFd::new(stream, PollFlags::RDHUP)).collect();
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-        // An interrupted look has seen nothing; the sessions hear of the end in any case.
+        // An interrupted poll reports nothing. The sessions learn of the close in any case.
         if !poll(&mut handles, Some(&at_once)).is_ok_and(|count| count > 0) {
             return Vec::new();
         }

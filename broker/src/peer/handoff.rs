@@ -1,123 +1,89 @@
-//! What goes between the actor of the sessions and the thread of their sockets, a batch and a wake-up at a time.
+//! The queues between the actor of the sessions and the thread of the peer sockets.
 //!
-//! Neither side waits for the other. *Orders* are few: the sessions hand over at most a window and a frame for each
-//! connection, and above a bound a connection is given up, which they hear of. *Arrivals* are bounded by what is
-//! charged to each connection: its reader stops until the actor has taken what came before.
+//! Neither side waits for the other. The [`SocketQueue`] is short, since the sessions send at most a window and a frame per
+//! connection. Above its bound a connection is reset. [`Arrivals`] are bounded by a budget per connection, whose reader stops
+//! until the actor has handled the earlier frames.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
 
-use millrace_cluster::sessions::{LinkId, PeerEvent, PeersEvent};
-use millrace_node::wire::Frame;
+use millrace_cluster::sessions::{LinkId, PeerEvent, PeersEvent, SocketEffect};
 use millrace_types::{BrokerId, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::actor::inbox::Inbox;
+use crate::inbox::Inbox;
 
-/// Orders that wait above which connections are given up instead of being written to.
-pub(crate) const ORDER_BOUND: usize = 65_536;
+/// While this many effects wait, a further write resets its connection.
+pub(crate) const SOCKET_QUEUE_BOUND: usize = 65_536;
 
 /// Bytes of frames of one connection that the actor has not taken, above which nothing more is read from it.
 const READ_BOUND: usize = 4 << 20;
 
-/// What a frame takes beside its bytes.
+/// The memory of a queued frame in addition to its bytes.
 const FRAME_COST: usize = 256;
 
-/// What the sessions want of the thread.
-#[derive(Debug)]
-pub(crate) enum Order {
-    /// Connect to a broker.
-    Dial {
-        /// The broker.
-        broker: BrokerId,
-        /// The shard it is for.
-        shard: u8,
-        /// Number of the dial.
-        attempt: u64,
-    },
-    /// Write a frame behind the earlier ones.
-    Write {
-        /// The connection.
-        connection: LinkId,
-        /// The frame.
-        frame: Frame,
-    },
-    /// Say at once and at this interval that the process lives.
-    Keepalives {
-        /// The connection.
-        connection: LinkId,
-        /// The interval.
-        every: Duration,
-    },
-    /// Close when what was written has left.
-    Close {
-        /// The connection.
-        connection: LinkId,
-        /// Why.
-        why: &'static str,
-    },
-    /// Reset, and report that: a frame found no room.
-    GiveUp {
-        /// The connection.
-        connection: LinkId,
-    },
+/// Work for the thread of the peer sockets.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    pub(crate) effects: Vec<SocketEffect>,
+    /// Connections that must be reset, because a frame for them was dropped.
+    pub(crate) overflowed: BTreeSet<LinkId>,
 }
 
-/// Orders on their way to the thread.
+/// The queue to the thread of the peer sockets.
 #[derive(Debug, Default)]
-pub(crate) struct Orders {
-    queue: Mutex<Vec<Order>>,
+pub(crate) struct SocketQueue {
+    queue: Mutex<Batch>,
     changed: Notify,
     stopped: AtomicBool,
 }
 
-impl Orders {
-    /// Takes a batch, in order; `batch` is empty then.
-    pub(crate) fn send(&self, batch: &mut Vec<Order>) {
-        if batch.is_empty() {
+impl SocketQueue {
+    /// Adds the effects in order, and empties `effects`.
+    pub(crate) fn send(&self, effects: &mut Vec<SocketEffect>) {
+        if effects.is_empty() {
             return;
         }
-        {
-            let mut queue = self.queue.lock();
-            for order in batch.drain(..) {
-                let order = match order {
-                    Order::Write { connection, .. } if queue.len() >= ORDER_BOUND => Order::GiveUp { connection },
-                    order => order,
-                };
-                queue.push(order);
+        let mut queue = self.queue.lock();
+        for effect in effects.drain(..) {
+            match effect {
+                SocketEffect::Write { connection, .. } if queue.effects.len() >= SOCKET_QUEUE_BOUND => {
+                    queue.overflowed.insert(connection);
+                }
+                effect => queue.effects.push(effect),
             }
         }
+        drop(queue);
         self.changed.notify_one();
     }
 
-    /// No order follows.
+    /// Lets the thread end after the queued effects.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         self.changed.notify_one();
     }
 
-    /// Waits for orders and moves them into `into`, which must be empty; says whether more may follow.
-    pub(crate) async fn take(&self, into: &mut Vec<Order>) -> bool {
+    /// Waits for effects and moves them into `into`, which must be empty. Returns whether more may follow.
+    pub(crate) async fn take(&self, into: &mut Batch) -> bool {
         loop {
             let stopped = self.stopped.load(Ordering::Acquire);
             std::mem::swap(&mut *self.queue.lock(), into);
-            if stopped || !into.is_empty() {
+            if stopped || !into.effects.is_empty() {
                 return !stopped;
             }
             self.changed.notified().await;
         }
     }
 
-    /// Number of orders that wait.
+    /// Returns the number of waiting effects.
     pub(crate) fn len(&self) -> usize {
-        self.queue.lock().len()
+        self.queue.lock().effects.len()
     }
 }
 
-/// What the frames of one connection take until the actor has handled them.
+/// The memory of one connection's frames that the actor has not handled yet.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
     used: AtomicUsize,
@@ -156,12 +122,11 @@ impl Drop for Charge {
     }
 }
 
-/// Something for the sessions.
+/// An event for the sessions.
 #[derive(Debug)]
 pub(crate) struct Arrival {
-    /// What happened.
     pub(crate) event: PeersEvent,
-    /// What it takes until it is handled.
+    /// The memory of its frame, if it has one.
     pub(crate) charge: Option<Charge>,
 }
 
@@ -171,19 +136,19 @@ impl From<PeersEvent> for Arrival {
     }
 }
 
-/// What the actor has not taken.
+/// The events that the actor has not taken yet.
 #[derive(Debug, Default)]
 struct Waiting {
     arrivals: VecDeque<Arrival>,
     /// When the last bytes of a connection came, with the broker at its other end.
-    heard: BTreeMap<LinkId, (BrokerId, Instant)>,
+    progress: BTreeMap<LinkId, (BrokerId, Instant)>,
 }
 
 /// Arrivals on their way to the actor.
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     waiting: Mutex<Waiting>,
-    /// That of the actor's arbiter, which is woken.
+    /// Used to wake the actor's arbiter.
     inbox: Arc<Inbox>,
 }
 
@@ -199,18 +164,18 @@ impl Arrivals {
         self.inbox.wake();
     }
 
-    /// Notes that bytes have come by a connection. Nobody is woken for that: an idle broker would do nothing else.
-    pub(crate) fn heard(&self, connection: LinkId, broker: BrokerId, at: Instant) {
-        self.waiting.lock().heard.insert(connection, (broker, at));
+    /// Records that bytes have arrived. This wakes no arbiter, so that keepalives cost an idle broker little.
+    pub(crate) fn progress(&self, connection: LinkId, broker: BrokerId, at: Instant) {
+        self.waiting.lock().progress.insert(connection, (broker, at));
     }
 
-    /// Everything that has arrived, in order, behind who was heard: what has arrived may be that a connection has ended.
+    /// Returns all events in order. The times of the last bytes come first, since a later event may end their connection.
     pub(crate) fn take(&self) -> impl Iterator<Item = Arrival> {
-        let Waiting { arrivals, heard } = std::mem::take(&mut *self.waiting.lock());
-        let heard = heard.into_iter().map(|(connection, (broker, at))| {
+        let Waiting { arrivals, progress } = std::mem::take(&mut *self.waiting.lock());
+        let progress = progress.into_iter().map(|(connection, (broker, at))| {
             PeersEvent::Peer { broker, event: PeerEvent::Progress { connection, at } }.into()
         });
-        heard.chain(arrivals)
+        progress.chain(arrivals)
     }
 
     /// Number of arrivals that wait.
@@ -223,25 +188,27 @@ impl Arrivals {
 mod tests {
     use bytes::Bytes;
     use futures_util::FutureExt;
+    use millrace_node::wire::Frame;
 
     use super::*;
 
-    fn write(connection: LinkId) -> Order {
-        Order::Write { connection, frame: Frame::from(Bytes::from_static(b"x")) }
+    fn write(connection: LinkId) -> SocketEffect {
+        SocketEffect::Write { connection, frame: Frame::from(Bytes::from_static(b"x")) }
     }
 
     #[test]
     fn a_write_without_room_gives_its_connection_up() {
-        let orders = Orders::default();
-        orders.send(&mut (0..ORDER_BOUND).map(|_| write(1)).collect());
-        orders.send(&mut vec![Order::Dial { broker: BrokerId(2), shard: 0, attempt: 1 }, write(7)]);
-        let mut taken = Vec::new();
-        assert_eq!(orders.take(&mut taken).now_or_never(), Some(true));
-        assert!(matches!(taken.as_slice(), [.., Order::Dial { .. }, Order::GiveUp { connection: 7 }]));
-        taken.clear();
-        assert_eq!(orders.take(&mut taken).now_or_never(), None, "nothing is there");
-        orders.stop();
-        assert_eq!(orders.take(&mut taken).now_or_never(), Some(false));
+        let queue = SocketQueue::default();
+        queue.send(&mut (0..SOCKET_QUEUE_BOUND).map(|_| write(1)).collect());
+        queue.send(&mut vec![SocketEffect::Dial { broker: BrokerId(2), shard: 0, attempt: 1 }, write(7)]);
+        let mut taken = Batch::default();
+        assert_eq!(queue.take(&mut taken).now_or_never(), Some(true));
+        assert!(matches!(taken.effects.as_slice(), [.., SocketEffect::Dial { .. }]));
+        assert_eq!(taken.overflowed, [7].into());
+        taken = Batch::default();
+        assert_eq!(queue.take(&mut taken).now_or_never(), None, "nothing is there");
+        queue.stop();
+        assert_eq!(queue.take(&mut taken).now_or_never(), Some(false));
     }
 
     #[test]
@@ -257,12 +224,12 @@ mod tests {
     }
 
     #[test]
-    fn who_was_heard_is_told_in_front_of_what_has_arrived() {
+    fn the_time_of_the_last_bytes_comes_before_other_events() {
         let arrivals = Arrivals::new(Inbox::new());
         let closed = PeersEvent::Peer { broker: BrokerId(2), event: PeerEvent::Closed { connection: 7 } };
         arrivals.push(closed);
         for micros in 1..=1_000 {
-            arrivals.heard(7, BrokerId(2), Instant::from_micros(micros));
+            arrivals.progress(7, BrokerId(2), Instant::from_micros(micros));
         }
         let events: Vec<PeersEvent> = arrivals.take().map(|arrival| arrival.event).collect();
         let [PeersEvent::Peer { event: first, .. }, PeersEvent::Peer { event: second, .. }] = events.as_slice() else {

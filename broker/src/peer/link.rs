@@ -27,30 +27,30 @@ use super::thread::Io;
 use crate::clock::Clock;
 use crate::net::frame::FrameReader;
 
-/// How long what was written before a close may take to leave.
+/// How long a closing connection may take to send its queued frames.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Bytes that wait in the kernel unsent. What it has taken counts as gone; on a slow network more of it would be late by seconds,
-/// and the sessions not know.
+/// The limit of unsent bytes in the kernel. The sessions count them as sent, so on a slow network a larger buffer would
+/// hide seconds of delay.
 const UNSENT_BYTES: u32 = 256 << 10;
 
-/// Bytes of frames after which it is looked whether a keepalive is due: the most that one waits for, but for a longer frame.
+/// The writer checks for a due keepalive after this many bytes, or after one longer frame.
 const KEEPALIVE_BYTES: usize = 256 << 10;
 
 /// Chunks handed to the kernel at once.
 const CHUNKS_PER_WRITE: usize = 64;
 
-/// How long the kernel tries to deliver what the other end does not acknowledge.
+/// How long the kernel tries to deliver unacknowledged bytes.
 const USER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How a connection shall end.
+/// The requested end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// It shall not.
+    /// The connection stays open.
     Open,
-    /// When what was written before has left; nobody has to be told.
+    /// Close after the queued frames. The sessions have asked for it, and get no event.
     Drain,
-    /// At once; the sessions are to be told.
+    /// Reset at once, and notify the sessions.
     GiveUp,
 }
 
@@ -61,7 +61,7 @@ pub(super) struct Link {
     out: RefCell<VecDeque<Frame>>,
     keepalive: Cell<Option<Duration>>,
     end: Cell<End>,
-    /// There is something to write, or the end has changed.
+    /// Wakes the writer when a frame is queued or an end is requested.
     changed: Notify,
     ended: Notify,
     budget: Arc<Budget>,
@@ -90,14 +90,14 @@ impl Link {
         }
     }
 
-    /// Says at once and at this interval that the process lives.
+    /// Sends a keepalive now, and then at this interval.
     pub(super) fn keep_alive(&self, every: Duration) {
-        // An interval of nothing is none.
+        // A timer needs an interval above zero.
         self.keepalive.set(Some(every.max(Duration::from_millis(1))));
         self.changed.notify_one();
     }
 
-    /// Closes when what was written has left.
+    /// Closes after the queued frames.
     pub(super) fn close(&self) {
         self.finish(End::Drain);
     }
@@ -158,8 +158,8 @@ impl Link {
         io.arrivals.push(PeersEvent::Peer { broker: self.broker, event });
     }
 
-    /// Delivers frames as they come, those that `reader` holds already first. Keepalives behind the first are not delivered: that bytes
-    /// have come is noted anyway, and holds for a frame that is long on its way too.
+    /// Delivers frames as they come, those that `reader` holds already first. Only the first keepalive is delivered.
+    /// After that, the time of the last bytes shows that the broker is alive, even in the middle of a long frame.
     async fn reading(&self, io: &Io, mut read: ReadHalf<'_>, mut reader: FrameReader) -> io::Result<()> {
         reader.limit(MAX_FRAME);
         reader.trust();
@@ -179,11 +179,11 @@ impl Link {
             if read_some(&mut read, &mut reader, io).await? == 0 {
                 return Ok(());
             }
-            io.arrivals.heard(self.id, self.broker, io.clock.instant());
+            io.arrivals.progress(self.id, self.broker, io.clock.instant());
         }
     }
 
-    /// Writes what there is to write, until the connection is to end and nothing is left.
+    /// Writes frames and keepalives, until an end is requested and the queue is empty.
     async fn writing(&self, io: &Io, mut write: WriteHalf<'_>) -> io::Result<()> {
         let mut chunks: VecDeque<Bytes> = VecDeque::new();
         let mut beat: Option<Interval> = None;
@@ -195,7 +195,7 @@ impl Link {
             let mut is_due = || beat.as_mut().is_some_and(|beat| beat.tick().now_or_never().is_some());
             if std::mem::take(&mut due) || is_due() {
                 tick += 1;
-                // It is not of the sessions, hence not in what they are told to have left.
+                // The sessions have not queued the keepalive, so its bytes are not reported as written.
                 write.write_all(&keepalive_frame(tick)).await?;
             }
             self.next_chunks(&mut chunks);
@@ -228,8 +228,8 @@ async fn next_beat(beat: &mut Option<Interval>) {
     }
 }
 
-/// The times at which keepalives leave, the same ones for all connections: an idle broker wakes once for all of them. What comes
-/// late is left out.
+/// The times at which keepalives leave, the same ones for all connections: an idle broker wakes once for all of them. Missed
+/// ticks are skipped.
 fn beats(clock: Clock, every: Duration) -> Interval {
     let (now, period) = (clock.instant().as_micros(), u64::try_from(every.as_micros()).unwrap_or(u64::MAX).max(1));
     let mut timer = interval(every);
@@ -255,7 +255,7 @@ pub(super) fn next_frame(reader: &mut FrameReader, greeted: bool) -> io::Result<
     reader.next().map_err(|error| invalid(&error))
 }
 
-/// Reads what is there; 0 when the other end has closed.
+/// Reads the available bytes; returns 0 when the other end has closed.
 pub(super) async fn read_some(read: &mut ReadHalf<'_>, reader: &mut FrameReader, io: &Io) -> io::Result<usize> {
     let room = reader.room().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
     let count = read.read_buf(room).await?;
@@ -263,7 +263,7 @@ pub(super) async fn read_some(read: &mut ReadHalf<'_>, reader: &mut FrameReader,
     Ok(count)
 }
 
-/// Hands the kernel what it takes of the chunks, and drops that.
+/// Writes as many bytes as the kernel takes, and removes them from `chunks`.
 async fn write_some(write: &mut WriteHalf<'_>, chunks: &mut VecDeque<Bytes>) -> io::Result<usize> {
     let mut slices = [IoSlice::new(&[]); CHUNKS_PER_WRITE];
     let count = chunks.iter().zip(&mut slices).map(|(chunk, slice)| *slice = IoSlice::new(chunk)).count();

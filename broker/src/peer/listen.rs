@@ -1,4 +1,4 @@
-//! Connections that other brokers begin: who connects has little time and little room to say who it is.
+//! Incoming connections from other brokers. Each must identify itself by a hello, within limits of time and size.
 
 use std::io;
 use std::rc::Rc;
@@ -16,10 +16,10 @@ use crate::net::frame::FrameReader;
 /// How long the first frame may take.
 const GREETING: Duration = Duration::from_secs(2);
 
-/// Connections that have not said who they are; further ones are closed.
+/// The maximum number of connections without a hello; further ones are closed.
 const GREETING_MAX: usize = 128;
 
-/// Accepted connections that said who they are; further ones are closed. The sessions keep one for each shard of each
+/// The maximum number of connections after their hello; further ones are closed. The sessions keep one for each shard of each
 /// broker, and close all others.
 const ACCEPTED_MAX: usize = 4_096;
 
@@ -32,7 +32,7 @@ pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
         match listener.accept().await {
             Ok((stream, from)) => {
                 if io.is_mute() {
-                    // It finds out by the end of the connection.
+                    // The other broker sees the connection close.
                     continue;
                 }
                 let full = io.greeting.get() >= GREETING_MAX || io.accepted.get() >= ACCEPTED_MAX;
@@ -68,7 +68,7 @@ async fn greet(io: Rc<Io>, mut stream: TcpStream) {
             return tracing::debug!("a connection has brought no hello in time");
         }
     };
-    // Whose frames follow: the sessions are told by broker. What is no hello they close.
+    // Events for the sessions name the broker, so the sender is read from the hello here.
     let Ok(PeerFrame::Hello(hello)) = decode(frame.clone()) else {
         io.meters.refused.increment(1);
         return tracing::warn!("closed: the first frame of a connection is no hello");

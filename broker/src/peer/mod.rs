@@ -1,8 +1,8 @@
 //! Sockets to other brokers, on a thread of their own that touches no disk and waits for no partition.
 //!
 //! ```text
-//! arbiter: actor of the sessions <- Arrivals <- | peer thread | <- sockets
-//!                                -> Orders   -> |             | -> sockets, keepalives
+//! arbiter: actor of the sessions <- Arrivals    <- | peer thread | <- sockets
+//!                                -> SocketQueue -> |             | -> sockets, keepalives
 //! ```
 //!
 //! `millrace_cluster::sessions` reads and writes the messages. This module splits the bytes into frames, writes frames in
@@ -15,5 +15,4 @@ pub(crate) mod handoff;
 mod link;
 mod listen;
 mod names;
-pub(crate) mod start;
 pub(crate) mod thread;

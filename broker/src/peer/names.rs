@@ -19,7 +19,7 @@ use crate::config::PeerAddress;
 /// The answer of a look-up, once it is there.
 type Answer = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>>>>;
 
-/// What is known of a name.
+/// The results of the look-ups of a name.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Known {
     /// The addresses that were found last.
@@ -53,7 +53,7 @@ impl Names {
         Self { resolve: Box::new(resolve), names: RefCell::default() }
     }
 
-    /// What is known of the name, and what becomes known: it is looked up again, unless that is under way.
+    /// Subscribes to the addresses of the name, and starts a look-up unless one is running.
     pub(super) fn look_up(&self, address: &PeerAddress) -> watch::Receiver<Known> {
         let name = Rc::clone(self.names.borrow_mut().entry(address.to_string()).or_default());
         let known = name.known.subscribe();
@@ -70,7 +70,7 @@ impl Names {
 }
 
 impl Name {
-    /// Takes an answer in. Where there is none, the name stands for what it stood for.
+    /// Stores the result of a look-up. After a failure the previous addresses stay.
     fn learn(&self, answer: io::Result<Vec<SocketAddr>>) {
         self.is_asked.set(false);
         self.known.send_if_modified(|known| match answer {
@@ -87,7 +87,7 @@ impl Name {
 }
 
 impl Known {
-    /// Notes a failure; says whether someone may wait for it.
+    /// Records a failure; returns whether waiting dials must be woken.
     fn fail(&mut self, why: String) -> bool {
         self.failure = Some(why);
         self.addresses.is_empty()

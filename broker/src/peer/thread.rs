@@ -1,4 +1,4 @@
-//! The thread: it carries out the orders of the sessions, and ends when none follows.
+//! The thread of the peer sockets. It carries out the socket effects of the sessions.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use millrace_cluster::Directory;
-use millrace_cluster::sessions::LinkId;
+use millrace_cluster::sessions::{LinkId, SocketEffect};
 use millrace_types::BrokerId;
 use tokio::runtime::Runtime;
 use tokio::task::{LocalSet, spawn_local};
 
 use super::dial::dial;
 use super::ends::Ends;
-use super::handoff::{Arrivals, Order, Orders};
+use super::handoff::{Arrivals, Batch, SocketQueue};
 use super::link::Link;
 use super::listen::listen;
 use super::names::Names;
@@ -27,25 +27,25 @@ use crate::config::Members;
 use crate::metrics::PeerMeters;
 use crate::pulse::{BEAT, Pulse};
 
-/// How long the connections get to send what was written when the thread stops.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+/// How long the connections get to send their queued frames when the thread stops.
+const DRAIN: Duration = Duration::from_secs(1);
 
-/// How often it is looked whether all connections have ended.
+/// How often to check whether all connections have ended.
 const POLL: Duration = Duration::from_millis(5);
 
-/// What the thread is given.
+/// The parts from which the thread starts.
 pub(crate) struct Parts {
     /// The socket that other brokers connect to.
     pub(crate) listener: TcpListener,
-    /// Where other brokers are.
+    /// The addresses of the other brokers.
     pub(crate) members: Arc<ArcSwap<Members>>,
-    /// What the sessions want.
-    pub(crate) orders: Arc<Orders>,
-    /// What the sessions are told.
+    /// The queue from the sessions.
+    pub(crate) queue: Arc<SocketQueue>,
+    /// The queue to the sessions.
     pub(crate) arrivals: Arc<Arrivals>,
-    /// What is counted.
+    /// The metrics of the sockets.
     pub(crate) meters: PeerMeters,
-    /// Whether the process gets on.
+    /// Whether an arbiter hangs.
     pub(crate) pulse: Arc<Pulse>,
     /// The process's clocks.
     pub(crate) clock: Clock,
@@ -55,16 +55,16 @@ pub(crate) struct Parts {
     pub(crate) directory: Arc<Directory>,
 }
 
-/// What the tasks of the thread share.
+/// The state that the tasks of the thread share.
 pub(super) struct Io {
     pub(super) members: Arc<ArcSwap<Members>>,
     pub(super) names: Names,
     pub(super) arrivals: Arc<Arrivals>,
     pub(super) meters: PeerMeters,
     pulse: Arc<Pulse>,
-    /// Accepted connections that have not said who they are.
+    /// Accepted connections that have not sent a hello yet.
     pub(super) greeting: Cell<usize>,
-    /// Accepted connections that have.
+    /// Accepted connections that have sent a hello.
     pub(super) accepted: Cell<usize>,
     links: RefCell<BTreeMap<LinkId, Rc<Link>>>,
     last: Cell<LinkId>,
@@ -83,7 +83,7 @@ impl Io {
         link
     }
 
-    /// The other end of a connection is gone: who asks for leaders waits until the sessions have said what that means.
+    /// Called when the other broker has closed a connection. Requests for leaders wait until the sessions have handled that.
     pub(super) fn doubt(&self, broker: BrokerId) {
         self.directory.doubt(self.clock.instant(), broker);
     }
@@ -96,13 +96,13 @@ impl Io {
         }
     }
 
-    /// Whether nothing is said to other brokers: this one cannot do what they would ask.
+    /// Whether this broker keeps no connections to others, because an arbiter hangs.
     pub(super) fn is_mute(&self) -> bool {
         self.pulse.is_silent()
     }
 
-    /// Resets all connections when an arbiter hangs. None begins before it gets on, so that the others know of the silence,
-    /// as of a process that is gone.
+    /// Resets all connections when an arbiter hangs. No new one is made until it continues, so that the other
+    /// brokers treat this one as dead.
     async fn fall_silent(self: Rc<Self>) {
         loop {
             tokio::time::sleep(BEAT).await;
@@ -113,27 +113,30 @@ impl Io {
     }
 
     fn with(&self, id: LinkId, act: impl FnOnce(&Link)) {
-        // An order for a connection that has ended meanwhile is for nobody.
+        // The connection may have ended meanwhile.
         if let Some(link) = self.links.borrow().get(&id) {
             act(link);
         }
     }
 
-    fn obey(self: &Rc<Self>, order: Order) {
-        match order {
-            Order::Dial { broker, shard, attempt } => drop(spawn_local(dial(Rc::clone(self), broker, shard, attempt))),
-            Order::Write { connection, frame } => self.with(connection, |link| link.write(frame)),
-            Order::Keepalives { connection, every } => self.with(connection, |link| link.keep_alive(every)),
-            Order::Close { connection, why } => {
+    fn carry_out(self: &Rc<Self>, effect: SocketEffect) {
+        match effect {
+            SocketEffect::Dial { broker, shard, attempt } => {
+                drop(spawn_local(dial(Rc::clone(self), broker, shard, attempt)))
+            }
+            SocketEffect::Write { connection, frame } => self.with(connection, |link| link.write(frame)),
+            SocketEffect::Keepalives { connection, every } => self.with(connection, |link| link.keep_alive(every)),
+            SocketEffect::Close { connection, why } => {
                 tracing::debug!(connection, why, "a connection with a broker is closed");
                 self.with(connection, Link::close);
             }
-            Order::GiveUp { connection } => {
-                tracing::warn!(connection, "the queue to the sockets is full: a connection is given up");
-                self.meters.given_up.increment(1);
-                self.with(connection, Link::give_up);
-            }
         }
+    }
+
+    fn reset_overflowed(&self, connection: LinkId) {
+        tracing::warn!(connection, "the queue to the peer sockets is full: a connection is reset");
+        self.meters.given_up.increment(1);
+        self.with(connection, Link::give_up);
     }
 
     async fn close_all(&self) {
@@ -147,7 +150,7 @@ impl Io {
 /// The running thread.
 #[derive(Debug)]
 pub(crate) struct PeerThread {
-    orders: Arc<Orders>,
+    queue: Arc<SocketQueue>,
     thread: JoinHandle<()>,
 }
 
@@ -158,18 +161,17 @@ impl PeerThread {
     /// When the process can start no thread, or the socket cannot be waited for.
     pub(crate) fn start(parts: Parts) -> io::Result<Self> {
         parts.listener.set_nonblocking(true)?;
-        // Nothing but look-ups blocks, and each name has one at a time.
+        // Only name look-ups block, and each name has one at a time.
         let names = parts.members.load().brokers.len().max(1);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(names).build()?;
-        let orders = Arc::clone(&parts.orders);
+        let queue = Arc::clone(&parts.queue);
         let thread = Builder::new().name("peers".to_owned()).spawn(move || run(runtime, parts))?;
-        Ok(Self { orders, thread })
+        Ok(Self { queue, thread })
     }
 
-    /// Lets what was written leave, closes all connections, and ends the thread. It waits for the thread, hence is not
-    /// to be called where others wait.
+    /// Sends the queued frames, closes all connections, and ends the thread. It blocks until then.
     pub(crate) fn stop(self) {
-        self.orders.stop();
+        self.queue.stop();
         if self.thread.join().is_err() {
             tracing::error!("the thread of the sockets to other brokers has ended by a panic");
         }
@@ -177,7 +179,7 @@ impl PeerThread {
 }
 
 fn run(runtime: Runtime, parts: Parts) {
-    let Parts { listener, members, orders, arrivals, meters, pulse, clock, ends, directory } = parts;
+    let Parts { listener, members, queue, arrivals, meters, pulse, clock, ends, directory } = parts;
     let io = Rc::new(Io {
         members,
         names: Names::of_system(),
@@ -198,16 +200,17 @@ fn run(runtime: Runtime, parts: Parts) {
             Err(error) => return tracing::error!(%error, "other brokers cannot connect"),
         };
         let watching = spawn_local(Rc::clone(&io).fall_silent());
-        let mut batch = Vec::new();
+        let mut batch = Batch::default();
         let mut more = true;
         while more {
-            more = orders.take(&mut batch).await;
-            batch.drain(..).for_each(|order| io.obey(order));
+            more = queue.take(&mut batch).await;
+            std::mem::take(&mut batch.overflowed).into_iter().for_each(|connection| io.reset_overflowed(connection));
+            batch.effects.drain(..).for_each(|effect| io.carry_out(effect));
         }
         watching.abort();
         listening.abort();
-        let _late = tokio::time::timeout(LAST_WORDS, io.close_all()).await;
+        let _late = tokio::time::timeout(DRAIN, io.close_all()).await;
     });
-    // A look-up may take long, and nobody wants its answer any more.
+    // Does not wait for name look-ups, which may take long.
     runtime.shutdown_background();
 }

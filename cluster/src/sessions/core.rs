@@ -9,7 +9,7 @@ use millrace_replica::Core;
 use millrace_types::{BrokerId, DirectoryId, Instant, Now, Random};
 
 use super::codec::{PeerFrame, PeerMessage, Refusal, decode, refused_frame};
-use super::event::{LinkId, PeerEvent, PeersEffect, PeersEvent, Remembered};
+use super::event::{LinkId, PeerEvent, PeersEffect, PeersEvent, Remembered, SocketEffect};
 use super::peer::{Output, Peer, PeerStatus};
 use super::replicas::LocalReplicas;
 use super::settings::{LocalBroker, PeerSettings};
@@ -138,13 +138,13 @@ impl Peers {
             }
             Ok(PeerFrame::Hello(hello)) => {
                 tracing::warn!(broker = %hello.broker, cluster = hello.cluster_id, "refused an unknown broker");
-                out.push(PeersEffect::Write { connection, frame: refused_frame(Refusal::Broker).into() });
-                out.push(PeersEffect::Close { connection, why: "not a broker of the cluster" });
+                out.push(SocketEffect::Write { connection, frame: refused_frame(Refusal::Broker).into() }.into());
+                out.push(SocketEffect::Close { connection, why: "not a broker of the cluster" }.into());
             }
-            Ok(_) => out.push(PeersEffect::Close { connection, why: "the first frame is not a hello" }),
+            Ok(_) => out.push(SocketEffect::Close { connection, why: "the first frame is not a hello" }.into()),
             Err(error) => {
                 tracing::warn!(%error, "closing a peer connection: malformed first frame");
-                out.push(PeersEffect::Close { connection, why: "a malformed frame" });
+                out.push(SocketEffect::Close { connection, why: "a malformed frame" }.into());
             }
         }
     }

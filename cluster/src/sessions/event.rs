@@ -164,37 +164,8 @@ impl From<News> for ReplicaEvent {
 /// A request of the sessions to their host. The host carries effects out in order.
 #[derive(Debug, Clone)]
 pub enum PeersEffect {
-    /// Open a connection. The host reports `Connected` or `DialFailed`; without a report the attempt times out.
-    Dial {
-        /// The peer.
-        broker: BrokerId,
-        /// The shard that will use the connection.
-        shard: u8,
-        /// The number of the connection attempt.
-        attempt: u64,
-    },
-    /// Write the frame after all earlier ones, and report progress as `Written`. At most the window plus one frame is
-    /// outstanding.
-    Write {
-        /// The connection.
-        connection: LinkId,
-        /// The frame, with its length prefix.
-        frame: Frame,
-    },
-    /// Send a keepalive at once and then at this interval, until the connection ends.
-    Keepalives {
-        /// The connection.
-        connection: LinkId,
-        /// The interval.
-        every: Duration,
-    },
-    /// Close the connection. Earlier frames may still be sent, and the host need not report `Closed`.
-    Close {
-        /// The connection.
-        connection: LinkId,
-        /// The reason, for the log.
-        why: &'static str,
-    },
+    /// Open, write to or close a connection.
+    Socket(SocketEffect),
     /// Store a peer's process start durably, then report [`PeerEvent::Remembered`].
     Remember {
         /// Identifies the write among those for `seen.broker`.
@@ -246,6 +217,48 @@ pub enum PeersEffect {
     },
     /// Wake the sessions at this moment; replaces the timer asked for before.
     Timer(Instant),
+}
+
+/// An operation on the sockets to other brokers.
+#[derive(Debug, Clone)]
+pub enum SocketEffect {
+    /// Open a connection. The host reports `Connected` or `DialFailed`; without a report the attempt times out.
+    Dial {
+        /// The peer.
+        broker: BrokerId,
+        /// The shard that will use the connection.
+        shard: u8,
+        /// The number of the connection attempt.
+        attempt: u64,
+    },
+    /// Write the frame after all earlier ones, and report progress as `Written`. At most the window plus one frame is
+    /// outstanding.
+    Write {
+        /// The connection.
+        connection: LinkId,
+        /// The frame, with its length prefix.
+        frame: Frame,
+    },
+    /// Send a keepalive at once and then at this interval, until the connection ends.
+    Keepalives {
+        /// The connection.
+        connection: LinkId,
+        /// The interval.
+        every: Duration,
+    },
+    /// Close the connection. Earlier frames may still be sent, and the host need not report `Closed`.
+    Close {
+        /// The connection.
+        connection: LinkId,
+        /// The reason, for the log.
+        why: &'static str,
+    },
+}
+
+impl From<SocketEffect> for PeersEffect {
+    fn from(effect: SocketEffect) -> Self {
+        Self::Socket(effect)
+    }
 }
 
 /// Converts a received message into the event for its replica on the local `broker`.

@@ -22,7 +22,7 @@
 //!    reading.
 //! 3. *Writes.* Write the frames of a connection in order. Report all but the last [`UNREPORTED_BYTES`] promptly as
 //!    [`PeerEvent::Written`]. Keep little unsent data in the kernel, because an urgent message waits behind it.
-//! 4. *Keepalives.* After [`PeersEffect::Keepalives`], write a [`keepalive_frame`] at once and then at each interval,
+//! 4. *Keepalives.* After [`SocketEffect::Keepalives`], write a [`keepalive_frame`] at once and then at each interval,
 //!    between two frames, until the connection closes. Use a thread that waits neither for a disk nor for the core.
 //! 5. *Starts.* Append [`PeersEffect::Remember`] to the write-ahead log, whose records become durable in order. At
 //!    startup, pass the stored starts to [`Peers::new`] as `seen`. Make this process's own start durable before the
@@ -53,6 +53,6 @@ pub use codec::{
     PeerWireError, Plane, PlaneMessage, Refusal, Start, decode, frame_size, hello_frame, is_keepalive, keepalive_frame,
     refused_frame,
 };
-pub use event::{LinkId, News, PeerEvent, PeersEffect, PeersEvent, Remembered, replica_event};
+pub use event::{LinkId, News, PeerEvent, PeersEffect, PeersEvent, Remembered, SocketEffect, replica_event};
 pub use peer::{MAX_SHARDS, PeerStatus, UNREPORTED_BYTES, shard_of};
 pub use settings::{LocalBroker, PeerSettings};

@@ -120,7 +120,7 @@ impl Pair {
         for effect in out {
             let at = self.sides.get_mut(&side).expect("it stepped");
             match effect {
-                PeersEffect::Dial { broker, shard, attempt } => {
+                PeersEffect::Socket(SocketEffect::Dial { broker, shard, attempt }) => {
                     assert_eq!((side, broker), (1, BrokerId(2)), "the smaller id dials");
                     let event = if self.sides.contains_key(&other) {
                         self.links += 2;
@@ -130,7 +130,7 @@ impl Pair {
                     };
                     self.mail.push_back((side, PeersEvent::Peer { broker, event }));
                 }
-                PeersEffect::Write { connection, frame } => {
+                PeersEffect::Socket(SocketEffect::Write { connection, frame }) => {
                     let there = if side == 1 { connection + 1 } else { connection - 1 };
                     let bytes = frame.len();
                     let written = PeerEvent::Written { connection, bytes };
@@ -159,13 +159,13 @@ impl Pair {
                 PeersEffect::Plane { message, .. } => at.planes.push(message),
                 PeersEffect::Refused { reason, .. } => self.refused.push(reason),
                 PeersEffect::Timer(when) => drop(self.timers.insert(side, when)),
-                PeersEffect::Keepalives { connection, .. } => {
+                PeersEffect::Socket(SocketEffect::Keepalives { connection, .. }) => {
                     let there = if side == 1 { connection + 1 } else { connection - 1 };
                     let frame = keepalive_frame(1).slice(LENGTH_LEN..);
                     let event = PeerEvent::Frame { connection: there, frame };
                     self.mail.push_back((other, PeersEvent::Peer { broker: BrokerId(side), event }));
                 }
-                PeersEffect::Close { .. }
+                PeersEffect::Socket(SocketEffect::Close { .. })
                 | PeersEffect::Told { .. }
                 | PeersEffect::Heard(_)
                 | PeersEffect::Silent(_) => {}
@@ -398,7 +398,10 @@ fn an_unknown_broker_is_refused() {
     let side = pair.sides.get_mut(&2).expect("the broker runs");
     let frame = hello_frame(&hello).slice(LENGTH_LEN..);
     side.core.step(at_ms(1), PeersEvent::Accepted { connection: 99, frame }, &mut out);
-    let [PeersEffect::Write { connection: 99, frame }, PeersEffect::Close { connection: 99, .. }] = out.as_slice()
+    let [
+        PeersEffect::Socket(SocketEffect::Write { connection: 99, frame }),
+        PeersEffect::Socket(SocketEffect::Close { connection: 99, .. }),
+    ] = out.as_slice()
     else {
         panic!("{out:?}")
     };
@@ -408,6 +411,9 @@ fn an_unknown_broker_is_refused() {
     for garbage in [&b""[..], b"garbage", &[0; 64]] {
         let frame = Bytes::copy_from_slice(garbage);
         side.core.step(at_ms(1), PeersEvent::Accepted { connection: 99, frame }, &mut out);
-        assert!(matches!(out.pop(), Some(PeersEffect::Close { connection: 99, .. })) && out.is_empty());
+        assert!(
+            matches!(out.pop(), Some(PeersEffect::Socket(SocketEffect::Close { connection: 99, .. })))
+                && out.is_empty()
+        );
     }
 }

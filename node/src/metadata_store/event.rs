@@ -45,7 +45,7 @@ pub enum MetadataEvent {
     BrokerUp(Proposer),
     /// The broker is no longer reachable.
     BrokerDown(BrokerId),
-    /// A replica of this broker has its first leader, itself or another broker ([`crate::hosting::Announcement::FirstLeader`]).
+    /// A replica of this broker has its first leader, itself or another broker.
     /// It comes once for every `CreateReplica` effect. The answer to the command that created the partition waits for it, for
     /// [`super::LEADER_WAIT`] at most.
     ReplicaLed {
@@ -67,7 +67,7 @@ pub enum MetadataEvent {
         partition: TopicPartition,
         /// The hard state that outlives it. The host keeps it for a later replica of the partition on this broker; the store does
         /// not read it.
-        promises: Box<HardState>,
+        hard_state: Box<HardState>,
     },
     /// The moment of the latest `Timer` effect has come.
     Timer,

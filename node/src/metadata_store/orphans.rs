@@ -55,8 +55,8 @@ impl Orphans {
         };
         let known: BTreeSet<TopicPartition> = remembered.keys().chain(directories).copied().collect();
         for partition in known.into_iter().filter(|partition| !is_orphan(partition)) {
-            let promises = remembered.get(&partition).cloned().unwrap_or_default();
-            orphans.check_partition(partition, promises, directories.contains(&partition), image, me);
+            let hard_state = remembered.get(&partition).cloned().unwrap_or_default();
+            orphans.check_partition(partition, hard_state, directories.contains(&partition), image, me);
         }
         orphans
     }
@@ -65,13 +65,13 @@ impl Orphans {
     fn check_partition(
         &mut self,
         partition: TopicPartition,
-        promises: HardState,
+        hard_state: HardState,
         has_directory: bool,
         image: &Image,
         me: ReplicaKey,
     ) {
         let named = part(image, partition, me.broker);
-        let is_here = match promises.part(me) {
+        let is_here = match hard_state.part(me) {
             Some(part) => Some(part),
             None => has_directory.then_some(Part::Replica),
         };
@@ -81,7 +81,7 @@ impl Orphans {
         match is_here {
             None => {}
             Some(is_here) if Some(is_here) == named => {}
-            Some(_) if promises.is_outside(me) => self.retired.push((partition, promises.retired())),
+            Some(_) if hard_state.is_outside(me) => self.retired.push((partition, hard_state.retired())),
             Some(is_here) => self.left.push((partition, is_here)),
         }
     }
@@ -97,7 +97,7 @@ impl Orphans {
     #[must_use]
     pub fn records(&self) -> Vec<wal::Record> {
         let forgotten = self.remembered.iter().map(|tp| wal::Record::Forget { tp: *tp });
-        forgotten.chain(self.retired.iter().flat_map(|(tp, promises)| promises.retirement(*tp))).collect()
+        forgotten.chain(self.retired.iter().flat_map(|(tp, hard_state)| hard_state.retirement(*tp))).collect()
     }
 
     /// Returns the retired replicas and witnesses, with the hard state that outlives them. Their directories are removed before

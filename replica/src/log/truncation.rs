@@ -8,7 +8,7 @@ use millrace_types::{ErrorCode, Now, Offset};
 
 use super::writes::Purpose;
 use super::{LogFailed, LogWriter};
-use crate::ReplicaEffect;
+use crate::{DiskJob, ReplicaEffect, ReplicaEvent};
 
 /// The truncation under way.
 #[derive(Debug, Default)]
@@ -101,7 +101,8 @@ impl LogWriter {
             return;
         };
         self.truncating.step = Step::Running;
-        out.push(ReplicaEffect::Truncate(self.log.begin_truncation(truncation)));
+        let job = self.log.begin_truncation(truncation);
+        out.push(ReplicaEffect::Job(DiskJob::new("truncate", move || ReplicaEvent::Truncated(job.run()))));
     }
 
     /// The log is truncated, or could not be. The WAL record of the completion becomes durable before the next append.

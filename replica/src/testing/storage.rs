@@ -8,8 +8,8 @@ use std::time::Duration;
 use millrace_raft::{Configuration, ReplicaInstance, ReplicaKey, Voter, VoterRole};
 use millrace_storage::wal::{self, NewStart, Wal};
 use millrace_storage::{
-    CrashKind, Disk, DiskError, FaultPlan, FlushWork, JournalOptions, Known, Log, LogConfig, PrepareJob, SimDisk,
-    StorageJob, TruncationJob, UpkeepJob, WAL_DIR, WarmJob, partition_dir,
+    CrashKind, Disk, DiskError, FaultPlan, FlushWork, JournalOptions, Known, Log, LogConfig, SimDisk, StorageJob,
+    WAL_DIR, partition_dir,
 };
 use millrace_types::{Now, TopicPartition};
 
@@ -17,7 +17,7 @@ use super::cold::{ColdDisk, Memory};
 use super::{BROKER, DIRECTORY};
 use crate::settings::Replication;
 use crate::witness::Witness;
-use crate::{HardState, Replica, ReplicaEffect, ReplicaEvent, ReplicaParts, Room};
+use crate::{DiskJob, HardState, Replica, ReplicaEffect, ReplicaEvent, ReplicaParts, Room};
 
 /// Work for a storage thread.
 #[derive(Debug)]
@@ -26,16 +26,10 @@ pub enum Work {
     Flush(TopicPartition, FlushWork),
     /// Write records into the write-ahead log.
     Write(TopicPartition, u64, Vec<wal::Record>),
-    /// Allocate space ahead.
-    Prepare(TopicPartition, PrepareJob),
-    /// Check or repair flushed records.
-    Upkeep(TopicPartition, UpkeepJob),
+    /// Work whose result is an event.
+    Job(TopicPartition, DiskJob<ReplicaEvent>),
     /// Work whose end no event reports.
     Run(StorageJob),
-    /// Read records into memory that a follower waits for.
-    Warm(TopicPartition, u64, WarmJob),
-    /// Truncate a log.
-    Truncate(TopicPartition, TruncationJob),
     /// Work of another core, which the host of both keeps under this number.
     Elsewhere(u64),
 }
@@ -175,11 +169,8 @@ impl Storage {
         self.work.push_back(match effect {
             ReplicaEffect::Write { token, records } => Work::Write(partition, token, records),
             ReplicaEffect::Flush(work) => Work::Flush(partition, work),
-            ReplicaEffect::Prepare(job) => Work::Prepare(partition, job),
-            ReplicaEffect::Upkeep(job) => Work::Upkeep(partition, job),
+            ReplicaEffect::Job(job) => Work::Job(partition, job),
             ReplicaEffect::Run(job) => Work::Run(job),
-            ReplicaEffect::Truncate(job) => Work::Truncate(partition, job),
-            ReplicaEffect::Warm { token, job } => Work::Warm(partition, token, job),
             effect => return Some(effect),
         });
         None
@@ -188,7 +179,7 @@ impl Storage {
     /// As `take`, for the only replica of a partition. It truncates nothing while it runs, and serves no follower.
     pub fn take_of_one(&mut self, partition: TopicPartition, effect: ReplicaEffect) -> Option<ReplicaEffect> {
         assert!(
-            !matches!(effect, ReplicaEffect::Truncate(_) | ReplicaEffect::Warm { .. }),
+            !matches!(&effect, ReplicaEffect::Job(job) if ["truncate", "warm"].contains(&job.name())),
             "a single replica: {effect:?}"
         );
         self.take(partition, effect)
@@ -218,16 +209,10 @@ impl Storage {
                 let result = self.wal.write(&records).and_then(|()| self.wal.flush());
                 Done::Replica(partition, ReplicaEvent::WriteDone { token, result })
             }
-            Work::Prepare(partition, job) => Done::Replica(partition, ReplicaEvent::Prepared(job.run())),
-            Work::Upkeep(partition, job) => Done::Replica(partition, ReplicaEvent::Upkept(job.run())),
+            Work::Job(partition, job) => Done::Replica(partition, job.run()),
             Work::Run(job) => {
                 job.run();
                 Done::Nothing
-            }
-            Work::Truncate(partition, job) => Done::Replica(partition, ReplicaEvent::Truncated(job.run())),
-            Work::Warm(partition, token, job) => {
-                job.run();
-                Done::Replica(partition, ReplicaEvent::Warmed { token })
             }
             Work::Elsewhere(number) => Done::Elsewhere(number),
         }

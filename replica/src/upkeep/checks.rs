@@ -88,7 +88,7 @@ impl Upkeep {
 
     pub(super) fn begin_check(&mut self, job: UpkeepJob, checking: Checking, out: &mut Vec<ReplicaEffect>) {
         (self.is_busy, self.checking) = (true, Some(checking));
-        out.push(ReplicaEffect::Upkeep(job));
+        out.push(super::on_storage_thread(job));
     }
 
     /// A check has reached the position `next`, at the offset `upto`.

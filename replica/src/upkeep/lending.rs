@@ -55,7 +55,7 @@ impl Upkeep {
             lending.last_id += 1;
             lending.reading.insert(lending.last_id, (to, RepairResponse { token, from }));
             let job = UpkeepJob::lend(lending.last_id, state.view.log.clone(), from, upto);
-            out.push(ReplicaEffect::Upkeep(job));
+            out.push(super::on_storage_thread(job));
         } else {
             respond(to, RepairResponse { token, from }, Bytes::new(), out);
         }

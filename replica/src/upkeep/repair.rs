@@ -111,7 +111,7 @@ impl Upkeep {
         let Some(repair) = self.repairs.front_mut() else { return };
         if let Some(records) = repair.received.take() {
             self.is_busy = true;
-            return out.push(ReplicaEffect::Upkeep(UpkeepJob::fill(&repair.segment, repair.at, records)));
+            return out.push(super::on_storage_thread(UpkeepJob::fill(&repair.segment, repair.at, records)));
         }
         if repair.asked.is_some_and(|(_, until)| until <= now.instant) && repair.refused(now.instant, others.len()) {
             return self.all_refused(now, state.log.log());

@@ -1,4 +1,4 @@
-//! A start of the broker on a disk, in the order of the real one: data directory, write-ahead store, metadata journal.
+//! A start of the broker on a disk, in the order of the real one: data directory, write-ahead log, metadata journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::Directory;
+use millrace_cluster::leaders::Leaders;
 use millrace_cluster::sessions::{LocalBroker, PeerSettings, Peers, Remembered as SeenPeer, Start as PeerStart};
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::log::{Member, Members};
 use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, Local};
-use millrace_node::hosting::Remembered;
+use millrace_node::host::{Context, HostedMetadata, HostedSessions, Remembered};
 use millrace_node::metadata_store::{MetadataStore, Orphans, StoreOptions};
 use millrace_node::{FrontState, Settings};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
+use millrace_replica::Room;
 use millrace_storage::wal::{NewStart, ProcessStart, ReportedStart, SeenStart, Wal};
 use millrace_storage::{
     DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SimDisk, TOPICS_DIR, WAL_DIR,
@@ -22,13 +24,15 @@ use millrace_storage::{
 use millrace_types::{BrokerId, DirectoryId, Incarnation, TopicPartition};
 use uuid::Uuid;
 
-use super::process::{Process, Stores};
+use super::disk_work::StorageThreads;
+use super::host::Services;
+use super::process::Process;
 use crate::dice::Dice;
 
 /// The listener that clients come in by.
 pub(super) const LISTENER: &str = "PLAINTEXT";
 
-/// What a start is given.
+/// The parameters of a start.
 #[derive(Debug)]
 pub struct Start<'a> {
     /// Number of the process, from 1.
@@ -43,13 +47,13 @@ pub struct Start<'a> {
     pub boot_id: String,
     /// The broker's configuration.
     pub config: &'a BrokerConfig,
-    /// Bytes of a journal's room.
+    /// The bytes that a journal allocates ahead.
     pub journal_room: u64,
     /// By how much segments are smaller than their topics say.
     pub segment_divisor: u64,
     /// Files above which a group is flushed by one `syncfs`.
     pub sync_all_above: usize,
-    /// Chance.
+    /// The random source.
     pub dice: Dice,
 }
 
@@ -58,9 +62,9 @@ pub struct Start<'a> {
 pub struct Cluster {
     /// The brokers; empty where there is one.
     pub brokers: Vec<BrokerId>,
-    /// Those of them that hold witnesses alone.
+    /// The brokers that hold only witnesses.
     pub witnesses: BTreeSet<BrokerId>,
-    /// What the sessions between brokers are tuned by.
+    /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
     /// Bytes queued for a broker above which its followers that are far behind wait.
     pub room: usize,
@@ -119,17 +123,22 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let local = Local { broker: Some(settings.broker_id), config: start.config.clone() };
     let directory = Arc::new(Directory::new(Image::new(local)));
     let peers = sessions(&mut start, me, &wal, &directory);
-    let shared = Arc::new(FrontState::new(directory, settings, start.dice.number()));
-    let stores = Stores { data_dir, wal, journal, store, remembered, orphans, peers, me };
-    Ok(Process::new(
-        start.number,
-        shared,
-        stores,
-        (start.sync_all_above, start.segment_divisor, start.cluster.room, start.cluster.timing, start.cluster.patience),
-    ))
+    let leaders = Leaders::new(start.broker, Arc::clone(&directory), Some(start.cluster.patience));
+    let context = Context {
+        front: Arc::new(FrontState::new(directory, settings, start.dice.number())),
+        me,
+        disk: Arc::clone(data_dir.disk()),
+        room: Arc::new(Room::new(peers.status().map(|(broker, _)| broker), start.cluster.room)),
+        timing: start.cluster.timing,
+        has_peers: !peers.is_alone(),
+    };
+    let sessions = context.has_peers.then(|| HostedSessions::new(peers, leaders));
+    let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, journal, start.sync_all_above);
+    let services = Services::new(context, storage, start.segment_divisor);
+    Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(store, remembered), sessions))
 }
 
-fn told_start(told: ReportedStart) -> PeerStart {
+fn reported_start(told: ReportedStart) -> PeerStart {
     PeerStart { incarnation: told.incarnation, nonce: told.nonce }
 }
 
@@ -144,7 +153,7 @@ fn sessions(start: &mut Start<'_>, me: ReplicaInstance, wal: &Wal, directory: &A
         broker: me.key.broker,
         directory: me.key.directory,
         starts: starts.filter(|boot| boot.directory == me.key.directory).map(start_of).collect(),
-        told: wal.reported_starts().map(|told| (told.broker, told_start(told))).collect(),
+        told: wal.reported_starts().map(|told| (told.broker, reported_start(told))).collect(),
         generation: 0,
     };
     let seen = |seen: SeenStart| {
@@ -160,7 +169,7 @@ fn remembered(data_dir: &DataDir, wal: &Wal) -> BTreeMap<TopicPartition, Remembe
     wal.partitions().map(|(tp, state)| (tp, Remembered::of(state, clean))).collect()
 }
 
-/// Finds what deletions and moves have left on the disk, forgets what may go, and removes what has moved away.
+/// Finds the remains of deleted and moved partitions, drops their hard state, and removes the data of the moved ones.
 fn orphans(
     disk: &Arc<dyn Disk>,
     store: &MetadataStore,
@@ -173,8 +182,8 @@ fn orphans(
         entries => entries?,
     };
     let directories = entries.iter().filter_map(|entry| parse_partition_dir(&entry.name)).collect();
-    let promises = remembered.iter().map(|(partition, known)| (*partition, known.promises.clone())).collect();
-    let orphans = Orphans::find(store.image(), &promises, &directories, me);
+    let hard_state = remembered.iter().map(|(partition, known)| (*partition, known.hard_state.clone())).collect();
+    let orphans = Orphans::find(store.image(), &hard_state, &directories, me);
     let records = orphans.records();
     if !records.is_empty() {
         wal.write(&records)?;
@@ -183,9 +192,9 @@ fn orphans(
     for partition in orphans.former() {
         remove_partition_dir(&**disk, *partition)?;
     }
-    for (partition, promises) in orphans.retired() {
+    for (partition, hard_state) in orphans.retired() {
         remove_partition_dir(&**disk, *partition)?;
-        remembered.insert(*partition, Remembered::of_retired(promises));
+        remembered.insert(*partition, Remembered::of_retired(hard_state));
     }
     remembered.retain(|partition, _| wal.partition(*partition).is_some());
     Ok(orphans)

@@ -1,4 +1,4 @@
-//! The clocks of a machine: one that only goes on, a little too fast or too slow, and one on the wall that can jump.
+//! The clocks of a machine: a monotonic one that drifts, and a wall clock that can jump.
 
 use millrace_types::{Instant, Now};
 
@@ -18,7 +18,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// What the clocks show at a moment.
+    /// Returns the machine's time at a true time.
     #[must_use]
     pub fn now(&self, at: Micros) -> Now {
         let shown = i128::from(at) + i128::from(at) * i128::from(self.drift) / MILLION;

@@ -4,33 +4,34 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_node::connection::{Connection, ConnectionEffect, ConnectionEvent, Origin};
-use millrace_replica::{Caller, ConnectionId, Core, ReplyTo};
+use millrace_node::connection::{ConnectionEvent, Origin};
+use millrace_node::host::{Address, ClientSocket, HostedConnection};
+use millrace_node::wire::Frame;
+use millrace_replica::ConnectionId;
 
 use super::Sent;
 use super::boot::LISTENER;
-use super::disk_work::Job;
-use super::port::{Event, Port, Who};
-use super::process::{End, Process};
+use super::port::Port;
+use super::process::Process;
 use crate::trace::hash_on;
 
 /// One connection and the frames its core has not taken yet.
 #[derive(Debug)]
-pub(super) struct Conn {
-    core: Connection,
+pub(super) struct Client {
+    hosted: HostedConnection,
     frames: VecDeque<Bytes>,
 }
 
 impl Process {
     /// A client has connected by the link `link`; `false` when the broker does not listen.
     pub fn accept(&mut self, link: u64) -> bool {
-        if self.end != End::Serving || !self.registered {
+        if !self.is_listening() {
             return false;
         }
         let id = ConnectionId(link);
         let origin = Origin { listener: Arc::from(LISTENER), client_host: Arc::from("10.0.0.1") };
-        let core = Connection::new(id, origin, Arc::clone(&self.shared));
-        self.connections.insert(id, Conn { core, frames: VecDeque::new() });
+        let hosted = HostedConnection::new(id, origin, Arc::clone(&self.services.context.front));
+        self.connections.insert(id, Client { hosted, frames: VecDeque::new() });
         true
     }
 
@@ -47,7 +48,7 @@ impl Process {
         let id = ConnectionId(link);
         self.step_connection(port, id, ConnectionEvent::Closed);
         self.connections.remove(&id);
-        self.timers.remove(&Who::Connection(id));
+        self.services.timers.remove(&Address::Connection(id));
     }
 
     /// Ends every connection; requests under way are not answered.
@@ -55,14 +56,14 @@ impl Process {
         let links: Vec<u64> = self.connections.keys().map(|id| id.0).collect();
         for link in links {
             self.hung_up(port, link);
-            self.sent.push(Sent::Closed(link));
+            self.services.sent.push(Sent::Closed(link));
         }
     }
 
     /// Hands frames over while the core takes them.
     fn pull(&mut self, port: &mut Port<'_>, id: ConnectionId) {
         while let Some(conn) = self.connections.get_mut(&id) {
-            if !conn.core.wants_frames() {
+            if !conn.hosted.core().wants_frames() {
                 break;
             }
             let Some(frame) = conn.frames.pop_front() else { break };
@@ -70,7 +71,7 @@ impl Process {
         }
     }
 
-    /// An event for a connection, and the frames that it then takes.
+    /// Delivers an event to a connection, and then the waiting frames that it accepts.
     pub(super) fn connection(&mut self, port: &mut Port<'_>, id: ConnectionId, event: ConnectionEvent) {
         self.step_connection(port, id, event);
         self.pull(port, id);
@@ -78,33 +79,34 @@ impl Process {
 
     fn step_connection(&mut self, port: &mut Port<'_>, id: ConnectionId, event: ConnectionEvent) {
         let Some(conn) = self.connections.get_mut(&id) else { return };
-        let mut effects = Vec::new();
-        conn.core.step(port.now, event, &mut effects);
-        let (from, caller) = (Who::Connection(id), Caller::Connection(id));
-        for effect in effects {
-            match effect {
-                ConnectionEffect::Send(frame) => {
-                    let bytes = frame.to_bytes().slice(4..);
-                    port.note(format_args!("conn {} sends {} {:x}", id.0, bytes.len(), hash_on(0, &bytes)));
-                    self.sent.push(Sent::Frame(id.0, bytes));
-                }
-                ConnectionEffect::Call { token, call } => self.call(port, from, ReplyTo { caller, token }, call),
-                ConnectionEffect::CancelWatch { token, partition } => {
-                    let from = ReplyTo { caller, token };
-                    let event = millrace_replica::ReplicaEvent::Cancel { from };
-                    port.mail(Who::Connection(id), Who::Replica(partition), Event::Replica(partition, event));
-                }
-                ConnectionEffect::Warm { token, job } => self.threads.job(Job::Warm(caller, token, job)),
-                ConnectionEffect::Check { token, job } => self.threads.job(Job::Check(id, token, job)),
-                ConnectionEffect::Build { token, job } => self.threads.job(Job::Build(id, token, job)),
-                ConnectionEffect::Timer(at) => self.set_timer(port, from, at),
-                ConnectionEffect::Close(why) => {
-                    port.note(format_args!("conn {} closed: {why}", id.0));
-                    self.sent.push(Sent::Closed(id.0));
-                    self.connections.remove(&id);
-                    break;
-                }
-            }
+        let (now, mut socket) = (port.now, Socket::default());
+        self.services.turn(port, Address::Connection(id), |host| conn.hosted.step(now, event, &mut socket, host));
+        for bytes in socket.responses {
+            port.note(format_args!("conn {} sends {} {:x}", id.0, bytes.len(), hash_on(0, &bytes)));
+            self.services.sent.push(Sent::Frame(id.0, bytes));
         }
+        if let Some(why) = socket.closed {
+            port.note(format_args!("conn {} closed: {why}", id.0));
+            self.services.sent.push(Sent::Closed(id.0));
+            self.connections.remove(&id);
+        }
+    }
+}
+
+/// The output of one step of a connection.
+#[derive(Default)]
+struct Socket {
+    /// Frames without their length prefix.
+    responses: Vec<Bytes>,
+    closed: Option<&'static str>,
+}
+
+impl ClientSocket for Socket {
+    fn respond(&mut self, frame: Frame) {
+        self.responses.push(frame.to_bytes().slice(4..));
+    }
+
+    fn close(&mut self, why: &'static str) {
+        self.closed = Some(why);
     }
 }

@@ -1,215 +1,226 @@
-//! The storage threads: what waits for the disk, what is under way, and what comes back.
+//! The simulated storage threads.
 //!
-//! One thread commits groups of flushes, one the write-ahead store, one the metadata journal, one does everything slow:
-//! as in the real broker. A piece of work takes its effect at its beginning or at its end, which the seed decides; a
-//! crash between the two leaves what a real one could.
-
-mod forgetting;
+//! As in the broker, flushes, the write-ahead log, the metadata journal and all other jobs each have a thread. The seed decides
+//! whether work changes the disk at its beginning or at its end, so a crash in between may find either state.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::Bytes;
-use millrace_cluster::sessions::{PeerEvent, PeersEvent};
-use millrace_node::connection::ConnectionEvent;
-use millrace_node::group::GroupEvent;
-use millrace_node::hosting::Remembered;
-use millrace_node::metadata_store::MetadataEvent;
-use millrace_node::{BuildJob, FrontState};
-use millrace_protocol::CheckJob;
-use millrace_replica::{Caller, ConnectionId, HardState, ReplicaEvent};
-use millrace_storage::wal::{self, ReportedStart, SeenStart, Wal};
-use millrace_storage::{
-    Disk, DiskError, FlushWork, Journal, JournalError, Log, LogConfig, LogError, METADATA_DIR, PrepareJob, Prepared,
-    Recovery, StorageJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob, partition_dir,
-    remove_partition_dir,
-};
-use millrace_types::{BrokerId, Offset, TopicPartition};
+use millrace_node::host::{Completer, JournalWrite, LogToOpen, Message, MetadataInput, WalWrite, write_journal};
+use millrace_storage::wal::{self, Wal};
+use millrace_storage::{Disk, DiskError, FlushWork, Journal, StorageJob};
+use millrace_types::{Now, Offset, TopicPartition};
 
 use super::Notice;
-use super::port::{Event, Port, Who};
-use super::process::Process;
-use crate::queue::Micros;
+use super::port::{Event, Port};
 
-/// Work for the thread that does everything slow.
-#[derive(Debug)]
+/// Work for the thread of all other jobs.
 pub(super) enum Job {
-    Open(TopicPartition, Box<LogConfig>, Box<Remembered>),
-    Prepare(TopicPartition, PrepareJob),
-    Upkeep(TopicPartition, UpkeepJob),
-    Run(StorageJob),
-    Warm(Caller, u64, WarmJob),
-    Check(ConnectionId, u64, CheckJob),
-    Build(ConnectionId, u64, BuildJob),
-    WarmReplica(TopicPartition, u64, WarmJob),
-    Cut(TopicPartition, TruncationJob),
-    RemoveDir(TopicPartition),
-    RemoveRetired(TopicPartition, Box<HardState>),
-}
-
-/// What came of a job.
-#[derive(Debug)]
-enum Finished {
-    Opened(TopicPartition, Box<Remembered>, Box<Result<(Log, Recovery), LogError>>),
-    Prepared(TopicPartition, Prepared),
-    Upkept(TopicPartition, Box<UpkeepResult>),
-    Warmed(Caller, u64),
-    /// An event that a connection waits for.
-    Told(ConnectionId, Box<ConnectionEvent>),
-    ReplicaWarmed(TopicPartition, u64),
-    Cut(TopicPartition, TruncationDone),
-    Retired(TopicPartition, Box<HardState>),
-    Nothing,
-}
-
-/// Microseconds until what the disk had no room for is tried again.
-const PAUSE: Micros = 1_000_000;
-
-/// Who waits for a put.
-#[derive(Debug, Clone, Copy)]
-enum Putter {
-    Replica(TopicPartition, u64),
-    /// The partition is forgotten: its data may go.
-    Removal(TopicPartition),
-    /// Nothing is left of what has retired but its word in elections: its data may go.
-    Retirement(TopicPartition),
-    /// The sessions with a broker remember a start of it.
-    Sessions(BrokerId, u64),
-    /// What another broker remembers: nobody waits.
-    Nobody,
-}
-
-/// Records for the write-ahead store, and who waits for them.
-type Put = (Putter, Vec<wal::Record>);
-
-#[derive(Debug)]
-struct Persist {
-    /// The snapshot is all there is to be, and has to be durable.
-    replaces: bool,
-    token: u64,
-    records: Vec<Bytes>,
-    snapshot: Option<Vec<Bytes>>,
+    Open(Box<LogToOpen>),
+    Other(StorageJob),
 }
 
 type Outcome = Result<(), DiskError>;
 
-/// A piece of work under way: with its outcome when it took effect at its beginning.
-#[derive(Debug)]
+/// Work in progress. It has an outcome already if it changed the disk at its beginning.
 struct Running<W, O> {
     work: W,
     outcome: Option<O>,
 }
 
-/// Flushes of a log from before its last cut or removal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Void {
-    /// How many of them are not done yet.
-    asked: usize,
-    forgotten: bool,
+/// The flushes of a log that were requested before its last truncation or removal.
+#[derive(Clone, Copy)]
+struct StaleFlushes {
+    unfinished: usize,
+    is_removed: bool,
 }
 
 /// The storage threads of one process.
-#[derive(Debug)]
-pub(super) struct Threads {
+pub(super) struct StorageThreads {
+    disk: Arc<dyn Disk>,
     wal: Wal,
     journal: Journal,
     sync_all_above: usize,
-    flushes: VecDeque<(TopicPartition, FlushWork)>,
+    flushes: Vec<(TopicPartition, FlushWork)>,
     flushing: Option<Running<Vec<(TopicPartition, FlushWork)>, Outcome>>,
-    puts: VecDeque<Put>,
-    putting: Option<Running<Vec<Put>, Vec<Outcome>>>,
-    /// Flushed offsets to be noted with the next commit for which there is room.
-    notes: BTreeMap<TopicPartition, Offset>,
-    /// Whether a flush has failed: such a process does not end cleanly.
+    wal_writes: Vec<WalWrite>,
+    committing: Option<Running<Vec<WalWrite>, Vec<Outcome>>>,
+    /// Flushed offsets that go into the write-ahead log with the next commit that has room.
+    flushed_offsets: BTreeMap<TopicPartition, Offset>,
+    /// Whether a flush has failed. Such a process does not stop cleanly.
     has_failed: bool,
-    /// Flushes asked for before the log was cut, and not done yet: what they flush is not noted. Behind a removal, neither is
-    /// that they fail.
-    void: BTreeMap<TopicPartition, Void>,
-    /// What stays of what has retired, until its data is gone.
-    retiring: BTreeMap<TopicPartition, HardState>,
+    /// The offsets of stale flushes are not recorded. After a removal, their failures are not recorded either.
+    stale: BTreeMap<TopicPartition, StaleFlushes>,
     jobs: VecDeque<Job>,
-    working: Option<Running<Option<Job>, Finished>>,
-    persists: VecDeque<Persist>,
-    persisting: Option<Running<Vec<Persist>, Vec<Outcome>>>,
+    /// The job in progress; `Some(None)` if it has run at its beginning.
+    working: Option<Option<Job>>,
+    /// The results of the job in progress, which are delivered at its end.
+    results: Arc<Mutex<Vec<Message>>>,
+    journal_writes: Vec<JournalWrite>,
+    journaling: Option<Running<Vec<JournalWrite>, Vec<Message>>>,
 }
 
-impl Threads {
-    pub(super) fn new(wal: Wal, journal: Journal, sync_all_above: usize) -> Self {
+impl StorageThreads {
+    pub(super) fn new(disk: Arc<dyn Disk>, wal: Wal, journal: Journal, sync_all_above: usize) -> Self {
         Self {
+            disk,
             wal,
             journal,
             sync_all_above,
-            flushes: VecDeque::new(),
+            flushes: Vec::new(),
             flushing: None,
-            puts: VecDeque::new(),
-            putting: None,
-            notes: BTreeMap::new(),
+            wal_writes: Vec::new(),
+            committing: None,
+            flushed_offsets: BTreeMap::new(),
             has_failed: false,
-            void: BTreeMap::new(),
-            retiring: BTreeMap::new(),
+            stale: BTreeMap::new(),
             jobs: VecDeque::new(),
             working: None,
-            persists: VecDeque::new(),
-            persisting: None,
+            results: Arc::default(),
+            journal_writes: Vec::new(),
+            journaling: None,
         }
     }
 
-    pub(super) fn is_hurt(&self) -> bool {
+    pub(super) fn is_wal_closed(&self) -> bool {
         self.wal.is_closed()
     }
 
     pub(super) fn are_idle(&self) -> bool {
-        let waiting = self.flushes.len() + self.puts.len() + self.jobs.len() + self.persists.len();
-        let running = self.flushing.is_some() || self.putting.is_some();
-        waiting == 0 && !running && self.working.is_none() && self.persisting.is_none()
+        let waiting = self.flushes.len() + self.wal_writes.len() + self.jobs.len() + self.journal_writes.len();
+        let running = self.flushing.is_some() || self.committing.is_some();
+        waiting == 0 && !running && self.working.is_none() && self.journaling.is_none()
     }
 
-    /// The last act of an orderly end; says whether it was a clean one.
+    /// Flushes the write-ahead log at the end of an orderly stop; returns whether the stop is clean.
     pub(super) fn close(&mut self) -> bool {
-        self.suspect(Vec::new());
+        self.record_suspects(Vec::new());
         self.wal.flush().is_ok() && !self.has_failed
     }
 
-    #[expect(clippy::unused_self, reason = "the storage threads ask the disk")]
-    pub(super) fn ask_for_space(&self, disk: &Arc<dyn Disk>, shared: &FrontState) {
-        if let Ok(space) = disk.space() {
-            shared.settings.space.refresh(space.total, space.free);
-        }
-    }
-
     pub(super) fn flush(&mut self, partition: TopicPartition, work: FlushWork) {
-        self.flushes.push_back((partition, work));
+        self.flushes.push((partition, work));
     }
 
-    pub(super) fn put(&mut self, partition: TopicPartition, token: u64, records: Vec<wal::Record>) {
-        self.void_notes(&records);
-        self.puts.push_back((Putter::Replica(partition, token), records));
+    /// Queues a write. A truncation or removal in it makes the earlier flushes of its log stale.
+    pub(super) fn write_wal(&mut self, write: WalWrite) {
+        for record in write.records() {
+            let is_removed = matches!(record, wal::Record::Forget { .. });
+            let is_truncated = matches!(record, wal::Record::Truncated { .. } | wal::Record::Truncating { .. });
+            let Some(partition) = record.partition().filter(|_| is_removed || is_truncated) else { continue };
+            self.flushed_offsets.remove(&partition);
+            let running = self.flushing.iter().flat_map(|running| &running.work);
+            let unfinished = self.flushes.iter().chain(running).filter(|(other, _)| *other == partition).count();
+            self.stale.insert(partition, StaleFlushes { unfinished, is_removed });
+        }
+        self.wal_writes.push(write);
     }
 
-    /// Remembers the start of another broker's directory, for the sessions with it.
-    pub(super) fn remember(&mut self, token: u64, seen: SeenStart) {
-        self.puts.push_back((Putter::Sessions(seen.broker, token), vec![wal::Record::Seen(seen)]));
+    pub(super) fn write_journal(&mut self, batch: Vec<JournalWrite>) {
+        self.journal_writes.extend(batch);
     }
 
-    /// Notes what another broker remembers of this one.
-    pub(super) fn told(&mut self, told: ReportedStart) {
-        self.puts.push_back((Putter::Nobody, vec![wal::Record::Reported(told)]));
-    }
-
-    pub(super) fn job(&mut self, job: Job) {
+    pub(super) fn run(&mut self, job: Job) {
         self.jobs.push_back(job);
     }
 
-    pub(super) fn persist(&mut self, token: u64, records: Vec<Bytes>, snapshot: Option<Vec<Bytes>>) {
-        self.persists.push_back(Persist { replaces: false, token, records, snapshot });
+    pub(super) fn completer(&self) -> Completer {
+        let results = Arc::clone(&self.results);
+        Arc::new(move |message| results.lock().unwrap_or_else(PoisonError::into_inner).push(message))
     }
 
-    pub(super) fn replace(&mut self, token: u64, snapshot: Vec<Bytes>) {
-        self.persists.push_back(Persist { replaces: true, token, records: Vec::new(), snapshot: Some(snapshot) });
+    /// Gives each idle thread its waiting work.
+    pub(super) fn begin_work(&mut self, port: &mut Port<'_>) {
+        if self.flushing.is_none() && !self.flushes.is_empty() {
+            let work = std::mem::take(&mut self.flushes);
+            self.flushing = Some(Running { outcome: port.dice.chance(50).then(|| self.flush_group(&work)), work });
+            port.after_disk_work(Event::Flushed);
+        }
+        if self.committing.is_none() && !self.wal_writes.is_empty() {
+            let work = std::mem::take(&mut self.wal_writes);
+            self.committing = Some(Running { outcome: port.dice.chance(50).then(|| self.commit(&work)), work });
+            port.after_disk_work(Event::Committed);
+        }
+        if self.journaling.is_none() && !self.journal_writes.is_empty() {
+            let work = std::mem::take(&mut self.journal_writes);
+            self.journaling = Some(Running { outcome: port.dice.chance(50).then(|| self.journal(&work)), work });
+            port.after_disk_work(Event::Journaled);
+        }
+        if self.working.is_none() && !self.jobs.is_empty() {
+            let mut job = self.jobs.pop_front();
+            self.run_job(port.now, job.take_if(|_| port.dice.chance(50)));
+            self.working = Some(job);
+            port.after_disk_work(Event::JobDone);
+        }
     }
 
-    fn flush_group(&mut self, disk: &dyn Disk, group: &[(TopicPartition, FlushWork)]) -> Outcome {
+    /// Ends the group of flushes in progress, and returns the messages for its replicas.
+    pub(super) fn flushes_done(&mut self, port: &mut Port<'_>) -> Vec<Message> {
+        let Some(Running { work, outcome }) = self.flushing.take() else { return Vec::new() };
+        let outcome = outcome.unwrap_or_else(|| self.flush_group(&work));
+        port.note(format_args!("flushed {} ok={}", work.len(), outcome.is_ok()));
+        let (mut suspects, mut messages) = (Vec::new(), Vec::new());
+        for (partition, work) in work {
+            if outcome.is_err() {
+                port.notices.push(Notice::FlushFailed { partition });
+            }
+            let stale = self.stale.get_mut(&partition).filter(|stale| stale.unfinished > 0);
+            let (is_stale, is_removed) = stale.as_ref().map_or((false, false), |stale| (true, stale.is_removed));
+            stale.into_iter().for_each(|stale| stale.unfinished -= 1);
+            match &outcome {
+                Ok(()) if is_stale => {}
+                Ok(()) => drop(self.flushed_offsets.insert(partition, work.upto)),
+                Err(_) if work.rewritten || is_removed => {}
+                Err(_) => suspects.push(partition),
+            }
+            messages.push(Message::flushed(partition, &work)(outcome.clone()));
+        }
+        self.has_failed |= outcome.is_err();
+        if outcome.is_err() {
+            self.record_suspects(suspects);
+        } else if port.dice.chance(50) {
+            self.record_flushed_offsets();
+        }
+        messages
+    }
+
+    /// Ends the commit of the write-ahead log in progress, and returns its writes with their outcomes.
+    pub(super) fn commit_done(&mut self) -> Vec<(WalWrite, Outcome)> {
+        let Some(Running { work, outcome }) = self.committing.take() else { return Vec::new() };
+        let outcomes = outcome.unwrap_or_else(|| self.commit(&work));
+        work.into_iter().zip(outcomes).collect()
+    }
+
+    /// Ends the write of the metadata journal in progress, and returns its results.
+    pub(super) fn journal_done(&mut self) -> Vec<Message> {
+        let Some(Running { work, outcome }) = self.journaling.take() else { return Vec::new() };
+        outcome.unwrap_or_else(|| self.journal(&work))
+    }
+
+    /// Ends the job in progress, and returns its results.
+    pub(super) fn job_done(&mut self, now: Now) -> Vec<Message> {
+        let job = self.working.take().flatten();
+        self.run_job(now, job);
+        std::mem::take(&mut self.results.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn run_job(&self, now: Now, job: Option<Job>) {
+        match job {
+            Some(Job::Open(log)) => {
+                self.completer()(Message::Metadata(MetadataInput::Opened(vec![log.open(&self.disk, now)])))
+            }
+            Some(Job::Other(job)) => job.run(),
+            None => {}
+        }
+    }
+
+    fn journal(&mut self, batch: &[JournalWrite]) -> Vec<Message> {
+        let mut results = Vec::new();
+        write_journal(&mut self.journal, batch, |result| results.push(result));
+        results
+    }
+
+    fn flush_group(&mut self, group: &[(TopicPartition, FlushWork)]) -> Outcome {
         let mut files = Vec::new();
         for file in group.iter().flat_map(|(_, work)| &work.files) {
             if !files.iter().any(|known| Arc::ptr_eq(known, file)) {
@@ -219,261 +230,30 @@ impl Threads {
         if files.len() <= self.sync_all_above {
             return files.iter().map(|file| file.flush()).fold(Ok(()), Result::and);
         }
-        disk.sync_all().inspect_err(|_| self.sync_all_above = usize::MAX)
+        self.disk.sync_all().inspect_err(|_| self.sync_all_above = usize::MAX)
     }
 
-    fn commit(&mut self, group: &[Put]) -> Vec<Outcome> {
-        let mut outcomes = Vec::with_capacity(group.len());
-        for (_, records) in group {
-            outcomes.push(self.wal.write(records));
-        }
-        self.note();
+    fn commit(&mut self, group: &[WalWrite]) -> Vec<Outcome> {
+        let written: Vec<Outcome> = group.iter().map(|write| self.wal.write(write.records())).collect();
+        self.record_flushed_offsets();
         let flushed = self.wal.flush();
-        for outcome in &mut outcomes {
-            if outcome.is_ok() {
-                outcome.clone_from(&flushed);
-            }
-        }
-        outcomes
+        written.into_iter().map(|outcome| outcome.and_then(|()| flushed.clone())).collect()
     }
 
-    /// Appends what groups have flushed since the last commit; it becomes durable with the next.
-    fn note(&mut self) {
-        let notes: Vec<_> = self.notes.iter().map(|(tp, upto)| wal::Record::Flushed { tp: *tp, upto: *upto }).collect();
-        if !notes.is_empty() && self.wal.write(&notes).is_ok() {
-            self.notes.clear();
+    /// Appends the flushed offsets to the write-ahead log. They become durable with its next commit.
+    fn record_flushed_offsets(&mut self) {
+        let records: Vec<_> =
+            self.flushed_offsets.iter().map(|(tp, upto)| wal::Record::Flushed { tp: *tp, upto: *upto }).collect();
+        if !records.is_empty() && self.wal.write(&records).is_ok() {
+            self.flushed_offsets.clear();
         }
     }
 
-    /// Notes at once that a flush of these has failed: the next start in this run of the machine must know of it.
-    fn suspect(&mut self, partitions: Vec<TopicPartition>) {
-        let suspects: Vec<_> = partitions.into_iter().map(|tp| (tp, self.notes.remove(&tp))).collect();
-        // What is refused comes with the next put.
-        let _noted_later = self.wal.write_suspects(suspects);
-        self.note();
-    }
-
-    fn write_journal(&mut self, batch: &[Persist]) -> Vec<Outcome> {
-        let mut outcomes = Vec::new();
-        let mut rest = batch;
-        while !rest.is_empty() {
-            let end = rest.iter().position(|persist| persist.snapshot.is_some()).map_or(rest.len(), |at| at + 1);
-            let (now, later) = rest.split_at(end);
-            rest = later;
-            let records: Vec<&[u8]> =
-                now.iter().flat_map(|persist| persist.records.iter().map(|record| &**record)).collect();
-            let written = self.journal.append(&records).and_then(|_sequence| self.journal.flush());
-            let mut written = written.map_err(disk_error);
-            if let (Ok(()), Some(snapshot)) = (&written, now.last().and_then(|persist| persist.snapshot.as_deref())) {
-                let snapshot: Vec<&[u8]> = snapshot.iter().map(|record| &**record).collect();
-                // Without the snapshot the journal goes on growing, unless it had to take the place of what is there.
-                let replaced = self.journal.snapshot(&snapshot).map(drop).map_err(disk_error);
-                if now.last().is_some_and(|last| last.replaces) {
-                    written = replaced;
-                }
-            }
-            outcomes.extend(now.iter().map(|_| written.clone()));
-        }
-        outcomes
-    }
-}
-
-fn disk_error(error: JournalError) -> DiskError {
-    match error {
-        JournalError::Disk(error) => error,
-        other => DiskError::Io {
-            path: METADATA_DIR.into(),
-            operation: "append to the journal",
-            source: Arc::new(io::Error::other(other.to_string())),
-        },
-    }
-}
-
-impl Process {
-    /// Gives each storage thread that is idle what waits for it.
-    pub fn work(&mut self, port: &mut Port<'_>) {
-        if self.threads.flushing.is_none() && !self.threads.flushes.is_empty() {
-            let group: Vec<_> = self.threads.flushes.drain(..).collect();
-            let outcome = port.dice.chance(50).then(|| self.threads.flush_group(&*self.disk, &group));
-            self.threads.flushing = Some(Running { work: group, outcome });
-            let delay = port.work_delay();
-            port.after(delay, Event::Flushed);
-        }
-        if self.threads.putting.is_none() && !self.threads.puts.is_empty() {
-            let group: Vec<_> = self.threads.puts.drain(..).collect();
-            let outcome = port.dice.chance(50).then(|| self.threads.commit(&group));
-            self.threads.putting = Some(Running { work: group, outcome });
-            let delay = port.work_delay();
-            port.after(delay, Event::Committed);
-        }
-        if self.threads.persisting.is_none() && !self.threads.persists.is_empty() {
-            let group: Vec<_> = self.threads.persists.drain(..).collect();
-            let outcome = port.dice.chance(50).then(|| self.threads.write_journal(&group));
-            self.threads.persisting = Some(Running { work: group, outcome });
-            let delay = port.work_delay();
-            port.after(delay, Event::Journaled);
-        }
-        if self.threads.working.is_none()
-            && let Some(job) = self.threads.jobs.pop_front()
-        {
-            let running = if port.dice.chance(50) {
-                Running { work: None, outcome: Some(self.run_job(port, job)) }
-            } else {
-                Running { work: Some(job), outcome: None }
-            };
-            self.threads.working = Some(running);
-            let delay = port.work_delay();
-            port.after(delay, Event::JobDone);
-        }
-    }
-
-    fn run_job(&mut self, port: &Port<'_>, job: Job) -> Finished {
-        let told = |id, event| Finished::Told(id, Box::new(event));
-        match job {
-            Job::Open(partition, config, remembered) => {
-                let dir = partition_dir(partition);
-                let opened = Log::open(&self.disk, &dir, partition, *config, &remembered.known, port.now);
-                Finished::Opened(partition, remembered, Box::new(opened))
-            }
-            Job::Prepare(partition, job) => Finished::Prepared(partition, job.run()),
-            Job::Upkeep(partition, job) => Finished::Upkept(partition, Box::new(job.run())),
-            Job::Run(job) => {
-                job.run();
-                Finished::Nothing
-            }
-            Job::Warm(caller, token, job) => {
-                job.run();
-                Finished::Warmed(caller, token)
-            }
-            Job::Check(id, token, job) => told(id, ConnectionEvent::Checked { token, checked: job.run() }),
-            Job::Build(id, token, job) => told(id, ConnectionEvent::Built { token, body: job.run() }),
-            Job::Cut(partition, job) => Finished::Cut(partition, job.run()),
-            Job::WarmReplica(partition, token, job) => {
-                job.run();
-                Finished::ReplicaWarmed(partition, token)
-            }
-            Job::RemoveDir(partition) => {
-                // A directory that stays is removed at a later start.
-                let _left_for_later = remove_partition_dir(&*self.disk, partition);
-                Finished::Nothing
-            }
-            // Nothing begins in its place before the next start has removed it.
-            Job::RemoveRetired(partition, promises) => match remove_partition_dir(&*self.disk, partition) {
-                Ok(()) => Finished::Retired(partition, promises),
-                Err(_) => Finished::Nothing,
-            },
-        }
-    }
-
-    pub(super) fn flushes_done(&mut self, port: &mut Port<'_>) {
-        let Some(Running { work, outcome }) = self.threads.flushing.take() else { return };
-        let outcome = outcome.unwrap_or_else(|| self.threads.flush_group(&*self.disk, &work));
-        port.note(format_args!("flushed {} ok={}", work.len(), outcome.is_ok()));
-        let mut suspects = Vec::new();
-        for (partition, work) in work {
-            let (upto, epoch, result) = (work.upto, work.epoch, outcome.clone());
-            if result.is_err() {
-                port.notices.push(Notice::FlushFailed { partition });
-            }
-            let void = self.threads.void.get_mut(&partition).filter(|void| void.asked > 0);
-            let (is_void, is_forgotten) = void.as_ref().map_or((false, false), |void| (true, void.forgotten));
-            void.into_iter().for_each(|void| void.asked -= 1);
-            match &result {
-                Ok(()) if is_void => {}
-                Ok(()) => drop(self.threads.notes.insert(partition, upto)),
-                Err(_) if work.rewritten || is_forgotten => {}
-                Err(_) => suspects.push(partition),
-            }
-            let event = Event::Replica(partition, ReplicaEvent::Flushed { upto, epoch, result });
-            port.mail(Who::Metadata, Who::Replica(partition), event);
-        }
-        self.threads.has_failed |= outcome.is_err();
-        if outcome.is_err() {
-            self.threads.suspect(suspects);
-        } else if port.dice.chance(50) {
-            self.threads.note();
-        }
-    }
-
-    pub(super) fn commit_done(&mut self, port: &mut Port<'_>) {
-        let Some(Running { work, outcome }) = self.threads.putting.take() else { return };
-        let outcomes = outcome.unwrap_or_else(|| self.threads.commit(&work));
-        for ((putter, records), result) in work.into_iter().zip(outcomes) {
-            port.note(format_args!("put {putter:?} ok={}", result.is_ok()));
-            match putter {
-                Putter::Replica(partition, token) => {
-                    let event = Event::Replica(partition, ReplicaEvent::WriteDone { token, result });
-                    port.mail(Who::Metadata, Who::Replica(partition), event);
-                }
-                Putter::Removal(partition) if result.is_ok() => self.threads.job(Job::RemoveDir(partition)),
-                Putter::Retirement(partition) if result.is_ok() => {
-                    let promises = self.threads.retiring.remove(&partition).unwrap_or_default();
-                    self.threads.job(Job::RemoveRetired(partition, Box::new(promises)));
-                }
-                Putter::Sessions(broker, token) if result.is_ok() => {
-                    let event = PeersEvent::Peer { broker, event: PeerEvent::Remembered { token } };
-                    port.mail(Who::Metadata, Who::Peers, Event::Peers(vec![event]));
-                }
-                // The sessions do not begin before.
-                Putter::Sessions(_, token) => {
-                    if let Some(wal::Record::Seen(seen)) = records.first() {
-                        port.after(PAUSE, Event::Remember(token, *seen));
-                    }
-                }
-                Putter::Removal(partition) | Putter::Retirement(partition)
-                    if result.as_ref().is_err_and(DiskError::is_full) =>
-                {
-                    port.after(PAUSE, Event::Forget(partition));
-                }
-                Putter::Removal(_) | Putter::Retirement(_) | Putter::Nobody => {}
-            }
-        }
-    }
-
-    pub(super) fn journal_done(&mut self, port: &mut Port<'_>) {
-        let Some(Running { work, outcome }) = self.threads.persisting.take() else { return };
-        let outcomes = outcome.unwrap_or_else(|| self.threads.write_journal(&work));
-        for (persist, result) in work.into_iter().zip(outcomes) {
-            port.note(format_args!("journal {} ok={}", persist.token, result.is_ok()));
-            let event = Event::Metadata(MetadataEvent::Persisted { token: persist.token, result });
-            port.mail(Who::Metadata, Who::Metadata, event);
-        }
-    }
-
-    pub(super) fn job_done(&mut self, port: &mut Port<'_>) {
-        let Some(Running { work, outcome }) = self.threads.working.take() else { return };
-        let finished = match (work, outcome) {
-            (_, Some(finished)) => finished,
-            (Some(job), None) => self.run_job(port, job),
-            (None, None) => return,
-        };
-        match finished {
-            Finished::Opened(partition, remembered, opened) => self.opened(port, partition, &remembered, *opened),
-            Finished::Prepared(partition, prepared) => {
-                let event = Event::Replica(partition, ReplicaEvent::Prepared(prepared));
-                port.mail(Who::Metadata, Who::Replica(partition), event);
-            }
-            Finished::Upkept(partition, upkept) => {
-                let event = Event::Replica(partition, ReplicaEvent::Upkept(*upkept));
-                port.mail(Who::Metadata, Who::Replica(partition), event);
-            }
-            Finished::Warmed(Caller::Connection(id), token) => {
-                port.mail(Who::Metadata, Who::Connection(id), Event::Connection(id, ConnectionEvent::Warmed { token }));
-            }
-            Finished::Warmed(Caller::GroupCoordinator(partition), token) => {
-                port.mail(Who::Metadata, Who::Group(partition), Event::Group(partition, GroupEvent::Warmed { token }));
-            }
-            Finished::Told(id, event) => port.mail(Who::Metadata, Who::Connection(id), Event::Connection(id, *event)),
-            Finished::Cut(partition, done) => {
-                let event = Event::Replica(partition, ReplicaEvent::Truncated(done));
-                port.mail(Who::Metadata, Who::Replica(partition), event);
-            }
-            Finished::ReplicaWarmed(partition, token) => {
-                let event = Event::Replica(partition, ReplicaEvent::Warmed { token });
-                port.mail(Who::Metadata, Who::Replica(partition), event);
-            }
-            Finished::Retired(partition, promises) => self.retired(port, partition, *promises),
-            Finished::Warmed(Caller::Metadata, _) | Finished::Nothing => {}
-        }
+    /// Records at once that a flush of these logs has failed. The next start in this boot must not trust their page cache.
+    fn record_suspects(&mut self, partitions: Vec<TopicPartition>) {
+        let suspects: Vec<_> = partitions.into_iter().map(|tp| (tp, self.flushed_offsets.remove(&tp))).collect();
+        // The write-ahead log keeps refused suspects for its next write.
+        let _recorded_later = self.wal.write_suspects(suspects);
+        self.record_flushed_offsets();
     }
 }

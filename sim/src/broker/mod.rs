@@ -5,50 +5,34 @@ mod clock;
 mod connections;
 mod cores;
 mod disk_work;
-mod moves;
+mod host;
 mod port;
 mod process;
-mod sessions;
-mod witness;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 pub use boot::{Cluster, Start, host, registration, start};
 use bytes::Bytes;
 pub use clock::Clock;
-use millrace_cluster::sessions::LinkId;
+use millrace_cluster::sessions::SocketEffect;
 use millrace_raft::{Configuration, Status};
 use millrace_replica::{Part, PartitionView};
 use millrace_types::{BrokerId, TopicPartition};
-pub use port::{Event, Happening, Net, Port, Who, Wire};
+pub use port::{Event, Happening, Net, Port, Wire};
 pub use process::Process;
 
-/// What a process has for the network.
+/// The output of a process to the network.
 #[derive(Debug)]
 pub enum Sent {
     /// A frame for a client, without its length.
     Frame(u64, Bytes),
     /// The end of a client's link.
     Closed(u64),
-    /// A dial to another broker.
-    Dial {
-        /// The broker.
-        broker: BrokerId,
-        /// The shard it is for.
-        shard: u8,
-        /// Number of the dial.
-        attempt: u64,
-    },
-    /// A frame for another broker, without its length, and the bytes that it takes on the way.
-    Write(LinkId, Bytes),
-    /// Keepalives, from now on at this interval.
-    Keepalives(LinkId, Duration),
-    /// The end of a connection with another broker.
-    Close(LinkId),
+    /// An operation on the sockets to other brokers.
+    Peer(SocketEffect),
 }
 
-/// Something that the process reports to whoever watches it.
+/// A report of a process to the invariants.
 #[derive(Debug, Clone)]
 pub enum Notice {
     /// A log was opened.
@@ -57,9 +41,9 @@ pub enum Notice {
         partition: TopicPartition,
         /// Its log end offset.
         end: i64,
-        /// Acknowledged records may be missing, says the recovery.
+        /// Whether recovery reports that acknowledged records may be missing.
         suffix_lost: bool,
-        /// Rot was found, says the recovery.
+        /// Whether recovery has found corruption.
         damaged: bool,
     },
     /// A log could not be opened.
@@ -72,27 +56,27 @@ pub enum Notice {
         /// The partition.
         partition: TopicPartition,
     },
-    /// A replica has stopped; in its last step it may have acknowledged more than it was seen to.
+    /// A replica has stopped; the invariants have not seen its last step yet.
     Stopped {
         /// The partition.
         partition: TopicPartition,
         /// Its state at the end.
         status: Box<Status>,
-        /// What it has shown.
+        /// Its published view.
         view: Arc<PartitionView>,
     },
-    /// A replica or a witness has stopped; in its last step it may have taken over other members.
+    /// A replica or a witness has stopped; its last step may have changed its configuration.
     Left {
         /// The partition.
         partition: TopicPartition,
         /// The members that it knows.
         members: Configuration,
     },
-    /// The data of a replica goes.
+    /// The data of a replica is about to be removed.
     Removed {
         /// The partition.
         partition: TopicPartition,
-        /// What has moved away; `None` when its topic is deleted.
+        /// The kind of member that has retired; `None` when its topic is deleted.
         retired: Option<Part>,
     },
     /// A replica has acknowledged a batch.
@@ -104,18 +88,18 @@ pub enum Notice {
         /// The high watermark at that moment.
         high_watermark: i64,
     },
-    /// The sessions of broker `by` hear another.
+    /// A session between two brokers has begun.
     Heard {
-        /// Whom.
+        /// The other broker.
         peer: BrokerId,
-        /// Who hears.
+        /// The reporting broker.
         by: BrokerId,
     },
-    /// Something came to a replica that should not have.
+    /// A replica has received a message from a process without a session, or was started twice.
     Stray {
-        /// What.
+        /// The description of the violation.
         what: String,
     },
-    /// Every core has stopped and the directory is marked clean.
+    /// An orderly stop is complete.
     StoppedCleanly,
 }

@@ -1,72 +1,41 @@
-//! The way from the broker to the event queue: messages between cores, with delay and in order per pair.
+//! The events of a run, and a broker's access to their queue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::{LinkId, PeersEvent};
-use millrace_node::connection::ConnectionEvent;
-use millrace_node::group::GroupEvent;
-use millrace_node::metadata_store::MetadataEvent;
-use millrace_replica::{ConnectionId, ReplicaEvent};
-use millrace_storage::wal::SeenStart;
-use millrace_types::{BrokerId, Instant, Now, TopicPartition};
+use millrace_node::host::{Address, Message, WalWrite};
+use millrace_types::{BrokerId, Instant, Now};
 
 use super::{Clock, Notice};
 use crate::dice::Dice;
 use crate::queue::{Micros, Queue};
 use crate::trace::Trace;
 
-/// A core of the broker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Who {
-    /// The metadata store.
-    Metadata,
-    /// A replica.
-    Replica(TopicPartition),
-    /// A group coordinator.
-    Group(i32),
-    /// A client connection.
-    Connection(ConnectionId),
-    /// The sessions with all other brokers.
-    Peers,
-    /// The table of leaders.
-    Leaders,
-}
-
-/// What happens inside a broker.
+/// An event inside a broker.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most events are messages, and a box would allocate for each")]
 pub enum Event {
-    /// To the metadata store.
-    Metadata(MetadataEvent),
-    /// To a replica.
-    Replica(TopicPartition, ReplicaEvent),
-    /// To a group coordinator.
-    Group(i32, GroupEvent),
-    /// To a connection.
-    Connection(ConnectionId, ConnectionEvent),
-    /// To the sessions, as one turn of whoever speaks.
-    Peers(Vec<PeersEvent>),
-    /// To the table of leaders.
-    Leaders(LeadersEvent),
+    /// A message arrives at a core.
+    Message(Message),
+    /// The messages of one turn of a core arrive at the sessions.
+    Sessions(Vec<PeersEvent>),
     /// The timer of a core, if it is still set to this moment.
-    Timer(Who, Instant),
+    Timer(Address, Instant),
     /// The group of flushes under way is done.
     Flushed,
-    /// The commit of the write-ahead store under way is done.
+    /// The commit of the write-ahead log under way is done.
     Committed,
-    /// The start of another broker's directory, which could not be noted, is to be remembered after all.
-    Remember(u64, SeenStart),
-    /// A partition whose removal could not be noted is to be forgotten after all.
-    Forget(TopicPartition),
+    /// A failed write to the write-ahead log is tried again.
+    Retry(WalWrite),
     /// The job under way is done.
     JobDone,
     /// The write of the metadata journal under way is done.
     Journaled,
 }
 
-/// What happens on the network. `u64` is the number of a link.
+/// An event on the network of the clients. `u64` is the number of a link.
 #[derive(Debug)]
 pub enum Net {
     /// A client connects.
@@ -77,18 +46,18 @@ pub enum Net {
     Up(u64, Bytes),
     /// A frame for the client, without its length.
     Down(u64, Bytes),
-    /// The client has hung up, or the network has for it.
+    /// The client has closed the link, or the network has broken it.
     HungUp(u64),
     /// The link ended on the client's side.
     Lost(u64),
 }
 
-/// What happens on the network between brokers. `LinkId` is the number of a connection, which both ends have in common.
+/// An event on the network between brokers. `LinkId` is the number of a connection, which both ends have in common.
 #[derive(Debug)]
 pub enum Wire {
     /// A dial arrives at the broker.
     Dial {
-        /// The connection, if it comes to one.
+        /// The number that the connection gets if the dial succeeds.
         link: LinkId,
         /// Process and broker that dial.
         from: (u64, BrokerId),
@@ -99,18 +68,18 @@ pub enum Wire {
         /// Number of the dial.
         attempt: u64,
     },
-    /// The dial of this process has come to an end.
+    /// The dial of this process has succeeded or failed.
     Dialed {
         /// The process that has dialed.
         process: u64,
-        /// What it is told.
+        /// The result, for its sessions.
         event: Box<PeersEvent>,
     },
     /// A frame arrives, without its length.
     Frame {
         /// The connection.
         link: LinkId,
-        /// To the process that has accepted it, else to the one that has dialed.
+        /// Whether the receiver has accepted the connection, rather than dialed it.
         accepted: bool,
         /// The frame.
         frame: Bytes,
@@ -119,14 +88,14 @@ pub enum Wire {
     End {
         /// The connection.
         link: LinkId,
-        /// At the process that has accepted it, else at the one that has dialed.
+        /// Whether the receiver has accepted the connection, rather than dialed it.
         accepted: bool,
     },
     /// Bytes have left for the socket.
     Written {
         /// The connection.
         link: LinkId,
-        /// Of the process that has accepted it, else of the one that has dialed.
+        /// Whether the sender has accepted the connection, rather than dialed it.
         accepted: bool,
         /// How many.
         bytes: usize,
@@ -135,14 +104,14 @@ pub enum Wire {
     Progress {
         /// The connection.
         link: LinkId,
-        /// At the process that has accepted it, else at the one that has dialed.
+        /// Whether the receiver has accepted the connection, rather than dialed it.
         accepted: bool,
     },
     /// A keepalive is due.
     Keepalive {
         /// The connection.
         link: LinkId,
-        /// Of the process that has accepted it, else of the one that has dialed.
+        /// Whether the sender has accepted the connection, rather than dialed it.
         accepted: bool,
         /// How many came before.
         tick: u64,
@@ -153,6 +122,7 @@ pub enum Wire {
 
 /// Everything that can happen in a run.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most events are messages, and a box would allocate for each")]
 pub enum Happening {
     /// Inside the process of this number.
     Broker(u64, Event),
@@ -168,45 +138,45 @@ pub enum Happening {
     Crash {
         /// The process.
         process: u64,
-        /// Whether the page cache goes.
+        /// Whether the page cache is lost.
         power: bool,
     },
-    /// The broker at this place starts.
+    /// The broker with this index starts.
     Start(usize),
-    /// The disk of the broker at this place gets its space back.
+    /// The disk of the broker with this index gets its space back.
     DiskFreed(usize),
     /// The process goes on after a pause.
     Resume(u64),
-    /// The ways that were cut at this number of cuts are open again.
+    /// The network partition with this number ends.
     Mended(u64),
     /// The faults end.
     Calm,
-    /// Looks after clients and progress.
+    /// The periodic check of clients and progress is due.
     Look,
 }
 
-/// What the broker may do to the world while it handles one event.
+/// A broker's access to the simulation while it handles one event.
 #[derive(Debug)]
 pub struct Port<'a> {
-    /// The present by the machine's clocks.
+    /// The time on the machine's clocks.
     pub now: Now,
-    /// The present of the world.
+    /// The true time of the simulation.
     pub moment: Micros,
     /// The machine's clocks.
     pub clock: Clock,
-    /// What lines of the trace begin with, where there are several brokers.
+    /// The prefix of trace lines, where there are several brokers.
     pub label: Option<BrokerId>,
-    /// The process that speaks.
+    /// The number of the process.
     pub process: u64,
-    /// What happens next.
+    /// The future events.
     pub queue: &'a mut Queue<Happening>,
-    /// Chance.
+    /// The random source.
     pub dice: &'a mut Dice,
     /// The trace.
     pub trace: &'a mut Trace,
-    /// When the last message of each pair arrives.
-    pub channels: &'a mut BTreeMap<(Who, Who), Micros>,
-    /// What the process reports.
+    /// When the last message of each pair of sender and receiver arrives.
+    pub channels: &'a mut BTreeMap<(Address, Address), Micros>,
+    /// The reports of the process to the invariants.
     pub notices: &'a mut Vec<Notice>,
     /// Longest delay of a message between cores.
     pub mail_delay: Micros,
@@ -216,7 +186,7 @@ pub struct Port<'a> {
 
 impl Port<'_> {
     /// Sends a message from core to core; messages of one pair keep their order.
-    pub fn mail(&mut self, from: Who, to: Who, event: Event) {
+    pub fn mail(&mut self, from: Address, to: Address, event: Event) {
         let earliest = self.moment + self.dice.below(self.mail_delay + 1);
         let last = self.channels.entry((from, to)).or_default();
         let at = earliest.max(*last + 1);
@@ -224,21 +194,22 @@ impl Port<'_> {
         self.queue.push(at, Happening::Broker(self.process, event));
     }
 
-    /// Lets something happen inside the process after `delay` microseconds.
+    /// Schedules an event of the process after `delay` microseconds.
     pub fn after(&mut self, delay: Micros, event: Event) {
         self.queue.push(self.moment + delay, Happening::Broker(self.process, event));
     }
 
-    /// Lets something happen inside the process at a moment.
+    /// Schedules an event of the process at a moment.
     pub fn at(&mut self, at: Instant, event: Event) {
         let at = self.clock.moment(at).max(self.moment + 1);
         self.queue.push(at, Happening::Broker(self.process, event));
     }
 
-    /// Duration of the next piece of work of a storage thread.
-    pub fn work_delay(&mut self) -> Micros {
+    /// Schedules the end of work that a storage thread begins now.
+    pub fn after_disk_work(&mut self, event: Event) {
         let (low, high) = self.flush_delay;
-        self.dice.between(low, high)
+        let delay = self.dice.between(low, high);
+        self.after(delay, event);
     }
 
     /// Adds a line to the trace.

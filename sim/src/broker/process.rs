@@ -1,291 +1,219 @@
-//! One life of the broker's process: its cores, their timers, and what its storage threads are doing.
+//! One process of a broker: its cores, its state for the invariants, and its orderly stop.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
-use millrace_cluster::leaders::Leaders;
-use millrace_cluster::sessions::{Peers, PeersEvent};
-use millrace_node::FrontState;
-use millrace_node::group::GroupCoordinator;
-use millrace_node::hosting::{Announcer, Remembered};
-use millrace_node::metadata_store::{MetadataEvent, MetadataStore, Orphans};
-use millrace_raft::{Raft, ReplicaInstance, ReplicaKey, Settings, Voter};
-use millrace_replica::{ConnectionId, PartitionView, Replica, ReplicaEvent, Room, Witness};
-use millrace_storage::wal::Wal;
-use millrace_storage::{DataDir, Disk, Journal, OpenSegments, Upkeep};
-use millrace_types::{BrokerId, Instant, TopicPartition};
+use millrace_cluster::sessions::PeersEvent;
+use millrace_node::host::{Address, HostedGroup, HostedMetadata, HostedPartition, HostedSessions, Stage};
+use millrace_node::metadata_store::{MetadataEvent, Orphans};
+use millrace_raft::{Raft, ReplicaKey};
+use millrace_replica::{ConnectionId, Part, PartitionView};
+use millrace_storage::{DataDir, StorageJob, remove_partition_dir};
+use millrace_types::{BrokerId, TopicPartition};
 
-use super::Sent;
-use super::connections::Conn;
-use super::disk_work::Threads;
-use super::port::{Event, Port, Who};
+use super::connections::Client;
+use super::disk_work::Job;
+use super::host::Services;
+use super::port::{Event, Port};
+use super::{Notice, Sent};
 
-/// What was opened before the cores run.
-pub(super) struct Stores {
-    pub(super) data_dir: DataDir,
-    pub(super) wal: Wal,
-    pub(super) journal: Journal,
-    pub(super) store: MetadataStore,
-    pub(super) remembered: BTreeMap<TopicPartition, Remembered>,
-    pub(super) orphans: Orphans,
-    pub(super) peers: Peers,
-    pub(super) me: ReplicaInstance,
-}
-
-/// A replica and what its host remembers of it.
-#[derive(Debug)]
-pub(super) struct Hosted {
-    pub(super) core: Replica,
-    pub(super) view: Arc<PartitionView>,
-    /// What was told of who leads.
-    pub(super) announcer: Announcer,
-}
-
-/// How far an orderly end has come.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
-    /// It serves.
-    Serving,
-    /// The replicas hand over what they lead.
-    Leaders,
-    /// No new connection; the coordinators stop.
-    Groups,
-    /// The replicas stop.
-    Replicas,
-    /// All has stopped.
-    Stopped,
-}
-
-/// One life of the broker's process.
+/// One process of a broker, from its start to its stop or crash.
 pub struct Process {
-    /// Its number, from 1.
-    pub(super) number: u64,
-    pub(super) disk: Arc<dyn Disk>,
-    pub(super) shared: Arc<FrontState>,
-    pub(super) data_dir: DataDir,
-    pub(super) store: MetadataStore,
-    /// Who speaks for the replicas here.
-    pub(super) me: ReplicaInstance,
-    /// The first voters of partitions whose logs are being opened.
-    pub(super) voters: BTreeMap<TopicPartition, Vec<Voter>>,
-    /// The sessions with all other brokers.
-    pub(super) peers: Peers,
-    /// What is queued for the other brokers.
-    pub(super) room: Arc<Room>,
-    /// Who leads which partition, as brokers tell each other.
-    pub(super) leaders: Leaders,
-    /// The brokers that are heard.
-    pub(super) heard: BTreeMap<BrokerId, ReplicaInstance>,
-    /// What has yet to leave for the network.
-    pub(super) sent: Vec<Sent>,
-    pub(super) remembered: BTreeMap<TopicPartition, Remembered>,
-    /// What the start has found beside what the metadata name.
-    pub(super) orphans: Orphans,
-    pub(super) replicas: BTreeMap<TopicPartition, Hosted>,
-    pub(super) witnesses: BTreeMap<TopicPartition, Witness>,
-    /// Replicas whose logs are being opened.
-    pub(super) opening: BTreeSet<TopicPartition>,
-    /// Replicas that go with their data when they have stopped.
-    pub(super) deleting: BTreeSet<TopicPartition>,
-    pub(super) groups: BTreeMap<i32, GroupCoordinator>,
-    /// The replicas whose coordinators begin when those of earlier replicas of their partitions have ended.
-    pub(super) next_groups: BTreeMap<i32, Arc<PartitionView>>,
-    pub(super) connections: BTreeMap<ConnectionId, Conn>,
-    pub(super) timers: BTreeMap<Who, Instant>,
-    pub(super) threads: Threads,
-    pub(super) open_segments: OpenSegments,
-    pub(super) upkeep: Upkeep,
-    pub(super) segment_divisor: u64,
-    /// The timers of the consensus.
-    pub(super) timing: Settings,
-    pub(super) registered: bool,
-    /// A log could not be opened.
-    pub(super) offline: bool,
-    pub(super) end: End,
+    number: u64,
+    data_dir: DataDir,
+    /// Partitions that the start has found on the disk, but not in the metadata.
+    orphans: Orphans,
+    is_stopped: bool,
+    pub(super) services: Services,
+    pub(super) metadata: HostedMetadata,
+    /// `None` for a single broker.
+    pub(super) sessions: Option<HostedSessions>,
+    pub(super) partitions: BTreeMap<TopicPartition, HostedPartition>,
+    pub(super) groups: BTreeMap<i32, HostedGroup>,
+    pub(super) connections: BTreeMap<ConnectionId, Client>,
 }
 
 impl fmt::Debug for Process {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Process").field("number", &self.number).field("end", &self.end).finish_non_exhaustive()
+        let stage = self.services.supervisor.stage();
+        f.debug_struct("Process").field("number", &self.number).field("stage", &stage).finish_non_exhaustive()
     }
 }
 
 impl Process {
     pub(super) fn new(
         number: u64,
-        shared: Arc<FrontState>,
-        stores: Stores,
-        (sync_all_above, segment_divisor, room_bytes, timing, patience): (usize, u64, usize, Settings, Duration),
+        data_dir: DataDir,
+        orphans: Orphans,
+        services: Services,
+        metadata: HostedMetadata,
+        sessions: Option<HostedSessions>,
     ) -> Self {
-        let Stores { data_dir, wal, journal, store, remembered, orphans, peers, me } = stores;
-        let leaders = Leaders::new(me.key.broker, Arc::clone(&shared.directory), Some(patience));
-        let upkeep = Upkeep::new(shared.settings.scrub_bytes_per_second);
-        let room = Arc::new(Room::new(peers.status().map(|(broker, _)| broker), room_bytes));
+        let (partitions, groups, connections) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self {
             number,
-            room,
-            leaders,
-            disk: Arc::clone(data_dir.disk()),
-            shared,
             data_dir,
-            store,
-            me,
-            voters: BTreeMap::new(),
-            peers,
-            heard: BTreeMap::new(),
-            sent: Vec::new(),
-            remembered,
             orphans,
-            replicas: BTreeMap::new(),
-            witnesses: BTreeMap::new(),
-            opening: BTreeSet::new(),
-            deleting: BTreeSet::new(),
-            groups: BTreeMap::new(),
-            next_groups: BTreeMap::new(),
-            connections: BTreeMap::new(),
-            timers: BTreeMap::new(),
-            threads: Threads::new(wal, journal, sync_all_above),
-            open_segments: OpenSegments::default(),
-            upkeep,
-            segment_divisor: segment_divisor.max(1),
-            timing,
-            registered: false,
-            offline: false,
-            end: End::Serving,
+            is_stopped: false,
+            services,
+            metadata,
+            sessions,
+            partitions,
+            groups,
+            connections,
         }
     }
 
-    /// Its number, from 1.
+    /// Returns its number among all processes of the run, from 1.
     #[must_use]
     pub const fn number(&self) -> u64 {
         self.number
     }
 
-    /// Number of this start of the data directory.
+    /// Returns the number of this start of the data directory.
     #[must_use]
-    pub fn incarnation(&self) -> u64 {
-        self.me.incarnation
+    pub const fn incarnation(&self) -> u64 {
+        self.services.context.me.incarnation
     }
 
-    /// What its replicas are called.
+    /// Returns the identity of its replicas.
     #[must_use]
     pub const fn key(&self) -> ReplicaKey {
-        self.me.key
+        self.services.context.me.key
     }
 
-    /// Its broker.
+    /// Returns its broker.
     #[must_use]
     pub const fn broker(&self) -> BrokerId {
-        self.me.key.broker
+        self.key().broker
     }
 
-    /// What has to leave for the network.
+    /// Takes the output for the network.
     pub fn take_sent(&mut self) -> Vec<Sent> {
-        std::mem::take(&mut self.sent)
+        std::mem::take(&mut self.services.sent)
     }
 
-    /// Lets the cores begin.
+    /// Gives each idle storage thread its waiting work.
+    pub fn work(&mut self, port: &mut Port<'_>) {
+        self.services.storage.begin_work(port);
+    }
+
+    /// Starts the cores.
     pub fn begin(&mut self, port: &mut Port<'_>) {
-        self.threads.ask_for_space(&self.disk, &self.shared);
+        if let Ok(space) = self.data_dir.disk().space() {
+            self.services.context.front.settings.space.refresh(space.total, space.free);
+        }
         self.clear_orphans(port);
-        port.mail(Who::Metadata, Who::Metadata, Event::Metadata(MetadataEvent::Start));
-        if !self.peers.is_alone() {
-            self.peers(port, vec![PeersEvent::Start]);
+        port.mail(Address::Metadata, Address::Metadata, Event::Message(MetadataEvent::Start.into()));
+        self.tell_peers(port, PeersEvent::Start);
+    }
+
+    /// Reports the retired replicas that the start has removed, and queues the removal of deleted partitions.
+    fn clear_orphans(&mut self, port: &mut Port<'_>) {
+        // The disk does not show whether it was a witness, so the invariants apply the weaker rule of witnesses.
+        for (partition, _) in self.orphans.retired() {
+            port.note(format_args!("{partition} had moved away"));
+            port.notices.push(Notice::Removed { partition: *partition, retired: Some(Part::Witness) });
+        }
+        for &partition in self.orphans.deleted() {
+            port.note(format_args!("{partition} was deleted"));
+            let disk = Arc::clone(self.data_dir.disk());
+            // After a failure, a later start removes the directory.
+            let remove = move || drop(remove_partition_dir(&*disk, partition));
+            self.services.storage.run(Job::Other(StorageJob::new("remove an orphan", remove)));
         }
     }
 
-    /// Whether clients can be served: the broker is registered, and every replica has led or knows who does.
+    /// Whether the broker accepts connections.
+    pub(super) fn is_listening(&self) -> bool {
+        self.services.is_registered && self.services.supervisor.stage() == Stage::Serving
+    }
+
+    /// Whether clients can be served: the broker listens, and every replica has known a leader.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.registered
-            && self.end == End::Serving
-            && self.opening.is_empty()
-            && self.replicas.values().all(|hosted| hosted.announcer.has_been_led())
+        self.is_listening()
+            && self.metadata.opening().is_empty()
+            && !self.partitions.values().any(HostedPartition::awaits_first_leader)
     }
 
-    /// The cluster's metadata as everybody in the broker sees it.
+    /// Returns the metadata that the broker has published.
     #[must_use]
     pub fn image(&self) -> Arc<millrace_metadata::Image> {
-        self.shared.directory.image()
+        self.services.context.front.directory.image()
     }
 
-    /// The published sides of the replicas, in order.
+    /// Returns the views of the replicas, in the order of their partitions.
     pub fn views(&self) -> impl Iterator<Item = &Arc<PartitionView>> {
-        self.replicas.values().map(|hosted| &hosted.view)
+        self.partitions.values().filter_map(HostedPartition::view)
     }
 
-    /// The consensus of one replica or witness.
+    /// Returns the consensus of a replica or witness.
     #[must_use]
     pub fn consensus(&self, partition: TopicPartition) -> Option<&Raft> {
-        let witness = || self.witnesses.get(&partition).map(Witness::consensus);
-        self.replicas.get(&partition).map(|hosted| hosted.core.consensus()).or_else(witness)
+        self.partitions.get(&partition).map(HostedPartition::consensus)
     }
 
-    /// The partitions of which a replica runs or is about to, and those of which a witness does.
+    /// Returns the partitions with a replica that runs or is being opened, and those with a witness.
     pub fn hosted(&self) -> (impl Iterator<Item = TopicPartition> + '_, impl Iterator<Item = TopicPartition> + '_) {
-        (self.replicas.keys().chain(&self.opening).copied(), self.witnesses.keys().copied())
+        let replicas = self.views().map(|view| view.partition).chain(self.metadata.opening().iter().copied());
+        (replicas, self.partitions.values().filter(|hosted| hosted.view().is_none()).map(HostedPartition::partition))
     }
 
-    /// The published side of one replica.
+    /// Returns the view of a replica.
     #[must_use]
     pub fn view(&self, partition: TopicPartition) -> Option<&Arc<PartitionView>> {
-        self.replicas.get(&partition).map(|hosted| &hosted.view)
+        self.partitions.get(&partition)?.view()
     }
 
-    /// Whether something in it waits for a restart: a store that is closed, a replica that has failed.
+    /// Whether only a restart can repair the process: it [is closed](Self::is_closed), or a replica has failed.
     #[must_use]
     pub fn is_hurt(&self) -> bool {
-        let failed = |hosted: &Hosted| hosted.view.readable_end() != i64::MAX;
-        self.is_closed() || self.replicas.values().any(failed)
+        self.is_closed() || self.views().any(|view| view.readable_end() != i64::MAX)
     }
 
-    /// Whether a store of the broker itself takes no more records, or a log could not be opened.
+    /// Whether the write-ahead log or the metadata journal takes no more records, or a log could not be opened.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.offline || self.store.is_poisoned() || self.threads.is_hurt()
+        self.services.has_offline_log || self.metadata.store().is_poisoned() || self.services.storage.is_wal_closed()
     }
 
-    /// Begins an orderly end, first of what it leads.
+    /// Begins an orderly stop.
     pub fn stop(&mut self, port: &mut Port<'_>) {
-        if self.end != End::Serving {
-            return;
-        }
-        self.end = End::Leaders;
-        self.tell_replicas(port, || ReplicaEvent::Leave);
-        self.go_on_stopping(port);
-    }
-
-    fn tell_replicas(&self, port: &mut Port<'_>, event: impl Fn() -> ReplicaEvent) {
-        for partition in self.replicas.keys().chain(self.witnesses.keys()) {
-            port.mail(Who::Metadata, Who::Replica(*partition), Event::Replica(*partition, event()));
+        if self.services.supervisor.stage() == Stage::Serving {
+            self.begin_stage(port, Stage::HandOver);
+            self.continue_stop(port);
         }
     }
 
-    /// Takes the next step of an orderly end when the one before is done.
-    pub(super) fn go_on_stopping(&mut self, port: &mut Port<'_>) {
-        if self.end == End::Leaders && self.replicas.values().all(|hosted| hosted.core.has_handed_over()) {
-            self.end = End::Groups;
+    fn begin_stage(&mut self, port: &mut Port<'_>, stage: Stage) {
+        self.services
+            .turn(port, Address::Metadata, |host| host.supervise(|supervisor, host| supervisor.begin(stage, host)));
+    }
+
+    fn has_finished(&self, stage: Stage) -> bool {
+        self.services.supervisor.stage() == stage && self.services.supervisor.is_stage_done()
+    }
+
+    /// Begins the next stage of an orderly stop if the current one is done.
+    pub(super) fn continue_stop(&mut self, port: &mut Port<'_>) {
+        if self.has_finished(Stage::HandOver) {
             self.hang_up_all(port);
-            self.next_groups.clear();
-            let groups: Vec<i32> = self.groups.keys().copied().collect();
-            for group in groups {
-                let stop = Event::Group(group, millrace_node::group::GroupEvent::Stop);
-                port.mail(Who::Metadata, Who::Group(group), stop);
-            }
+            self.begin_stage(port, Stage::StopGroups);
         }
-        if self.end == End::Groups && self.groups.is_empty() {
-            self.end = End::Replicas;
-            self.tell_replicas(port, || ReplicaEvent::Stop);
+        if self.has_finished(Stage::StopGroups) {
+            self.begin_stage(port, Stage::StopReplicas);
         }
-        let idle =
-            self.replicas.is_empty() && self.witnesses.is_empty() && self.opening.is_empty() && self.threads.are_idle();
-        if self.end == End::Replicas && idle {
-            self.end = End::Stopped;
-            let clean = self.threads.close() && self.data_dir.mark_clean().is_ok();
+        if self.has_finished(Stage::StopReplicas)
+            && self.metadata.opening().is_empty()
+            && self.services.storage.are_idle()
+            && !std::mem::replace(&mut self.is_stopped, true)
+        {
+            let is_durable = self.services.storage.close() && !self.services.has_unflushed_log;
+            let clean = is_durable && self.data_dir.mark_clean().is_ok();
             port.note(format_args!("stopped clean={clean}"));
-            port.notices.push(super::Notice::StoppedCleanly);
+            port.notices.push(Notice::StoppedCleanly);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Injects the faults. During the safety phase, each kind of fault repeats at random intervals.
 
+use millrace_node::host::Message;
 use millrace_raft::ReplicaKey;
 use millrace_replica::ReplicaEvent;
 use millrace_storage::{Disk, Fault, Operation};
@@ -188,7 +189,7 @@ impl World {
         let voters: Vec<ReplicaKey> = raft.configuration().voters.iter().map(|voter| voter.key).collect();
         let to = usize::try_from(self.fault_dice.below(voters.len() as u64)).unwrap_or(0);
         let Some(to) = voters.get(to).copied() else { return };
-        let event = Event::Replica(led[chosen], ReplicaEvent::Transfer { to });
+        let event = Event::Message(Message::Replica(led[chosen], ReplicaEvent::Transfer { to }));
         self.trace.line(
             self.micros(),
             format_args!("{} is asked to hand {} over to {to}", self.brokers[at].broker, led[chosen]),

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millrace_node::host::Address;
 use millrace_raft::ReplicaKey;
 use millrace_storage::{Disk, SimDisk};
 use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
 
-use crate::broker::{Clock, Happening, Notice, Process, Who};
+use crate::broker::{Clock, Happening, Notice, Process};
 use crate::ghost::Mirror;
 use crate::invariant::watermark::Watermarks;
 use crate::queue::Micros;
@@ -43,7 +44,7 @@ pub(super) struct Machine {
     pub(super) opened_in: BTreeMap<TopicPartition, u64>,
     /// The partitions with a failed flush since their log was last opened.
     pub(super) unflushable: BTreeSet<TopicPartition>,
-    pub(super) channels: BTreeMap<(Who, Who), Micros>,
+    pub(super) channels: BTreeMap<(Address, Address), Micros>,
     pub(super) notices: Vec<Notice>,
     pub(super) watermarks: Watermarks,
     /// The epochs in which this broker has coordinated the consumer group, with their start times.

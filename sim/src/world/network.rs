@@ -107,7 +107,7 @@ impl World {
             match one {
                 Sent::Frame(link, bytes) => self.send_down(link, Net::Down(link, bytes)),
                 Sent::Closed(link) => self.send_down(link, Net::Lost(link)),
-                wired => self.send_wired(at, process, wired),
+                Sent::Peer(effect) => self.send_wired(at, process, effect),
             }
         }
     }

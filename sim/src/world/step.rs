@@ -1,11 +1,12 @@
 //! Dispatches one event to a broker, a client or the network, and checks the result.
 
 use millrace_cluster::sessions::PeersEvent;
+use millrace_node::host::{Address, Message};
 use millrace_replica::ReplicaEvent;
 use millrace_types::TopicPartition;
 
 use super::World;
-use crate::broker::{Clock, Event, Happening, Net, Port, Process, Who, Wire};
+use crate::broker::{Clock, Event, Happening, Net, Port, Process, Wire};
 use crate::observed::Part;
 use crate::queue::Micros;
 
@@ -121,7 +122,7 @@ impl World {
         others.into_iter().for_each(|happening| self.happen(happening));
         if self.machine_of(process) == Some(at) {
             let lag = self.options.cluster.reported_lag;
-            self.broker(at, Event::Peers(vec![PeersEvent::Lag(lag)]));
+            self.broker(at, Event::Sessions(vec![PeersEvent::Lag(lag)]));
         }
         timers.into_iter().for_each(|happening| self.happen(happening));
     }
@@ -168,11 +169,14 @@ impl World {
 
     pub(super) fn broker(&mut self, at: usize, event: Event) {
         let changed = match &event {
-            Event::Replica(partition, _) | Event::Timer(Who::Replica(partition), _) => Some(*partition),
+            Event::Message(Message::Replica(partition, _)) | Event::Timer(Address::Replica(partition), _) => {
+                Some(*partition)
+            }
             _ => None,
         };
         // A configuration takes effect when it becomes durable, or when a start loads it.
-        let members = matches!(&event, Event::Replica(_, ReplicaEvent::Start | ReplicaEvent::WriteDone { .. }));
+        let members =
+            matches!(&event, Event::Message(Message::Replica(_, ReplicaEvent::Start | ReplicaEvent::WriteDone { .. })));
         self.with_process(at, |process, port| process.handle(port, event));
         if let Some(partition) = changed {
             if members {

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_cluster::sessions::{LinkId, PeerEvent, PeersEvent, is_keepalive, keepalive_frame};
+use millrace_cluster::sessions::{LinkId, PeerEvent, PeersEvent, SocketEffect, is_keepalive, keepalive_frame};
 use millrace_types::{BrokerId, Instant};
 
 use super::World;
-use crate::broker::{Happening, Sent, Wire};
+use crate::broker::{Happening, Wire};
 use crate::queue::Micros;
 use crate::trace::hash_on;
 
@@ -121,26 +121,25 @@ impl World {
     }
 
     /// Sends the output of a process to other brokers.
-    pub(super) fn send_wired(&mut self, at: usize, process: u64, sent: Sent) {
-        match sent {
-            Sent::Dial { broker, shard, attempt } => self.dial(at, process, (broker, shard, attempt)),
-            Sent::Write(link, frame) => {
+    pub(super) fn send_wired(&mut self, at: usize, process: u64, effect: SocketEffect) {
+        match effect {
+            SocketEffect::Dial { broker, shard, attempt } => self.dial(at, process, (broker, shard, attempt)),
+            SocketEffect::Write { connection: link, frame } => {
                 if let Some(side) = self.wires.side(link, process) {
-                    self.write_wire(link, side, frame);
+                    self.write_wire(link, side, frame.to_bytes().slice(4..));
                 }
             }
-            Sent::Keepalives(link, every) => {
+            SocketEffect::Keepalives { connection: link, every } => {
                 if let Some(accepted) = self.wires.side(link, process) {
                     self.queue.push(self.micros(), Happening::Wire(Wire::Keepalive { link, accepted, tick: 0, every }));
                 }
             }
-            Sent::Close(link) => {
+            SocketEffect::Close { connection: link, .. } => {
                 let Some(side) = self.wires.side(link, process) else { return };
                 self.close_end(link, side);
                 self.send_wire(link, !side, Wire::End { link, accepted: !side });
                 self.wires.sweep();
             }
-            Sent::Frame(..) | Sent::Closed(_) => {}
         }
     }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam_channel::{Sender, TrySendError};
-use millrace_types::TopicPartition;
 use parking_lot::Mutex;
 
 use super::group::FlushMessage;
@@ -12,8 +11,7 @@ use super::job::{Done, FlushJob, QueueFull, StorageJob};
 use super::stats::StorageStats;
 use super::threads::Running;
 use super::wal::WalMessage;
-use crate::disk::{Disk, DiskError};
-use crate::layout::PartitionRemoval;
+use crate::disk::DiskError;
 use crate::wal;
 
 /// A message in the queues of other jobs.
@@ -71,36 +69,6 @@ impl StorageHandle {
     pub fn write_wal(&self, records: Vec<wal::Record>, done: Done) -> Result<(), QueueFull> {
         let message = |ticket| WalMessage::Write { records, done, ticket };
         self.send("write-ahead log", &self.0.wal_writes, &self.0.stats.wal_writes_waiting, message)
-    }
-
-    /// Makes `records` durable, then removes the data of `tp` from `disk`, then calls `done`. When the threads stop
-    /// before that, `done` is not called, and the next start finds the directory.
-    ///
-    /// # Errors
-    /// [`QueueFull`]: nothing is done, `done` is not called.
-    pub fn forget(
-        &self,
-        disk: &Arc<dyn Disk>,
-        tp: TopicPartition,
-        records: Vec<wal::Record>,
-        done: Done,
-    ) -> Result<(), QueueFull> {
-        let (handle, disk) = (self.clone(), Arc::clone(disk));
-        let removal = move |forgotten: Result<(), DiskError>| {
-            if forgotten.is_err() {
-                return done(forgotten);
-            }
-            match handle.offer_job(removal_job(disk, tp, done)) {
-                // The replica that is being removed waits for `done`. Writes to the write-ahead log wait here in the
-                // meantime.
-                Err((QueueFull::Full { .. }, job)) => job.run(),
-                Err((error, _)) => {
-                    tracing::warn!(partition = %tp, %error, "the data of a deleted partition stays until the next start");
-                }
-                Ok(()) => {}
-            }
-        };
-        self.write_wal(records, Box::new(removal))
     }
 
     /// Runs slow work that is neither a flush nor a write to the write-ahead log.
@@ -177,16 +145,4 @@ impl StorageHandle {
         let running = self.0.running.lock().take();
         running.map_or(Ok(()), |running| running.stop(&self.0))
     }
-}
-
-/// The job that removes the data of a partition and then calls `done`.
-fn removal_job(disk: Arc<dyn Disk>, tp: TopicPartition, done: Done) -> StorageJob {
-    let (mut removal, mut done) = (PartitionRemoval::new(disk, tp), Some(done));
-    StorageJob::removal("remove a partition", move || {
-        let Some(removed) = removal.step() else { return true };
-        if let Some(done) = done.take() {
-            done(removed);
-        }
-        false
-    })
 }

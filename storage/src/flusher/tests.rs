@@ -483,7 +483,9 @@ fn nothing_waits_for_removals() {
         stage.handle.run(StorageJob::removal("wait", wait)).unwrap();
         stage.began.recv().unwrap();
     }
-    stage.handle.forget(&disk, tp(1), vec![wal::Record::Forget { tp: tp(1) }], stage.done(1)).unwrap();
+    let (mut removal, mut done) = (crate::PartitionRemoval::new(Arc::clone(&disk), tp(1)), Some(stage.done(1)));
+    let step = move || removal.step().map(|result| done.take().unwrap()(result)).is_none();
+    stage.handle.run(StorageJob::removal("remove a partition", step)).unwrap();
     stage.handle.write_wal(Vec::new(), stage.done(2)).unwrap();
     assert_eq!(stage.outcome().0, 2);
     let done = stage.done(3);

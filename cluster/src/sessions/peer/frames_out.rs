@@ -7,7 +7,7 @@ use super::output::Output;
 use super::state::Peer;
 use crate::frame::Frame;
 use crate::sessions::codec::Batch;
-use crate::sessions::event::{LinkId, PeersEffect};
+use crate::sessions::event::{LinkId, SocketEffect};
 
 impl Peer {
     /// Writes queued messages of the shard, as far as its window and rate limit allow.
@@ -52,6 +52,6 @@ impl Peer {
             link.unwritten += frame.len();
             link.responses.wrote(frame.len(), link.queue.len());
         }
-        out.push(PeersEffect::Write { connection, frame });
+        out.push(SocketEffect::Write { connection, frame }.into());
     }
 }

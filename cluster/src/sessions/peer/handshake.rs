@@ -9,7 +9,7 @@ use super::shard::{CONTROL, MAX_SHARDS};
 use super::state::{Peer, Remote};
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, PROTOCOL, Refusal, hello_frame, refused_frame};
-use crate::sessions::event::{LinkId, PeersEffect, Remembered};
+use crate::sessions::event::{LinkId, PeersEffect, Remembered, SocketEffect};
 
 impl Peer {
     /// Sends the hello after a successful dial.
@@ -27,7 +27,7 @@ impl Peer {
                 link.state = LinkState::Greeting { connection, until };
                 self.send_hello(shard, out);
             }
-            _ => out.push(PeersEffect::Close { connection, why: "the dial was abandoned" }),
+            _ => out.push(SocketEffect::Close { connection, why: "the dial was abandoned" }.into()),
         }
     }
 
@@ -54,7 +54,7 @@ impl Peer {
         }
         let until = now.after(self.settings.handshake_timeout);
         if self.has_later_connection(hello) {
-            out.push(PeersEffect::Close { connection, why: "the shard has a later connection" });
+            out.push(SocketEffect::Close { connection, why: "the shard has a later connection" }.into());
             return;
         }
         self.lose(now, hello.shard, "replaced by a later connection", true, out);
@@ -89,7 +89,7 @@ impl Peer {
                 }
             }
             Err(reason) => {
-                out.push(PeersEffect::Write { connection, frame: Frame::from(refused_frame(reason)) });
+                out.push(SocketEffect::Write { connection, frame: Frame::from(refused_frame(reason)) }.into());
                 self.note_refusal(false, reason, out);
                 self.lose(now, shard, "the peer's hello was refused", true, out);
                 self.end_cloned(now, hello, reason, out);
@@ -155,8 +155,8 @@ impl Peer {
 
     fn refuse(&mut self, now: Instant, connection: LinkId, hello: &Hello, reason: Refusal, out: &mut Output<'_>) {
         self.note_refusal(false, reason, out);
-        out.push(PeersEffect::Write { connection, frame: Frame::from(refused_frame(reason)) });
-        out.push(PeersEffect::Close { connection, why: "the hello was refused" });
+        out.push(SocketEffect::Write { connection, frame: Frame::from(refused_frame(reason)) }.into());
+        out.push(SocketEffect::Close { connection, why: "the hello was refused" }.into());
         self.end_cloned(now, hello, reason, out);
     }
 

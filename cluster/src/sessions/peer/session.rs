@@ -12,7 +12,7 @@ use super::responses::Responses;
 use super::shard::{CONTROL, Lost};
 use super::state::Peer;
 use crate::sessions::codec::{PeerFrame, decode};
-use crate::sessions::event::{LinkId, PeersEffect};
+use crate::sessions::event::{LinkId, PeersEffect, SocketEffect};
 
 impl Peer {
     /// Starts the dials that are due, and continues the handshakes that no longer have to wait.
@@ -49,7 +49,7 @@ impl Peer {
         (link.unwritten, link.responses) = (0, Responses::default());
         link.state = LinkState::Dialing { until };
         let attempt = link.attempt;
-        out.push(PeersEffect::Dial { broker: self.broker, shard, attempt });
+        out.push(SocketEffect::Dial { broker: self.broker, shard, attempt }.into());
     }
 
     /// Completes the handshake of a shard. For control, this begins the session.
@@ -60,7 +60,7 @@ impl Peer {
         link.state = LinkState::Open { connection };
         (link.last_received, link.failures, link.missing_since) = (now, 0, Instant::NEVER);
         let has_lost = std::mem::take(&mut link.lost);
-        out.push(PeersEffect::Keepalives { connection, every });
+        out.push(SocketEffect::Keepalives { connection, every }.into());
         if shard == CONTROL {
             self.begin_session(now, out);
         }
@@ -100,7 +100,7 @@ impl Peer {
         let dials = self.dials();
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
         if let Some(connection) = link.connection().filter(|_| close) {
-            out.push(PeersEffect::Close { connection, why });
+            out.push(SocketEffect::Close { connection, why }.into());
         }
         (link.unwritten, link.responses) = (0, Responses::default());
         // In `Confirming` this broker has sent no message yet, but messages of the peer may be in flight.

@@ -8,7 +8,7 @@ use super::process::{accepted, io_event};
 use super::stories::{accepted_hello, local_core};
 use crate::sessions::codec::{Start, sealed};
 use crate::sessions::settings::PeerSettings;
-use crate::sessions::{PeerEvent, PeersEffect, PeersEvent};
+use crate::sessions::{PeerEvent, PeersEffect, PeersEvent, SocketEffect};
 
 /// Builds an event from the fuzzer's input.
 fn event(side: usize, choice: u8, number: u8, bytes: &[u8]) -> PeersEvent {
@@ -41,7 +41,7 @@ fn arbitrary_events_break_nothing() {
                 let instant = Instant::from_micros(1_000_000 + at * 50_000);
                 core.step(Now { instant, wall: 0 }, event(side, *choice, *number, bytes), &mut out);
                 let connected = out.drain(..).find_map(|effect| match effect {
-                    PeersEffect::Dial { shard, attempt, .. } => Some((shard, attempt)),
+                    PeersEffect::Socket(SocketEffect::Dial { shard, attempt, .. }) => Some((shard, attempt)),
                     _ => None,
                 });
                 if let Some((shard, attempt)) = connected {

@@ -15,7 +15,7 @@ use crate::sessions::codec::{
     Hello, LENGTH_LEN, PROTOCOL, PeerFrame, Refusal, Start, decode, hello_frame, keepalive_frame,
 };
 use crate::sessions::settings::{LocalBroker, PeerSettings};
-use crate::sessions::{LinkId, News, PeerEvent, Peers, PeersEffect, PeersEvent, shard_of};
+use crate::sessions::{LinkId, News, PeerEvent, Peers, PeersEffect, PeersEvent, SocketEffect, shard_of};
 
 const KEY: u128 = 0xd0;
 
@@ -114,7 +114,9 @@ impl Story {
 
 fn frames(effects: &[PeersEffect]) -> Vec<(LinkId, PeerFrame)> {
     let written = effects.iter().filter_map(|effect| match effect {
-        PeersEffect::Write { connection, frame } => Some((*connection, frame.to_bytes().slice(LENGTH_LEN..))),
+        PeersEffect::Socket(SocketEffect::Write { connection, frame }) => {
+            Some((*connection, frame.to_bytes().slice(LENGTH_LEN..)))
+        }
         _ => None,
     });
     written.map(|(connection, frame)| (connection, decode(frame).expect("a frame"))).collect()
@@ -122,10 +124,10 @@ fn frames(effects: &[PeersEffect]) -> Vec<(LinkId, PeerFrame)> {
 
 fn names(effects: &[PeersEffect]) -> Vec<&'static str> {
     let name = |effect: &PeersEffect| match effect {
-        PeersEffect::Dial { .. } => "dial",
-        PeersEffect::Write { .. } => "write",
-        PeersEffect::Keepalives { .. } => "keepalives",
-        PeersEffect::Close { .. } => "close",
+        PeersEffect::Socket(SocketEffect::Dial { .. }) => "dial",
+        PeersEffect::Socket(SocketEffect::Write { .. }) => "write",
+        PeersEffect::Socket(SocketEffect::Keepalives { .. }) => "keepalives",
+        PeersEffect::Socket(SocketEffect::Close { .. }) => "close",
         PeersEffect::Remember { .. } => "remember",
         PeersEffect::Heard(_) => "up",
         PeersEffect::Silent(_) => "down",

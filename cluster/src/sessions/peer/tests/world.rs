@@ -15,7 +15,7 @@ use super::process::{
 };
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, LENGTH_LEN, PeerFrame, decode, keepalive_frame};
-use crate::sessions::{LinkId, News, PeerEvent, PeersEffect, PeersEvent, Remembered};
+use crate::sessions::{LinkId, News, PeerEvent, PeersEffect, PeersEvent, Remembered, SocketEffect};
 
 /// When faults end.
 pub(crate) const FAULTS_END: u64 = 1_800_000;
@@ -319,22 +319,22 @@ impl World {
 
     fn carry_out(&mut self, process: usize, effect: PeersEffect) {
         match effect {
-            PeersEffect::Dial { shard, attempt, .. } => {
+            PeersEffect::Socket(SocketEffect::Dial { shard, attempt, .. }) => {
                 let delay = 1 + self.dice.roll(self.plan.delay);
                 self.after(delay, Action::Dial { process, shard, attempt });
             }
-            PeersEffect::Write { connection: link, frame } => {
+            PeersEffect::Socket(SocketEffect::Write { connection: link, frame }) => {
                 let (connection, end) = of_name(link);
                 let (delay, bytes) = (self.dice.roll(2_000), frame.len());
                 self.after(delay, Action::Written { process, link, bytes });
                 self.transmit(connection, end, frame.to_bytes());
             }
-            PeersEffect::Keepalives { connection: link, every } => {
+            PeersEffect::Socket(SocketEffect::Keepalives { connection: link, every }) => {
                 let ((connection, end), every) = (of_name(link), u64::try_from(every.as_micros()).expect("small"));
                 self.processes[process].opened = self.connections[connection].shard;
                 self.after(0, Action::Keepalive { connection, end, every });
             }
-            PeersEffect::Close { connection: link, .. } => {
+            PeersEffect::Socket(SocketEffect::Close { connection: link, .. }) => {
                 let (connection, end) = of_name(link);
                 self.connections[connection].closed[end] = true;
                 let at = self.arrival(connection, 1 - end);

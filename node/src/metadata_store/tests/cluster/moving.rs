@@ -47,7 +47,7 @@ fn finish(cluster: &mut Cluster, id: i32, partition: TopicPartition) {
 fn remove_retired(cluster: &mut Cluster, id: i32, partition: TopicPartition) {
     let node = cluster.nodes.get_mut(&id).expect("a broker");
     assert!(node.replicas.remove(&partition).or_else(|| node.witnesses.remove(&partition)).is_some());
-    cluster.step(id, MetadataEvent::ReplicaRetired { partition, promises: Box::new(HardState::default()) });
+    cluster.step(id, MetadataEvent::ReplicaRetired { partition, hard_state: Box::new(HardState::default()) });
 }
 
 fn hosts(cluster: &Cluster) -> (Vec<i32>, Vec<i32>) {

@@ -9,7 +9,7 @@ mod losses;
 mod urgent;
 
 use super::world::World;
-use crate::sessions::{News, PeersEffect};
+use crate::sessions::{News, PeersEffect, SocketEffect};
 
 /// Runs before an effect is carried out.
 pub(crate) fn at_effect(world: &mut World, process: usize, effect: &PeersEffect) {
@@ -29,7 +29,7 @@ pub(crate) fn at_effect(world: &mut World, process: usize, effect: &PeersEffect)
                 losses::check(world, process, message);
             }
         }
-        PeersEffect::Write { connection, frame } => {
+        PeersEffect::Socket(SocketEffect::Write { connection, frame }) => {
             urgent::check(world, *connection, frame);
             bounded::frame(world, process, *connection, frame);
         }

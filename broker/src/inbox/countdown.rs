@@ -1,18 +1,18 @@
-//! Waiting until each of several things on several threads is done.
+//! Lets a task wait until work on several threads is done.
 
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-/// One thing that is not done while this value, or a clone of it, lives.
+/// Stands for unfinished work until it and all its clones are dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct Countdown(#[allow(dead_code, reason = "it is held, not read")] Arc<mpsc::Sender<()>>);
 
-/// The end of the things behind a [`Countdown`].
+/// The waiting side of a [`Countdown`].
 #[derive(Debug)]
 pub(crate) struct Done(mpsc::Receiver<()>);
 
-/// A countdown and its end.
+/// Returns a countdown and its waiting side.
 pub(crate) fn countdown() -> (Countdown, Done) {
     let (sender, receiver) = mpsc::channel(1);
     (Countdown(Arc::new(sender)), Done(receiver))

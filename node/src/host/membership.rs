@@ -11,7 +11,7 @@ use crate::metadata_store::{part, target};
 /// is then about to stop. The host delivers it when the replica starts, and at each
 /// [`crate::metadata_store::MetadataEffect::RetargetReplica`].
 #[must_use]
-pub fn retarget(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
+pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
     let image = node.directory.image();
     let topic = image.topic_by_id(partition.topic)?;
     Some(ReplicaEvent::Target(target(topic, partition.partition, &image)))
@@ -20,7 +20,7 @@ pub fn retarget(node: &FrontState, partition: TopicPartition) -> Option<ReplicaE
 /// Returns the events that tell a replica or a witness whether to retire once it is no longer a member. The current leader is
 /// included: the replica may not know it, and the leader knows the members.
 #[must_use]
-pub fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec<ReplicaEvent> {
+pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec<ReplicaEvent> {
     let mut events = vec![ReplicaEvent::Retire(retire)];
     let (directory, me) = (&node.directory, node.settings.broker_id);
     let leader = directory.leader(&partition).filter(|leader| retire && leader.broker != me);
@@ -35,7 +35,7 @@ pub fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec
 
 /// Returns the events that retire a replica or witness that is starting, unless the metadata assign it to this broker.
 #[must_use]
-pub fn retire_unless(node: &FrontState, partition: TopicPartition, is: Part) -> Vec<ReplicaEvent> {
+pub(super) fn retire_unless(node: &FrontState, partition: TopicPartition, is: Part) -> Vec<ReplicaEvent> {
     if part(&node.directory.image(), partition, node.settings.broker_id) == Some(is) {
         return Vec::new();
     }

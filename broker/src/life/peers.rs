@@ -1,30 +1,32 @@
-//! What a broker that is not alone starts beside everything else: the sessions with the others, and their sockets.
+//! Starts the sessions with other brokers, and their sockets.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_cluster::leaders::Leaders;
 use millrace_cluster::sessions::{LocalBroker, PeerSettings, Peers, Remembered, Start};
 use millrace_node::Settings;
+use millrace_node::host::HostedSessions;
 use millrace_storage::DataDir;
 use millrace_storage::wal::{ProcessStart, Wal};
 use millrace_types::{BrokerId, DirectoryId};
 
-use crate::actor::peers::Sessions;
+use crate::actor::sessions::SessionsParts;
 use crate::config::{Members, PeerAddress};
 use crate::error::StartError;
 use crate::peer::thread::{Parts, PeerThread};
 use crate::random;
 use crate::server_state::ServerState;
 
-/// Generation of the metadata log: nobody can raise it yet.
+/// Generation of the metadata log: no operation raises it.
 const GENERATION: u32 = 0;
 
-/// Keepalives in the time after which a session is silent.
+/// The number of keepalives per session timeout.
 const KEEPALIVES: u32 = 4;
 
-/// What the write-ahead store knows of this broker and of others, before the storage threads take it.
+/// The process starts of this broker and of others, copied from the write-ahead log before the storage threads own it.
 pub(crate) struct Identity {
     directory: DirectoryId,
     starts: Vec<Start>,
@@ -33,7 +35,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// What the store of an open data directory knows; this start is durable in it.
+    /// Reads them from `wal`, which must contain the current start.
     pub(crate) fn of(data_dir: &DataDir, wal: &Wal) -> Self {
         let start = |boot: &ProcessStart| Start { incarnation: boot.incarnation, nonce: boot.nonce };
         let boots = wal.starts().earlier.iter().chain([&wal.starts().current]);
@@ -70,8 +72,8 @@ fn resolve(address: &PeerAddress) -> std::io::Result<Vec<std::net::SocketAddr>> 
 }
 
 /// The sessions with the other brokers; `None` for a broker that is alone.
-pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessions> {
-    let (orders, arrivals) = shared.peer_queues.as_ref()?;
+pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<SessionsParts> {
+    let (queue, arrivals) = shared.peer_queues.as_ref()?;
     let members = shared.members.as_ref()?.load_full();
     let settings = &shared.node.settings;
     let tuned = tuned(settings);
@@ -84,9 +86,16 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
         generation: GENERATION,
     };
     let directory = Arc::clone(&shared.node.directory);
+    let leaders = Leaders::new(settings.broker_id, Arc::clone(&directory), settings.leader_patience);
     let brokers = members.brokers.keys().copied();
     let core = Peers::new(&local, brokers, &identity.seen, &tuned, directory, random::seed());
-    Some(Sessions { core, orders: Arc::clone(orders), arrivals: Arc::clone(arrivals), beat: tuned.keepalive })
+    let hosted = HostedSessions::new(core, leaders);
+    Some(SessionsParts {
+        hosted,
+        sockets: Arc::clone(queue),
+        arrivals: Arc::clone(arrivals),
+        lag_interval: tuned.keepalive,
+    })
 }
 
 /// Starts the thread of the sockets; `None` for a broker that is alone.
@@ -94,11 +103,11 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
 /// # Errors
 /// When it cannot be started.
 pub(crate) fn sockets(shared: &ServerState, listener: TcpListener) -> Result<Option<PeerThread>, StartError> {
-    let (Some((orders, arrivals)), Some(members)) = (&shared.peer_queues, &shared.members) else { return Ok(None) };
+    let (Some((queue, arrivals)), Some(members)) = (&shared.peer_queues, &shared.members) else { return Ok(None) };
     let parts = Parts {
         listener,
         members: Arc::clone(members),
-        orders: Arc::clone(orders),
+        queue: Arc::clone(queue),
         arrivals: Arc::clone(arrivals),
         meters: shared.meters.peers.clone(),
         pulse: Arc::clone(&shared.pulse),

@@ -1,9 +1,9 @@
-//! Which arbiter hosts what. It is a function of the name alone, so that nobody has to be asked.
+//! Assigns actors to arbiters. The arbiter is a function of the actor's name, so no table is needed.
 
-use millrace_replica::{Caller, ConnectionId};
+use millrace_replica::ConnectionId;
 use millrace_types::{TopicId, TopicPartition};
 
-/// The number of arbiters, and what follows from it.
+/// The assignment for a number of arbiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Placement {
     arbiters: usize,
@@ -20,7 +20,7 @@ impl Placement {
         self.arbiters
     }
 
-    /// The arbiter of a partition: the partitions of a topic go round, so that a topic's load is spread evenly.
+    /// The arbiter of a partition: the partitions of a topic take turns, so that a topic's load is spread evenly.
     pub(crate) fn partition(self, partition: &TopicPartition) -> usize {
         let (high, low) = partition.topic.0.as_u64_pair();
         let first = (high ^ low).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
@@ -39,12 +39,12 @@ impl Placement {
         0
     }
 
-    /// The arbiter of the sessions with other brokers: not that of the metadata store, where there are two.
-    pub(crate) const fn peers(self) -> usize {
+    /// The arbiter of the sessions with other brokers: the last, so that they share no thread with the metadata store.
+    pub(crate) const fn sessions(self) -> usize {
         self.arbiters - 1
     }
 
-    /// The arbiter of a connection, which its number says.
+    /// The arbiter of a connection, which is encoded in its id.
     pub(crate) fn connection(self, id: ConnectionId) -> usize {
         usize::try_from(id.0 % self.arbiters as u64).unwrap_or(0)
     }
@@ -52,16 +52,6 @@ impl Placement {
     /// The number of the `sequence`-th connection of an arbiter.
     pub(crate) fn connection_id(self, arbiter: usize, sequence: u64) -> ConnectionId {
         ConnectionId(sequence.wrapping_mul(self.arbiters as u64).wrapping_add(arbiter as u64))
-    }
-
-    /// The arbiter of a caller. A coordinator calls the partition that keeps its state and is on the same arbiter;
-    /// `None` says that there is no topic of offsets, hence no coordinator.
-    pub(crate) fn caller(self, caller: Caller, offsets_topic: Option<TopicId>) -> Option<usize> {
-        match caller {
-            Caller::Connection(id) => Some(self.connection(id)),
-            Caller::GroupCoordinator(partition) => offsets_topic.map(|topic| self.group(topic, partition)),
-            Caller::Metadata => Some(self.metadata()),
-        }
     }
 }
 

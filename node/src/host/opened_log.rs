@@ -1,27 +1,55 @@
-//! Builds a replica from its opened log, with the settings that the metadata hold for both.
+//! Opens the log of a replica, and builds the replica with the current settings of its topic.
 
 use std::sync::Arc;
 
 use millrace_raft::{Configuration, ReplicaInstance, Settings, Voter};
 use millrace_replica::{HardState, ReplicaEvent, ReplicaParts, Replication, Room, log_config};
-use millrace_storage::{Log, LogConfig, Recovery};
-use millrace_types::TopicPartition;
+use millrace_storage::{Disk, Log, LogConfig, LogError, Recovery, partition_dir};
+use millrace_types::{Now, TopicPartition};
 
+use super::Remembered;
 use crate::front_state::FrontState;
+
+/// The log of a replica that is about to start.
+#[derive(Debug)]
+pub struct LogToOpen {
+    pub(super) partition: TopicPartition,
+    pub(super) config: LogConfig,
+    pub(super) voters: Vec<Voter>,
+    pub(super) remembered: Remembered,
+}
+
+impl LogToOpen {
+    /// Opens and recovers the log. It blocks on the disk.
+    #[must_use]
+    pub fn open(self, disk: &Arc<dyn Disk>, now: Now) -> OpenResult {
+        let Self { partition, config, voters, remembered: Remembered { known, hard_state } } = self;
+        let opened = Log::open(disk, &partition_dir(partition), partition, config, &known, now);
+        let result = opened.map(|(log, recovery)| OpenedLog { partition, log, recovery, hard_state, voters });
+        OpenResult { partition, result }
+    }
+}
+
+/// An opened log, or the reason why it cannot be opened.
+#[derive(Debug)]
+pub struct OpenResult {
+    pub(super) partition: TopicPartition,
+    pub(super) result: Result<OpenedLog, LogError>,
+}
 
 /// A replica's log, open and recovered.
 #[derive(Debug)]
-pub struct OpenedLog {
+pub(super) struct OpenedLog {
     /// The partition.
-    pub partition: TopicPartition,
+    pub(super) partition: TopicPartition,
     /// Its log.
-    pub log: Log,
+    pub(super) log: Log,
     /// The result of its recovery.
-    pub recovery: Recovery,
+    pub(super) recovery: Recovery,
     /// The replica's hard state from the write-ahead log.
-    pub promises: HardState,
+    pub(super) hard_state: HardState,
     /// The voters of the first configuration.
-    pub voters: Vec<Voter>,
+    pub(super) voters: Vec<Voter>,
 }
 
 impl OpenedLog {
@@ -29,14 +57,14 @@ impl OpenedLog {
     /// when the topic is deleted. `me` is this process. `timing` holds the timers of the consensus, except for the session
     /// timeout, which is a setting of the broker.
     #[must_use]
-    pub fn into_parts(
+    pub(super) fn into_parts(
         self,
         node: &FrontState,
         me: ReplicaInstance,
         timing: Settings,
         room: Arc<Room>,
     ) -> Option<ReplicaParts> {
-        let Self { partition, mut log, recovery, promises, voters } = self;
+        let Self { partition, mut log, recovery, hard_state, voters } = self;
         let image = node.directory.image();
         let topic = image.topic_by_id(partition.topic)?;
         log.set_config(log_config(&topic.settings, &image));
@@ -45,7 +73,7 @@ impl OpenedLog {
             log,
             recovery,
             me,
-            hard_state: promises,
+            hard_state,
             first: Configuration::first(voters),
             replication: Replication::of(&topic.settings, &image),
             fetch_max_bytes: node.settings.replica_fetch_max_bytes,
@@ -59,7 +87,7 @@ impl OpenedLog {
 /// Returns the event that gives a replica new settings. `None` when the topic is deleted, since the replica is then about to
 /// stop.
 #[must_use]
-pub fn configure(node: &FrontState, partition: TopicPartition, log: Box<LogConfig>) -> Option<ReplicaEvent> {
+pub(super) fn configure(node: &FrontState, partition: TopicPartition, log: Box<LogConfig>) -> Option<ReplicaEvent> {
     let image = node.directory.image();
     let topic = image.topic_by_id(partition.topic)?;
     Some(ReplicaEvent::Configure { log, replication: Replication::of(&topic.settings, &image) })

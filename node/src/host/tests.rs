@@ -1,5 +1,8 @@
 //! Tests of the decisions that the hosts of the cores share.
 
+mod recorder;
+mod supervisor;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +13,10 @@ use millrace_storage::{Disk, FaultPlan, Log, LogConfig, SimDisk, partition_dir};
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 use uuid::Uuid;
 
-use super::Announcement::{FirstLeader, Leader, StartCoordinator, TellCoordinator};
+use super::announcer::Announcement::{FirstLeader, Leader, StartCoordinator, TellCoordinator};
+use super::announcer::Announcer;
+use super::membership::{retarget, retire, retire_unless};
+use super::opened_log::{OpenedLog, configure};
 use super::*;
 use crate::testing::{BROKER, DIRECTORY, World, at_ms};
 
@@ -66,10 +72,10 @@ fn a_replica_gets_the_settings_at_the_time_its_log_is_open() {
         TopicPartition::new(world.topic("t", 1, &[("flush.messages", "7"), ("min.insync.replicas", "2")]), 0);
     let open = |partition| {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
-        let Remembered { known, promises } = Remembered::default();
+        let Remembered { known, hard_state } = Remembered::default();
         let opened = Log::open(&disk, &partition_dir(partition), partition, LogConfig::default(), &known, at_ms(0));
         let (log, recovery) = opened.expect("the log opens");
-        OpenedLog { partition, log, recovery, promises, voters: Vec::new() }
+        OpenedLog { partition, log, recovery, hard_state, voters: Vec::new() }
     };
     let me = ReplicaInstance { key: ReplicaKey { broker: BROKER, directory: DIRECTORY }, incarnation: 5 };
     let timing = Settings { lag_max: Duration::from_secs(9), session_timeout: Duration::ZERO, ..Settings::default() };

@@ -18,7 +18,7 @@ use crate::metadata_store::MetadataEvent;
 
 /// A notification about one replica, from its host to other parts of the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Announcement {
+pub(super) enum Announcement {
     /// The leader or the in-sync replicas have changed. [`Directory::settle`] returns the requests that waited for it. In a
     /// cluster, the sessions with other brokers receive [`PeersEvent::Leader`], and the table of leaders [`LeadersEvent::View`].
     Leader,
@@ -34,7 +34,7 @@ pub enum Announcement {
 /// Derives the notifications for one replica. The replica only publishes its leader; its host calls [`Announcer::announce`] after
 /// the replica's steps.
 #[derive(Debug)]
-pub struct Announcer {
+pub(super) struct Announcer {
     view: Arc<PartitionView>,
     keeps_groups: bool,
     /// The number of the view's changes at the last call.
@@ -48,26 +48,24 @@ pub struct Announcer {
 impl Announcer {
     /// The state for a replica that has made no step.
     #[must_use]
-    pub fn new(view: Arc<PartitionView>, image: &Image) -> Self {
+    pub(super) fn new(view: Arc<PartitionView>, image: &Image) -> Self {
         let topic = image.topic_by_id(view.partition.topic);
         let keeps_groups = topic.is_some_and(|topic| &*topic.name == CONSUMER_OFFSETS);
         Self { view, keeps_groups, announced_changes: 0, led: false, coordinates: false }
     }
 
-    /// Whether a group coordinator keeps its groups in the partition.
-    #[must_use]
-    pub const fn keeps_groups(&self) -> bool {
-        self.keeps_groups
+    pub(super) const fn view(&self) -> &Arc<PartitionView> {
+        &self.view
     }
 
     /// Whether the partition has had a leader, here or elsewhere, since the replica started.
     #[must_use]
-    pub const fn has_been_led(&self) -> bool {
+    pub(super) const fn has_been_led(&self) -> bool {
         self.led
     }
 
     /// Returns the notifications that are due, in the order to send them.
-    pub fn announce(&mut self) -> Vec<Announcement> {
+    pub(super) fn announce(&mut self) -> Vec<Announcement> {
         let changes = self.view.changes();
         if std::mem::replace(&mut self.announced_changes, changes) == changes {
             return Vec::new();

@@ -1,0 +1,215 @@
+//! The actor of the sessions with other brokers. It exchanges frames with the thread of the peer sockets.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::leaders::LeadersEvent;
+use millrace_cluster::sessions::{PeersEvent, Refusal, SocketEffect};
+use millrace_node::host::HostedSessions;
+use millrace_types::{BrokerId, Instant, Now};
+
+use super::arbiter::Local;
+use super::host::ArbiterHost;
+use super::mail::Mail;
+use super::timers::{Fire, TimerSlot};
+use super::turn::{self, After, Behaviour};
+use crate::clock::Clock;
+use crate::inbox::countdown::Countdown;
+use crate::peer::handoff::{Arrival, Arrivals, SocketQueue};
+use crate::server_state::PeerReport;
+
+/// How often the figures for metrics and the HTTP interface are published while no session changes.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often the same refusal of a session is logged.
+const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The reason of a refusal, and the time at which it was logged.
+type Logged = (&'static str, Instant);
+
+/// The parts from which the actor starts.
+pub(crate) struct SessionsParts {
+    pub(crate) hosted: HostedSessions,
+    /// The queue to the thread of the peer sockets.
+    pub(crate) sockets: Arc<SocketQueue>,
+    /// The queue from that thread.
+    pub(crate) arrivals: Arc<Arrivals>,
+    /// How often the arbiter measures how late its timers are.
+    pub(crate) lag_interval: Duration,
+}
+
+/// The queues and timers of the actor, which the rest of its arbiter can reach.
+pub(super) struct SessionsHandle {
+    mail: Rc<Mail<Arrival>>,
+    arrivals: Arc<Arrivals>,
+    clock: Clock,
+    /// The time for which the timer of the sessions is set.
+    due: Cell<Instant>,
+    leaders_due: Cell<Instant>,
+    /// Events for the table of leaders, which are handled at the end of the next turn.
+    for_leaders: RefCell<Vec<LeadersEvent>>,
+    /// The effects of this turn, which go to the thread of the sockets together.
+    for_sockets: RefCell<Vec<SocketEffect>>,
+    /// Dropped when the mail is empty.
+    draining: RefCell<Vec<Countdown>>,
+    next_report: Cell<Instant>,
+    /// The last logged refusal, by broker and by the side that has refused.
+    refusals: RefCell<BTreeMap<(BrokerId, bool), Logged>>,
+}
+
+impl SessionsHandle {
+    pub(super) fn push(&self, event: PeersEvent) {
+        self.mail.push(event.into());
+    }
+
+    pub(super) fn push_to_leaders(&self, event: LeadersEvent) {
+        self.for_leaders.borrow_mut().push(event);
+        self.mail.schedule();
+    }
+
+    /// Moves the events from the thread of the sockets into the mail.
+    pub(super) fn take_arrivals(&self) {
+        self.arrivals.take().for_each(|arrival| self.mail.push(arrival));
+    }
+
+    pub(super) fn queue_for_sockets(&self, effect: SocketEffect) {
+        self.for_sockets.borrow_mut().push(effect);
+    }
+
+    /// Drops `countdown` when all waiting events are handled, and their frames were passed to the sockets.
+    pub(super) fn drain(&self, countdown: Countdown) {
+        self.draining.borrow_mut().push(countdown);
+        self.mail.schedule();
+    }
+
+    /// Returns the number of events that wait for the sessions.
+    pub(super) fn waiting(&self) -> usize {
+        self.mail.len()
+    }
+
+    /// Returns the number of events that wait for the table of leaders.
+    pub(super) fn waiting_for_leaders(&self) -> usize {
+        self.for_leaders.borrow().len()
+    }
+
+    /// Returns the timer of the sessions, which the caller sets to `at`.
+    pub(super) fn timer_for(self: &Rc<Self>, at: Instant) -> Rc<dyn Fire> {
+        self.due.set(at);
+        Rc::<Self>::clone(self)
+    }
+
+    /// Wakes the table of leaders with the first measurement of the lag after `at`. That is precise enough for it.
+    pub(super) fn wake_leaders_at(&self, at: Instant) {
+        self.leaders_due.set(at);
+    }
+
+    /// Publishes the figures at the end of this turn.
+    pub(super) fn report_now(&self) {
+        self.next_report.set(Instant::ZERO);
+    }
+
+    /// Logs a refused session, unless the same reason was logged recently. Brokers dial many times a second.
+    pub(super) fn log_refusal(&self, broker: BrokerId, by_remote: bool, reason: Refusal) {
+        let (now, name, mut refusals) = (self.clock.instant(), reason.name(), self.refusals.borrow_mut());
+        let is_recent = |(logged, at): &Logged| *logged == name && now < at.after(REFUSAL_INTERVAL);
+        if refusals.get(&(broker, by_remote)).is_some_and(is_recent) {
+            return;
+        }
+        refusals.insert((broker, by_remote), (name, now));
+        let why = reason.explain();
+        if reason.is_lasting() {
+            tracing::error!(%broker, by_remote, why, "a session is refused, until an operator acts");
+        } else {
+            tracing::warn!(%broker, by_remote, why, "a session is refused");
+        }
+    }
+}
+
+impl Fire for SessionsHandle {
+    fn slot(&self) -> &TimerSlot {
+        self.mail.slot()
+    }
+
+    /// Frames that have arrived are handled before the timer, and the core learns how late the timer is. Otherwise a busy
+    /// broker would take its own delay for the silence of other brokers.
+    fn fire(&self, at: Instant) {
+        self.take_arrivals();
+        let now = self.clock.instant().max(at);
+        self.push(PeersEvent::Lag(now.since(self.due.get())));
+        self.push(PeersEvent::Timer(now));
+    }
+}
+
+/// Starts the actor on the calling thread's arbiter.
+pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
+    let SessionsParts { hosted, sockets, arrivals, lag_interval } = parts;
+    // The mail never creates this event, since the timer fires through the handle.
+    let mail = Rc::new(Mail::new(local.timers.slot(), || PeersEvent::Timer(Instant::ZERO).into()));
+    let handle = Rc::new(SessionsHandle {
+        mail: Rc::clone(&mail),
+        arrivals,
+        clock: local.shared.clock,
+        due: Cell::new(Instant::NEVER),
+        leaders_due: Cell::new(Instant::NEVER),
+        for_leaders: RefCell::default(),
+        for_sockets: RefCell::default(),
+        draining: RefCell::default(),
+        next_report: Cell::new(Instant::ZERO),
+        refusals: RefCell::default(),
+    });
+    let is_first = local.sessions.set(Rc::clone(&handle)).is_ok();
+    debug_assert!(is_first, "a broker has one actor for its sessions");
+    handle.push(PeersEvent::Start);
+    turn::start(SessionsActor { hosted, handle: Rc::clone(&handle), sockets }, mail, local);
+    handle.take_arrivals();
+    actix_rt::spawn(measure_lag(handle, lag_interval));
+}
+
+/// Reports how late the timers of the arbiter are; never returns.
+async fn measure_lag(handle: Rc<SessionsHandle>, interval: Duration) {
+    loop {
+        let due = handle.clock.instant().after(interval);
+        tokio::time::sleep(interval).await;
+        handle.push(PeersEvent::Lag(handle.clock.instant().since(due)));
+    }
+}
+
+struct SessionsActor {
+    hosted: HostedSessions,
+    handle: Rc<SessionsHandle>,
+    sockets: Arc<SocketQueue>,
+}
+
+impl Behaviour for SessionsActor {
+    type Event = Arrival;
+
+    fn step(&mut self, now: Now, arrival: Arrival, local: &Rc<Local>) {
+        if matches!(arrival.event, PeersEvent::Lag(_)) && self.handle.leaders_due.get() <= now.instant {
+            self.handle.leaders_due.set(Instant::NEVER);
+            self.hosted.step_leaders(now, LeadersEvent::Timer, &mut ArbiterHost(local));
+        }
+        self.hosted.step(now, arrival.event, &mut ArbiterHost(local));
+        // The reader of the connection may continue.
+        drop(arrival.charge);
+    }
+
+    fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After {
+        for event in self.handle.for_leaders.take() {
+            self.hosted.step_leaders(now, event, &mut ArbiterHost(local));
+        }
+        self.hosted.end_turn(now, &mut ArbiterHost(local));
+        self.sockets.send(&mut self.handle.for_sockets.borrow_mut());
+        if now.instant >= self.handle.next_report.get() {
+            self.handle.next_report.set(now.instant.after(REPORT_INTERVAL));
+            let core = self.hosted.core();
+            local.shared.set_peer_report(PeerReport { sessions: core.status().collect(), waiting: core.waiting() });
+        }
+        if self.handle.waiting() == 0 {
+            self.handle.draining.borrow_mut().clear();
+        }
+        After::Wait
+    }
+}

@@ -1,0 +1,95 @@
+//! Submits the work of one arbiter to the storage threads. Completions come back through the arbiter's inbox.
+//!
+//! The queues of the storage threads are bounded, and refuse work when they are full. Refused work is parked here, in
+//! order, and offered again. Each core has only a few jobs in progress, which bounds the parked work.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metrics::Gauge;
+use millrace_node::host::{Message, WalWrite};
+use millrace_storage::{FlushJob, FlushWork, QueueFull, StorageHandle, StorageJob};
+use millrace_types::TopicPartition;
+
+use crate::inbox::Inbox;
+use crate::inbox::parcel::Completion;
+
+/// How soon parked work is offered again.
+const RETRY: Duration = Duration::from_millis(1);
+
+/// Work for the storage threads, by their queues.
+pub(super) enum Work {
+    Flush(TopicPartition, FlushWork),
+    Wal(WalWrite),
+    Run(StorageJob),
+}
+
+/// One arbiter's access to the storage threads.
+pub(super) struct StorageQueue {
+    handle: StorageHandle,
+    inbox: Arc<Inbox>,
+    /// Invariant: [`StorageQueue::retry`] runs exactly while this is not empty.
+    parked: RefCell<VecDeque<Work>>,
+    depth: Gauge,
+}
+
+impl StorageQueue {
+    /// Completions go to `inbox`, and `depth` counts the parked work.
+    pub(super) fn new(handle: StorageHandle, inbox: Arc<Inbox>, depth: Gauge) -> Rc<Self> {
+        Rc::new(Self { handle, inbox, parked: RefCell::default(), depth })
+    }
+
+    /// Passes work to the storage threads, or parks it.
+    pub(super) fn submit(self: &Rc<Self>, work: Work) {
+        let mut parked = self.parked.borrow_mut();
+        // New work must not overtake parked work: the writes of a replica have to keep their order.
+        let Some(work) = (if parked.is_empty() { self.offer(work) } else { Some(work) }) else { return };
+        if parked.is_empty() {
+            actix_rt::spawn(Rc::clone(self).retry());
+        }
+        parked.push_back(work);
+        self.depth.increment(1);
+    }
+
+    /// Offers the parked work until none is left.
+    async fn retry(self: Rc<Self>) {
+        while !self.parked.borrow().is_empty() {
+            tokio::time::sleep(RETRY).await;
+            let mut parked = self.parked.borrow_mut();
+            while let Some(work) = parked.pop_front() {
+                if let Some(work) = self.offer(work) {
+                    parked.push_front(work);
+                    break;
+                }
+                self.depth.decrement(1);
+            }
+        }
+    }
+
+    /// Passes work to the storage threads. Returns it if its queue is full.
+    fn offer(&self, work: Work) -> Option<Work> {
+        let inbox = Arc::clone(&self.inbox);
+        let (error, work) = match work {
+            Work::Flush(tp, work) => {
+                let flushed = Message::flushed(tp, &work);
+                let done = Box::new(move |result| inbox.complete(flushed(result).into()));
+                (self.handle.flush(FlushJob { tp, work: work.clone(), done }).err()?, Work::Flush(tp, work))
+            }
+            Work::Wal(write) => {
+                let written = write.clone();
+                let done = Box::new(move |result| inbox.complete(Completion::WalWritten(Box::new((written, result)))));
+                (self.handle.write_wal(write.records().to_vec(), done).err()?, Work::Wal(write))
+            }
+            Work::Run(job) => self.handle.offer_job(job).err().map(|(error, job)| (error, Work::Run(job)))?,
+        };
+        if error == QueueFull::Stopped {
+            // The threads stop after all partitions, so no request waits for this work.
+            tracing::debug!("the storage threads have stopped; a job is dropped");
+            return None;
+        }
+        Some(work)
+    }
+}

@@ -1,0 +1,142 @@
+//! The loop of every actor.
+//!
+//! A turn takes events from the actor's [`Mail`], up to a budget of events and of time, and steps the core for each. At its
+//! end the collected output leaves together: responses to the socket, parcels to other arbiters.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use actix::{Actor, ActorContext, Context, Handler};
+use millrace_types::Now;
+
+use super::arbiter::Local;
+use super::mail::{Mail, Wake};
+use super::pace::{Pace, SHARE};
+use super::timers::Fire;
+
+/// The maximum number of events in a turn. Then the actor yields to the timers and sockets of its arbiter.
+const EVENTS_PER_TURN: usize = 128;
+
+/// The next step of an actor after a turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum After {
+    /// Wait for an event.
+    Wait,
+    /// Take another turn after the other actors.
+    Again,
+    /// End the actor.
+    Stop,
+}
+
+/// The part of an actor that depends on its core.
+pub(super) trait Behaviour: Unpin + 'static {
+    type Event: 'static;
+
+    /// Whether [`Pace`] may postpone the actor's turns.
+    const IS_PACED: bool = false;
+
+    /// Returns an event from another source than the mail, such as a socket. Called when the mail is empty.
+    fn pull(&mut self, _local: &Local) -> Option<Self::Event> {
+        None
+    }
+
+    /// Passes an event to the core and carries out its effects.
+    fn step(&mut self, now: Now, event: Self::Event, local: &Rc<Local>);
+
+    /// Sends the output that the steps of this turn have collected.
+    fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After;
+
+    /// Drops an event that is still in the mail when the actor ends. A call must be answered with an error.
+    fn discard(&mut self, _event: Self::Event, _local: &Rc<Local>) {}
+}
+
+/// Starts an actor on the arbiter of the calling thread.
+pub(super) fn start<B: Behaviour>(behaviour: B, mail: Rc<Mail<B::Event>>, local: &Rc<Local>) {
+    let actor =
+        CoreActor { behaviour, mail: Rc::clone(&mail), local: Rc::clone(local), long: false, granted: Rc::default() };
+    mail.bind(actor.start().recipient());
+}
+
+struct CoreActor<B: Behaviour> {
+    behaviour: B,
+    mail: Rc<Mail<B::Event>>,
+    local: Rc<Local>,
+    /// Whether the last turn was long.
+    long: bool,
+    /// Whether a postponed long turn may begin.
+    granted: Rc<Cell<bool>>,
+}
+
+impl<B: Behaviour> CoreActor<B> {
+    fn turn(&mut self) -> After {
+        let now = self.local.shared.clock.now();
+        let mut budget = EVENTS_PER_TURN;
+        let mut took = Duration::ZERO;
+        while budget > 0 && took < SHARE {
+            let Some(event) = self.mail.pop().or_else(|| self.behaviour.pull(&self.local)) else { break };
+            self.behaviour.step(now, event, &self.local);
+            budget -= 1;
+            took = self.local.shared.clock.instant().since(now.instant);
+        }
+        let mut after = self.behaviour.end_turn(now, &self.local);
+        if after == After::Stop {
+            while let Some(event) = self.mail.pop() {
+                self.behaviour.discard(event, &self.local);
+            }
+        } else if budget == 0 || took >= SHARE || self.mail.len() > 0 {
+            after = After::Again;
+        }
+        self.local.send_outbox();
+        if B::IS_PACED {
+            self.long = Pace::is_long(took);
+            self.local.pace.took(took);
+        }
+        after
+    }
+
+    /// Postpones the turn if connections have used up their share of the arbiter; returns whether it did.
+    fn postpone(&self) -> bool {
+        let pace = &self.local.pace;
+        if !B::IS_PACED || self.granted.replace(false) || pace.admits(self.long) {
+            return false;
+        }
+        let (mail, granted, long) = (Rc::clone(&self.mail), Rc::clone(&self.granted), self.long);
+        let wake = move || {
+            granted.set(long);
+            mail.wake_again();
+        };
+        pace.postpone(long, Box::new(wake));
+        true
+    }
+}
+
+impl<B: Behaviour> Actor for CoreActor<B> {
+    type Context = Context<Self>;
+}
+
+impl<B: Behaviour> Handler<Wake> for CoreActor<B> {
+    type Result = ();
+
+    fn handle(&mut self, _: Wake, context: &mut Self::Context) {
+        if self.postpone() {
+            return;
+        }
+        self.mail.woken();
+        match self.turn() {
+            After::Wait => self.mail.shrink(),
+            After::Again => {
+                // A wake-up sent from here would be handled before anything else of the arbiter gets its turn.
+                let mail = Rc::clone(&self.mail);
+                actix_rt::spawn(async move {
+                    tokio::task::yield_now().await;
+                    mail.schedule();
+                });
+            }
+            After::Stop => {
+                self.local.timers.forget(self.mail.slot());
+                context.stop();
+            }
+        }
+    }
+}

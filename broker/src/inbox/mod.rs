@@ -1,0 +1,135 @@
+//! The queues from other threads to one arbiter.
+//!
+//! *Parcels* come from other arbiters in batches: one lock and at most one wake-up for each turn of the sender. Calls are
+//! refused above a bound. Other parcels are always taken, since they result from work that was accepted before.
+//! *Completions* come from the storage threads over a bounded channel. A storage thread waits when it is full; an arbiter
+//! never waits, so the two cannot block each other.
+
+pub(crate) mod countdown;
+pub(crate) mod parcel;
+pub(crate) mod placement;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+
+use crossbeam_channel::{Receiver, Sender, bounded};
+use futures_util::Stream;
+use futures_util::task::AtomicWaker;
+use millrace_node::host::Message;
+use parking_lot::Mutex;
+
+use self::parcel::{Completion, Parcel};
+
+/// The maximum number of calls among the waiting parcels.
+pub(crate) const PARCEL_BOUND: usize = 65_536;
+
+/// Completions above which storage threads wait.
+pub(crate) const COMPLETION_BOUND: usize = 16_384;
+
+/// The capacity that an empty batch keeps. The loss of a broker makes a parcel for each of thousands of partitions.
+const KEPT_CAPACITY: usize = 2_048;
+
+#[derive(Debug, Default)]
+struct Parcels {
+    queue: Vec<Parcel>,
+    /// The number of calls that were offered since the queue was last taken.
+    calls: usize,
+}
+
+/// The inbox of one arbiter.
+#[derive(Debug)]
+pub(crate) struct Inbox {
+    parcels: Mutex<Parcels>,
+    completed: Sender<Completion>,
+    completions: Receiver<Completion>,
+    waker: AtomicWaker,
+    woken: AtomicBool,
+}
+
+impl Inbox {
+    /// An empty inbox.
+    pub(crate) fn new() -> Arc<Self> {
+        let (completed, completions) = bounded(COMPLETION_BOUND);
+        Arc::new(Self {
+            parcels: Mutex::default(),
+            completed,
+            completions,
+            waker: AtomicWaker::new(),
+            woken: AtomicBool::new(false),
+        })
+    }
+
+    /// Adds a parcel that is not a call.
+    pub(crate) fn send(&self, parcel: Parcel) {
+        self.parcels.lock().queue.push(parcel);
+        self.wake();
+    }
+
+    /// Adds the parcels of `batch` in order, and empties it. Returns the calls that exceed the bound.
+    pub(crate) fn send_batch(&self, batch: &mut Vec<Parcel>) -> Vec<Message> {
+        let (mut parcels, mut refused) = (self.parcels.lock(), Vec::new());
+        for parcel in batch.drain(..) {
+            let is_call = matches!(&parcel, Parcel::Message(message) if message.caller().is_some());
+            parcels.calls += usize::from(is_call);
+            match parcel {
+                Parcel::Message(call) if is_call && parcels.calls > PARCEL_BOUND => refused.push(call),
+                parcel => parcels.queue.push(parcel),
+            }
+        }
+        drop(parcels);
+        self.wake();
+        batch.shrink_to(KEPT_CAPACITY);
+        refused
+    }
+
+    /// Takes a completion; waits while the arbiter is far behind. To be called on storage threads only.
+    pub(crate) fn complete(&self, completion: Completion) {
+        // The receiver lives as long as the inbox.
+        let _sent = self.completed.send(completion);
+        self.wake();
+    }
+
+    /// Takes all parcels that wait, in order, into `into`, which must be empty.
+    pub(crate) fn take_parcels(&self, into: &mut Vec<Parcel>) {
+        debug_assert!(into.is_empty());
+        into.shrink_to(KEPT_CAPACITY);
+        let mut parcels = self.parcels.lock();
+        parcels.calls = 0;
+        std::mem::swap(&mut parcels.queue, into);
+    }
+
+    /// The next completion that waits.
+    pub(crate) fn take_completion(&self) -> Option<Completion> {
+        self.completions.try_recv().ok()
+    }
+
+    /// Numbers of parcels and completions that wait.
+    pub(crate) fn depth(&self) -> (usize, usize) {
+        (self.parcels.lock().queue.len(), self.completions.len())
+    }
+
+    /// Wakes the arbiter's router.
+    pub(crate) fn wake(&self) {
+        if !self.woken.swap(true, Ordering::AcqRel) {
+            self.waker.wake();
+        }
+    }
+}
+
+/// Yields once for each wake-up of an inbox.
+pub(crate) struct WakeUps(pub(crate) Arc<Inbox>);
+
+impl Stream for WakeUps {
+    type Item = ();
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<()>> {
+        if self.0.woken.swap(false, Ordering::AcqRel) {
+            return Poll::Ready(Some(()));
+        }
+        self.0.waker.register(cx.waker());
+        // Checks again, since a wake-up before the registration would be missed.
+        if self.0.woken.swap(false, Ordering::AcqRel) { Poll::Ready(Some(())) } else { Poll::Pending }
+    }
+}

@@ -1,0 +1,87 @@
+//! The contents of an inbox: parcels from other arbiters and tasks, and completions from storage threads.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_node::host::{Message, Stage, WalWrite};
+use millrace_replica::{ForceRefusal, Forced};
+use millrace_storage::DiskError;
+use millrace_types::{BrokerId, TopicPartition};
+use tokio::sync::oneshot;
+
+use super::countdown::Countdown;
+use crate::net::hang_up::HangUp;
+use crate::net::limits::Permit;
+
+/// Work for an arbiter. The arbiter drops a [`Countdown`] when the work is done.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all parcels are messages, and a box would allocate for each")]
+pub(crate) enum Parcel {
+    /// Deliver a message to a core.
+    Message(Message),
+    /// Serve a client.
+    Accept(Box<Accepted>),
+    /// Serve a request of the process itself.
+    Local(LocalRequest),
+    /// Ask a replica to force a configuration.
+    Force(ForceRequest),
+    /// Publish the lengths of the actors' queues, for `/metrics`.
+    Sample(Countdown),
+    /// Read no more requests, answer the pending ones, and close the connections.
+    StopConnections(Countdown),
+    /// Close the connections, even those with pending requests.
+    KillConnections,
+    /// Pass all queued messages for other brokers to the sockets. Only the arbiter of the sessions has any.
+    DrainSessions(Countdown),
+    /// Take the partitions and coordinators through a stage of the stop.
+    Stop(Stage, Countdown),
+}
+
+/// The socket of a new client.
+#[derive(Debug)]
+pub(crate) struct Accepted {
+    /// The socket, in non-blocking mode.
+    pub(crate) stream: std::net::TcpStream,
+    /// The client's address.
+    pub(crate) client: SocketAddr,
+    /// Name of the listener.
+    pub(crate) listener: Arc<str>,
+    /// Counts the connection against the limits until it is dropped.
+    pub(crate) permit: Permit,
+    /// Lets another thread close the socket.
+    pub(crate) hang_up: HangUp,
+}
+
+/// A frame for a connection core, and the receiver of its response.
+#[derive(Debug)]
+pub(crate) struct LocalRequest {
+    /// Header and body.
+    pub(crate) frame: Bytes,
+    /// Dropped when the core closes the connection instead of answering.
+    pub(crate) reply: oneshot::Sender<Bytes>,
+}
+
+/// An operator's request to force a configuration.
+#[derive(Debug)]
+pub(crate) struct ForceRequest {
+    pub(crate) partition: TopicPartition,
+    /// The brokers that vote from now on.
+    pub(crate) voters: Vec<BrokerId>,
+    pub(crate) reply: oneshot::Sender<Result<Forced, ForceRefusal>>,
+}
+
+/// The result of work on a storage thread. The contents are boxed, since the queue allocates all its slots at the start.
+#[derive(Debug)]
+pub(crate) enum Completion {
+    /// A job has a message for a core.
+    Message(Box<Message>),
+    /// A write to the write-ahead log is durable, or has failed.
+    WalWritten(Box<(WalWrite, Result<(), DiskError>)>),
+}
+
+impl From<Message> for Completion {
+    fn from(message: Message) -> Self {
+        Self::Message(Box::new(message))
+    }
+}

@@ -1,0 +1,71 @@
+//! Worker threads for the long computations of connections: checks of records, and large responses.
+//!
+//! Decompressing and compressing a megabyte takes milliseconds to seconds, and so does a response with thousands of
+//! partitions. On an arbiter, that would delay all its other actors.
+
+use std::sync::Arc;
+use std::thread::available_parallelism;
+
+use actix_rt::task::JoinHandle;
+use tokio::sync::Semaphore;
+
+/// A waiting or running job. Dropping it cancels it.
+#[derive(Debug)]
+pub(crate) struct Job(JoinHandle<()>);
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// The jobs of one connection. They are cancelled when it ends.
+#[derive(Debug, Default)]
+pub(crate) struct Jobs(Vec<Job>);
+
+impl Jobs {
+    /// Keeps a job until it is done.
+    pub(crate) fn add(&mut self, work: Job) {
+        self.0.retain(|work| !work.0.is_finished());
+        self.0.push(work);
+    }
+}
+
+/// Runs jobs of one kind on at most half of the processors. A connection has at most one job for each request in flight,
+/// which bounds the waiting jobs.
+#[derive(Debug)]
+pub(crate) struct Workers {
+    slots: Arc<Semaphore>,
+}
+
+impl Default for Workers {
+    fn default() -> Self {
+        let cores = available_parallelism().map_or(1, usize::from);
+        Self { slots: Arc::new(Semaphore::new((cores / 2).max(1))) }
+    }
+}
+
+impl Workers {
+    /// Runs `job` when a thread is free; `done` is called on the calling thread's arbiter.
+    #[must_use = "work that is dropped is given up"]
+    pub(crate) fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+        done: impl FnOnce(T) + 'static,
+    ) -> Job {
+        let slots = Arc::clone(&self.slots);
+        Job(actix_rt::spawn(async move {
+            let Ok(slot) = slots.acquire_owned().await else { return };
+            // A job that is cancelled while it runs keeps its slot until it is done.
+            let work = move || {
+                let result = job();
+                drop(slot);
+                result
+            };
+            // This fails only while the process ends.
+            if let Ok(result) = actix_rt::task::spawn_blocking(work).await {
+                done(result);
+            }
+        }))
+    }
+}

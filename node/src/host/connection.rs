@@ -1,0 +1,59 @@
+//! Carries out the effects of a client connection.
+
+use std::sync::Arc;
+
+use millrace_replica::{Caller, ConnectionId, Core, ReplicaEvent, ReplyTo};
+use millrace_types::Now;
+
+use super::message::warm;
+use super::{Address, ClientSocket, Host, Message, Pool};
+use crate::connection::{Connection, ConnectionEffect, ConnectionEvent, Origin};
+use crate::front_state::FrontState;
+
+/// A client connection in its host.
+#[derive(Debug)]
+pub struct HostedConnection {
+    id: ConnectionId,
+    core: Connection,
+    effects: Vec<ConnectionEffect>,
+}
+
+impl HostedConnection {
+    /// A connection that has received nothing.
+    #[must_use]
+    pub fn new(id: ConnectionId, origin: Origin, front: Arc<FrontState>) -> Self {
+        Self { id, core: Connection::new(id, origin, front), effects: Vec::new() }
+    }
+
+    /// Returns the core, which states whether it takes more frames.
+    #[must_use]
+    pub const fn core(&self) -> &Connection {
+        &self.core
+    }
+
+    /// Passes an event to the core and carries out its effects.
+    pub fn step(&mut self, now: Now, event: ConnectionEvent, socket: &mut impl ClientSocket, host: &mut impl Host) {
+        let (id, caller) = (self.id, Caller::Connection(self.id));
+        self.core.step(now, event, &mut self.effects);
+        for effect in self.effects.drain(..) {
+            match effect {
+                ConnectionEffect::Send(frame) => socket.respond(frame),
+                ConnectionEffect::Close(why) => socket.close(why),
+                ConnectionEffect::Call { token, call } => host.send(Message::call(ReplyTo { caller, token }, call)),
+                ConnectionEffect::CancelWatch { token, partition } => {
+                    host.send(Message::Replica(partition, ReplicaEvent::Cancel { from: ReplyTo { caller, token } }));
+                }
+                ConnectionEffect::Warm { token, job } => {
+                    warm(job, Message::Connection(id, ConnectionEvent::Warmed { token }), host);
+                }
+                ConnectionEffect::Check { token, job } => {
+                    host.compute(Pool::Checks, id, move || ConnectionEvent::Checked { token, checked: job.run() });
+                }
+                ConnectionEffect::Build { token, job } => {
+                    host.compute(Pool::Responses, id, move || ConnectionEvent::Built { token, body: job.run() });
+                }
+                ConnectionEffect::Timer(at) => host.set_timer(Address::Connection(id), at),
+            }
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Writes the records and snapshots of the metadata store to its journal.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_storage::{DiskError, Journal, JournalError, METADATA_DIR};
+
+use super::Message;
+use crate::metadata_store::MetadataEvent;
+
+/// One write that the metadata store waits for.
+#[derive(Debug)]
+pub struct JournalWrite {
+    pub(super) token: u64,
+    pub(super) records: Vec<Bytes>,
+    /// The state after the last of `records`.
+    pub(super) snapshot: Option<Vec<Bytes>>,
+    /// Whether the write fails if the snapshot does. Otherwise the snapshot only shortens the journal.
+    pub(super) needs_snapshot: bool,
+}
+
+/// Writes a batch, and calls `done` with the result of each write. It blocks on the disk.
+pub fn write_journal(journal: &mut Journal, batch: &[JournalWrite], mut done: impl FnMut(Message)) {
+    // Writes share a flush up to the next snapshot. A snapshot replaces the journal, so it would drop later records.
+    for group in batch.split_inclusive(|write| write.snapshot.is_some()) {
+        let records: Vec<&[u8]> = group.iter().flat_map(|write| slices(&write.records)).collect();
+        let appended = journal.append(&records).and_then(|_sequence| journal.flush()).map_err(|error| {
+            tracing::error!(%error, "the metadata journal cannot be written");
+            disk_error(error)
+        });
+        let snapshot = appended.clone().and_then(|()| group.last().map_or(Ok(()), |last| snapshot(journal, last)));
+        for write in group {
+            let result = if write.needs_snapshot { snapshot.clone() } else { appended.clone() };
+            done(MetadataEvent::Persisted { token: write.token, result }.into());
+        }
+    }
+}
+
+fn snapshot(journal: &mut Journal, write: &JournalWrite) -> Result<(), DiskError> {
+    let Some(snapshot) = &write.snapshot else { return Ok(()) };
+    journal.snapshot(&slices(snapshot)).map(drop).map_err(|error| {
+        tracing::warn!(%error, "the metadata snapshot cannot be written; the journal keeps its records");
+        disk_error(error)
+    })
+}
+
+fn slices(records: &[Bytes]) -> Vec<&[u8]> {
+    records.iter().map(|record| &**record).collect()
+}
+
+fn disk_error(error: JournalError) -> DiskError {
+    match error {
+        JournalError::Disk(error) => error,
+        other => DiskError::Io {
+            path: METADATA_DIR.into(),
+            operation: "append to the journal",
+            source: Arc::new(io::Error::other(other.to_string())),
+        },
+    }
+}

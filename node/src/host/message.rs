@@ -1,0 +1,153 @@
+//! Messages between the cores of one process.
+
+use millrace_cluster::leaders::LeadersEvent;
+use millrace_cluster::sessions::PeersEvent;
+use millrace_replica::{Caller, ConnectionId, ForceRefusal, ReplicaEvent, ReplyTo};
+use millrace_storage::{DiskError, FlushWork, StorageJob, WarmJob};
+use millrace_types::{ErrorCode, TopicPartition};
+
+use super::{Host, MetadataInput, SupervisorEvent};
+use crate::call::{Answer, Call};
+use crate::connection::ConnectionEvent;
+use crate::group::GroupEvent;
+use crate::metadata_store::MetadataEvent;
+
+/// The name of a core within its process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Address {
+    /// The metadata store.
+    Metadata,
+    /// The replica or the witness of a partition.
+    Replica(TopicPartition),
+    /// The group coordinator of this partition of `__consumer_offsets`.
+    Group(i32),
+    /// A client connection.
+    Connection(ConnectionId),
+    /// The sessions with other brokers.
+    Sessions,
+    /// The table of leaders, which runs on the thread of the sessions.
+    Leaders,
+}
+
+/// An event and its receiver.
+#[derive(Debug)]
+pub enum Message {
+    /// To the metadata store.
+    Metadata(MetadataInput),
+    /// To the replica or the witness of a partition.
+    Replica(TopicPartition, ReplicaEvent),
+    /// To the supervisor of the partition's thread.
+    Supervisor(TopicPartition, SupervisorEvent),
+    /// To the group coordinator of this partition of `__consumer_offsets`.
+    Group(i32, GroupEvent),
+    /// To a client connection.
+    Connection(ConnectionId, ConnectionEvent),
+    /// To the sessions with other brokers.
+    Sessions(PeersEvent),
+    /// To the table of leaders.
+    Leaders(LeadersEvent),
+}
+
+/// The reason why a host cannot deliver a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Undeliverable {
+    /// The receiver does not run.
+    Gone,
+    /// The receiver's queue is full. Only calls may be refused for this reason.
+    Busy,
+    /// The queue to the receiver's thread is full. Only calls may be refused for this reason.
+    ThreadBusy,
+    /// The receiver is a group coordinator, and `__consumer_offsets` does not exist.
+    NoOffsetsTopic,
+}
+
+impl From<MetadataEvent> for Message {
+    fn from(event: MetadataEvent) -> Self {
+        Self::Metadata(MetadataInput::Store(event))
+    }
+}
+
+impl Message {
+    /// Returns the message that takes a call to its callee.
+    pub(super) fn call(from: ReplyTo, call: Call) -> Self {
+        match call {
+            Call::Partition(partition, op) => Self::Replica(partition, ReplicaEvent::Call { from, op }),
+            Call::Group(partition, request) => Self::Group(partition, GroupEvent::Request { from, request }),
+            Call::Metadata(command) => MetadataEvent::Command { from, command }.into(),
+            Call::Elect { partition, to, deadline } => {
+                Self::Leaders(LeadersEvent::Elect { from, partition, to, deadline })
+            }
+        }
+    }
+
+    /// Returns a function that turns the result of the flush `work` into the message for its replica.
+    pub fn flushed(partition: TopicPartition, work: &FlushWork) -> impl FnOnce(Result<(), DiskError>) -> Self + use<> {
+        let (upto, epoch) = (work.upto, work.epoch);
+        move |result| Self::Replica(partition, ReplicaEvent::Flushed { upto, epoch, result })
+    }
+
+    /// Returns the receiver. Messages to a supervisor have the address of their partition, so that they keep their order
+    /// with the messages to its replica.
+    #[must_use]
+    pub const fn address(&self) -> Address {
+        match self {
+            Self::Metadata(_) => Address::Metadata,
+            Self::Replica(partition, _) | Self::Supervisor(partition, _) => Address::Replica(*partition),
+            Self::Group(partition, _) => Address::Group(*partition),
+            Self::Connection(id, _) => Address::Connection(*id),
+            Self::Sessions(_) => Address::Sessions,
+            Self::Leaders(_) => Address::Leaders,
+        }
+    }
+
+    /// Returns the core that waits for an answer, if the message is a call.
+    #[must_use]
+    pub const fn caller(&self) -> Option<ReplyTo> {
+        match self {
+            Self::Replica(_, ReplicaEvent::Call { from, .. })
+            | Self::Group(_, GroupEvent::Request { from, .. })
+            | Self::Metadata(MetadataInput::Store(MetadataEvent::Command { from, .. }))
+            | Self::Leaders(LeadersEvent::Elect { from, .. }) => Some(*from),
+            _ => None,
+        }
+    }
+
+    /// Drops a message that cannot be delivered. A call is answered with an error, so that its caller does not wait.
+    pub fn refuse(self, why: Undeliverable, host: &mut impl Host) {
+        if let Self::Replica(_, ReplicaEvent::Force { token, .. }) = self {
+            return host.forced(token, Err(ForceRefusal::NotHere));
+        }
+        let Some(caller) = self.caller() else { return };
+        let code = match (why, self.address()) {
+            (Undeliverable::Busy, Address::Group(_)) => ErrorCode::CoordinatorLoadInProgress,
+            (Undeliverable::Busy | Undeliverable::ThreadBusy, _) => ErrorCode::RequestTimedOut,
+            (Undeliverable::NoOffsetsTopic, _) => ErrorCode::CoordinatorNotAvailable,
+            (Undeliverable::Gone, Address::Replica(_)) => ErrorCode::NotLeaderOrFollower,
+            (Undeliverable::Gone, Address::Group(_)) => ErrorCode::NotCoordinator,
+            // A single broker has no table of leaders, and no other broker could lead.
+            (Undeliverable::Gone, Address::Leaders) => ErrorCode::PreferredLeaderNotAvailable,
+            (Undeliverable::Gone, _) => ErrorCode::BrokerNotAvailable,
+        };
+        reply(caller, Answer::Gone(code), host);
+    }
+}
+
+/// Sends the answer to a call.
+pub(super) fn reply(to: ReplyTo, answer: Answer, host: &mut impl Host) {
+    let ReplyTo { caller, token } = to;
+    match caller {
+        Caller::Connection(id) => host.send(Message::Connection(id, ConnectionEvent::Answer { token, answer })),
+        Caller::GroupCoordinator(number) => host.send(Message::Group(number, GroupEvent::Answer { token, answer })),
+        // The metadata store makes no calls.
+        Caller::Metadata => {}
+    }
+}
+
+/// Reads a cold range on a storage thread, then sends `done`.
+pub(super) fn warm(job: WarmJob, done: Message, host: &mut impl Host) {
+    let complete = host.completer();
+    host.run(StorageJob::new("warm", move || {
+        job.run();
+        complete(done);
+    }));
+}

@@ -1,0 +1,245 @@
+//! Carries out the effects of the metadata store, which include the creation of replicas and witnesses.
+//!
+//! The first settings and target of a replica and all later changes are read from the image here, on one thread. So a
+//! replica never receives older metadata after newer ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millrace_cluster::sessions::{PeersEvent, Plane, PlaneMessage};
+use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_raft::{Configuration, Voter};
+use millrace_replica::{Core, Part, Replica, ReplicaEvent, Witness};
+use millrace_storage::Recovery;
+use millrace_types::{Now, TopicPartition};
+
+use super::message::reply;
+use super::opened_log::{OpenedLog, configure};
+use super::{
+    Address, Host, HostedPartition, JournalWrite, LogToOpen, Message, OpenResult, Remembered, SupervisorEvent,
+    membership,
+};
+use crate::call::Answer;
+use crate::group::GroupEvent;
+use crate::metadata_store::{MetadataEffect, MetadataEvent, MetadataStore};
+
+/// An input of [`HostedMetadata`].
+#[derive(Debug)]
+pub enum MetadataInput {
+    /// An event for the store.
+    Store(MetadataEvent),
+    /// Results of [`super::DiskIo::open_logs`].
+    Opened(Vec<OpenResult>),
+}
+
+/// The metadata store in its host.
+#[derive(Debug)]
+pub struct HostedMetadata {
+    store: MetadataStore,
+    /// The hard state of partitions that do not run: found at the start of the process, or kept of retired replicas.
+    remembered: BTreeMap<TopicPartition, Remembered>,
+    /// The logs that this turn has asked for. They are opened together at its end.
+    to_open: Vec<LogToOpen>,
+    opening: BTreeSet<TopicPartition>,
+    /// The part of `opening` that was deleted meanwhile. A removal must not run while recovery writes to the same files.
+    deleted: BTreeSet<TopicPartition>,
+    /// Writes that wait until the previous batch is durable; at most one for each command in progress.
+    to_write: Vec<JournalWrite>,
+    /// The number of results that are missing of the previous batch.
+    writing: usize,
+    /// Whether this turn has published an image.
+    published: bool,
+}
+
+impl HostedMetadata {
+    /// `remembered` is the content of the write-ahead log. The host delivers [`MetadataEvent::Start`] first.
+    #[must_use]
+    pub fn new(store: MetadataStore, remembered: BTreeMap<TopicPartition, Remembered>) -> Self {
+        let (opening, deleted) = (BTreeSet::new(), BTreeSet::new());
+        Self {
+            store,
+            remembered,
+            to_open: Vec::new(),
+            opening,
+            deleted,
+            to_write: Vec::new(),
+            writing: 0,
+            published: false,
+        }
+    }
+
+    /// Returns the core.
+    #[must_use]
+    pub const fn store(&self) -> &MetadataStore {
+        &self.store
+    }
+
+    /// Returns the partitions whose logs are being opened.
+    #[must_use]
+    pub const fn opening(&self) -> &BTreeSet<TopicPartition> {
+        &self.opening
+    }
+
+    /// Passes an event to the store and carries out its effects, or starts the replicas of opened logs.
+    pub fn step(&mut self, now: Now, input: MetadataInput, host: &mut impl Host) {
+        let event = match input {
+            MetadataInput::Store(event) => event,
+            MetadataInput::Opened(logs) => return logs.into_iter().for_each(|log| self.opened(log, host)),
+        };
+        match &event {
+            MetadataEvent::Persisted { .. } => self.writing = self.writing.saturating_sub(1),
+            MetadataEvent::ReplicaRetired { partition, hard_state } => {
+                self.remembered.insert(*partition, Remembered::of_retired(hard_state));
+            }
+            _ => {}
+        }
+        let mut effects = Vec::new();
+        self.store.step(now, event, &mut effects);
+        for effect in effects {
+            self.carry_out(now, effect, host);
+        }
+    }
+
+    /// Hands the collected journal writes and logs to the disk.
+    pub fn end_turn(&mut self, host: &mut impl Host) {
+        if self.writing == 0 && !self.to_write.is_empty() {
+            self.writing = self.to_write.len();
+            host.write_journal(std::mem::take(&mut self.to_write));
+        }
+        if !self.to_open.is_empty() {
+            host.open_logs(std::mem::take(&mut self.to_open));
+        }
+        if std::mem::take(&mut self.published) {
+            host.image_published();
+        }
+    }
+
+    fn carry_out(&mut self, now: Now, effect: MetadataEffect, host: &mut impl Host) {
+        let front = &host.context().front;
+        match effect {
+            MetadataEffect::Persist { token, records, snapshot } => {
+                self.to_write.push(JournalWrite { token, records, snapshot, needs_snapshot: false });
+            }
+            MetadataEffect::Replace { token, snapshot } => {
+                let (records, snapshot) = (Vec::new(), Some(snapshot));
+                self.to_write.push(JournalWrite { token, records, snapshot, needs_snapshot: true });
+            }
+            MetadataEffect::SendPeer { to, bytes } => {
+                let message = PlaneMessage { plane: Plane::Metadata, body: bytes };
+                host.send(Message::Sessions(PeersEvent::SendPlane { to, message }));
+            }
+            MetadataEffect::Expect(partitions) => front.directory.expect_leaders(now.instant, partitions),
+            MetadataEffect::Publish(image) => {
+                front.settings.refresh(&image);
+                front.directory.publish_image(image);
+                self.published = true;
+            }
+            MetadataEffect::Registered { start } => front.producer_ids.begin(start),
+            MetadataEffect::CreateReplica { partition, .. } | MetadataEffect::CreateWitness { partition, .. }
+                if self.opening.contains(&partition) =>
+            {
+                host.started_twice(partition);
+            }
+            MetadataEffect::CreateReplica { partition, config, voters } => {
+                self.opening.insert(partition);
+                let remembered = self.remembered.remove(&partition).unwrap_or_default();
+                self.to_open.push(LogToOpen { partition, config: host.log_config(config), voters, remembered });
+            }
+            MetadataEffect::CreateWitness { partition, voters } => self.start_witness(partition, voters, host),
+            MetadataEffect::RetireReplica { partition, retire } => {
+                self.notify(partition, membership::retire(front, partition, retire), host);
+            }
+            MetadataEffect::RetargetReplica { partition } => {
+                self.notify(partition, membership::retarget(front, partition), host);
+            }
+            MetadataEffect::ConfigureReplica { partition, config } => {
+                self.notify(partition, configure(front, partition, Box::new(host.log_config(config))), host);
+            }
+            MetadataEffect::DeleteReplica { partition } => self.delete(partition, host),
+            MetadataEffect::ForgetTopics(topics) => forget_offsets(&topics, host),
+            MetadataEffect::Answer { to, result } => reply(to, Answer::Metadata(result), host),
+            MetadataEffect::Timer(at) => host.set_timer(Address::Metadata, at),
+        }
+    }
+
+    /// Sends events to a replica or a witness. One whose log is being opened gets the current metadata when it starts.
+    fn notify(&self, partition: TopicPartition, events: impl IntoIterator<Item = ReplicaEvent>, host: &mut impl Host) {
+        if !self.opening.contains(&partition) {
+            events.into_iter().for_each(|event| host.send(Message::Replica(partition, event)));
+        }
+    }
+
+    fn delete(&mut self, partition: TopicPartition, host: &mut impl Host) {
+        self.remembered.remove(&partition);
+        if self.opening.contains(&partition) {
+            self.deleted.insert(partition);
+        } else {
+            host.send(Message::Supervisor(partition, SupervisorEvent::Delete));
+        }
+    }
+
+    fn opened(&mut self, OpenResult { partition, result }: OpenResult, host: &mut impl Host) {
+        self.opening.remove(&partition);
+        host.log_opened(partition, result.as_ref().map(|opened| (&opened.log, &opened.recovery)));
+        if self.deleted.remove(&partition) {
+            drop(result);
+            host.replica_start_ended();
+            return self.delete(partition, host);
+        }
+        match result {
+            Ok(opened) => self.start_replica(opened, host),
+            Err(error) => {
+                tracing::error!(%partition, %error, "the log cannot be opened: the partition is offline");
+                host.log_left_unflushed();
+                host.replica_start_ended();
+            }
+        }
+    }
+
+    fn start_replica(&self, opened: OpenedLog, host: &mut impl Host) {
+        let (partition, context) = (opened.partition, host.context());
+        let front = Arc::clone(&context.front);
+        let Some(mut parts) = opened.into_parts(&front, context.me, context.timing, Arc::clone(&context.room)) else {
+            return host.replica_start_ended();
+        };
+        log_recovery(partition, &parts.recovery);
+        parts.log.set_config(host.log_config(parts.log.config().clone()));
+        let hosted = HostedPartition::replica(Replica::new(parts), &front.directory.image());
+        host.send(Message::Supervisor(partition, SupervisorEvent::Start(Box::new(hosted))));
+        self.notify(partition, membership::retarget(&front, partition), host);
+        self.notify(partition, membership::retire_unless(&front, partition, Part::Replica), host);
+    }
+
+    fn start_witness(&mut self, partition: TopicPartition, voters: Vec<Voter>, host: &mut impl Host) {
+        let context = host.context();
+        if !context.has_peers {
+            return tracing::error!(%partition, "a witness needs other brokers, and `cluster.file` names none");
+        }
+        let hard_state = self.remembered.remove(&partition).unwrap_or_default().hard_state;
+        let timeout = context.front.settings.peer_session_timeout;
+        let core = Witness::new(partition, context.me, &hard_state, Configuration::first(voters), timeout);
+        host.send(Message::Supervisor(partition, SupervisorEvent::Start(Box::new(HostedPartition::witness(core)))));
+        self.notify(partition, membership::retire_unless(&host.context().front, partition, Part::Witness), host);
+    }
+}
+
+/// Asks every group coordinator of this broker to delete the committed offsets of deleted topics.
+fn forget_offsets(topics: &Arc<BTreeSet<Arc<str>>>, host: &mut impl Host) {
+    let image = host.context().front.directory.image();
+    let partitions = image.topic(CONSUMER_OFFSETS).map_or(0, |topic| topic.partitions.len());
+    for number in (0..).take(partitions) {
+        host.send(Message::Group(number, GroupEvent::Forget(Arc::clone(topics))));
+    }
+}
+
+fn log_recovery(partition: TopicPartition, recovery: &Recovery) {
+    if let Some(tail) = &recovery.truncated {
+        tracing::info!(%partition, to = tail.to, bytes = tail.bytes, reason = tail.reason, "truncated an incomplete end of the log");
+    }
+    if recovery.suffix_lost {
+        tracing::warn!(%partition, "acknowledged records may be lost");
+    }
+    if let Some(corruption) = &recovery.corruption {
+        tracing::error!(%partition, "{corruption}");
+    }
+}

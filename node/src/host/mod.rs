@@ -1,0 +1,43 @@
+//! Carries out the effects of all cores. The broker and the simulator both run this code, and differ only in how they
+//! implement the traits of `traits.rs`: disk, network, timers, threads.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `connection.rs`, `group.rs`, `metadata.rs`, `partition.rs`, `sessions.rs` | a core, and one `match` over its effects |
+//! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
+//! | `supervisor.rs` | starts and stops the partitions and group coordinators of one thread |
+//! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
+//! | `opened_log.rs`, `remembered.rs`, `membership.rs` | the state and the first events of a replica that starts |
+//! | `announcer.rs` | the notifications that follow from a change of leader |
+//!
+//! A host calls `step` for each event of a core, and `end_turn` after one event or several.
+
+mod announcer;
+mod connection;
+mod group;
+mod journal;
+mod membership;
+mod message;
+mod metadata;
+mod opened_log;
+mod partition;
+mod remembered;
+mod sessions;
+mod supervisor;
+#[cfg(test)]
+mod tests;
+mod traits;
+mod wal_write;
+
+pub use connection::HostedConnection;
+pub use group::HostedGroup;
+pub use journal::{JournalWrite, write_journal};
+pub use message::{Address, Message, Undeliverable};
+pub use metadata::{HostedMetadata, MetadataInput};
+pub use opened_log::{LogToOpen, OpenResult};
+pub use partition::HostedPartition;
+pub use remembered::Remembered;
+pub use sessions::HostedSessions;
+pub use supervisor::{Stage, Supervisor, SupervisorEvent};
+pub use traits::{ClientSocket, Completer, Context, DiskIo, Host, Network, Observer, Pool, Threads, Timers};
+pub use wal_write::WalWrite;

@@ -1,0 +1,173 @@
+//! Carries out the effects of a replica or a witness. Both take the same events and have the same address.
+
+use std::sync::Arc;
+
+use millrace_cluster::sessions::PeersEvent;
+use millrace_metadata::Image;
+use millrace_raft::Raft;
+use millrace_replica::{Core, HardState, Part, PartitionView, Replica, ReplicaEffect, ReplicaEvent, Witness};
+use millrace_types::{ErrorCode, Now, TopicPartition};
+
+use super::announcer::{Announcement, Announcer};
+use super::message::reply;
+use super::{Address, Host, Message, SupervisorEvent, WalWrite};
+use crate::call::Answer;
+use crate::group::GroupEvent;
+use crate::metadata_store::MetadataEvent;
+
+#[derive(Debug)]
+enum Member {
+    Replica(Box<Replica>, Announcer),
+    Witness(Box<Witness>),
+}
+
+/// The replica or the witness of a partition in its host.
+#[derive(Debug)]
+pub struct HostedPartition {
+    partition: TopicPartition,
+    member: Member,
+    effects: Vec<ReplicaEffect>,
+    /// Whether the supervisor waits for [`SupervisorEvent::HandedOver`].
+    handing_over: bool,
+    stopped: bool,
+}
+
+impl HostedPartition {
+    pub(super) fn replica(core: Replica, image: &Image) -> Self {
+        let announcer = Announcer::new(core.view(), image);
+        Self::new(core.partition(), Member::Replica(Box::new(core), announcer))
+    }
+
+    pub(super) fn witness(core: Witness) -> Self {
+        Self::new(core.partition(), Member::Witness(Box::new(core)))
+    }
+
+    const fn new(partition: TopicPartition, member: Member) -> Self {
+        Self { partition, member, effects: Vec::new(), handing_over: false, stopped: false }
+    }
+
+    /// Passes an event to the core and carries out its effects.
+    pub fn step(&mut self, now: Now, event: ReplicaEvent, host: &mut impl Host) {
+        let partition = self.partition;
+        match event {
+            ReplicaEvent::Start => host.send(Message::Sessions(PeersEvent::Hosted(partition))),
+            ReplicaEvent::Leave => self.handing_over = true,
+            _ => {}
+        }
+        match &mut self.member {
+            Member::Replica(core, _) => core.step(now, event, &mut self.effects),
+            Member::Witness(core) => core.step(now, event, &mut self.effects),
+        }
+        for effect in self.effects.drain(..) {
+            match effect {
+                ReplicaEffect::Write { token, records } => host.write_wal(WalWrite::replica(partition, token, records)),
+                ReplicaEffect::Flush(work) => host.flush(partition, work),
+                ReplicaEffect::Job(job) => {
+                    let complete = host.completer();
+                    host.run(job.then(move |event| complete(Message::Replica(partition, event))));
+                }
+                ReplicaEffect::Run(job) => host.run(job),
+                ReplicaEffect::Answer { to, answer } => reply(to, Answer::Partition(answer), host),
+                ReplicaEffect::Send { to, message, records, catch_up } => {
+                    host.context().room.leave(to.broker, records.len());
+                    host.send(Message::Sessions(PeersEvent::Send { partition, to, message, records, catch_up }));
+                }
+                ReplicaEffect::TargetReached { epoch, voters } => {
+                    host.send(MetadataEvent::TargetReached { partition, epoch, voters }.into());
+                }
+                ReplicaEffect::Forced { token, result } => host.forced(token, result),
+                ReplicaEffect::Timer(at) => host.set_timer(Address::Replica(partition), at),
+                ReplicaEffect::Stopped => self.stopped = true,
+            }
+        }
+    }
+
+    /// Notifies the other cores if the leader or the in-sync replicas have changed in this turn.
+    pub fn end_turn(&mut self, now: Now, host: &mut impl Host) {
+        let mut has_handed_over = self.handing_over;
+        if let Member::Replica(core, announcer) = &mut self.member {
+            for announcement in announcer.announce() {
+                announce(now, announcement, announcer.view(), host);
+            }
+            has_handed_over = has_handed_over && core.has_handed_over();
+        }
+        if has_handed_over {
+            self.handing_over = false;
+            host.send(Message::Supervisor(self.partition, SupervisorEvent::HandedOver));
+        }
+    }
+
+    /// Whether the core has stopped. The host then delivers no more messages to it, and calls
+    /// [`HostedPartition::finish`].
+    #[must_use]
+    pub const fn is_stopped(&self) -> bool {
+        self.stopped
+    }
+
+    /// Withdraws the stopped partition from the directory and the sessions, and reports the stop to the supervisor.
+    pub fn finish(&self, host: &mut impl Host) {
+        let (part, is_retired, is_flushed) = match &self.member {
+            Member::Replica(core, _) => {
+                host.context().front.directory.withdraw(&self.partition);
+                (Part::Replica, core.is_retired(), core.is_flushed())
+            }
+            Member::Witness(core) => (Part::Witness, core.is_retired(), true),
+        };
+        if self.awaits_first_leader() {
+            host.replica_start_ended();
+        }
+        host.send(Message::Sessions(PeersEvent::Unhosted(self.partition)));
+        let retired = is_retired.then(|| (part, Box::new(HardState::of_retired(self.consensus()))));
+        host.send(Message::Supervisor(self.partition, SupervisorEvent::Stopped { retired, is_flushed }));
+    }
+
+    /// Returns the partition.
+    #[must_use]
+    pub const fn partition(&self) -> TopicPartition {
+        self.partition
+    }
+
+    /// Returns the state of the consensus.
+    #[must_use]
+    pub fn consensus(&self) -> &Raft {
+        match &self.member {
+            Member::Replica(core, _) => core.consensus(),
+            Member::Witness(core) => core.consensus(),
+        }
+    }
+
+    /// Returns the view that a replica publishes; `None` for a witness.
+    #[must_use]
+    pub const fn view(&self) -> Option<&Arc<PartitionView>> {
+        match &self.member {
+            Member::Replica(_, announcer) => Some(announcer.view()),
+            Member::Witness(_) => None,
+        }
+    }
+
+    /// Whether this is a replica that has known no leader since it started.
+    #[must_use]
+    pub const fn awaits_first_leader(&self) -> bool {
+        matches!(&self.member, Member::Replica(_, announcer) if !announcer.has_been_led())
+    }
+}
+
+fn announce(now: Now, announcement: Announcement, view: &Arc<PartitionView>, host: &mut impl Host) {
+    let partition = view.partition;
+    match announcement {
+        Announcement::Leader => {
+            for waiting in host.context().front.directory.settle(now.instant, &partition) {
+                reply(waiting, Answer::Elected(ErrorCode::None), host);
+            }
+            host.send(Message::Sessions(PeersEvent::Leader(partition)));
+        }
+        Announcement::FirstLeader => {
+            host.replica_start_ended();
+            host.send(MetadataEvent::ReplicaLed { partition }.into());
+        }
+        Announcement::StartCoordinator => {
+            host.send(Message::Supervisor(partition, SupervisorEvent::StartCoordinator(Arc::clone(view))));
+        }
+        Announcement::TellCoordinator => host.send(Message::Group(partition.partition, GroupEvent::View)),
+    }
+}

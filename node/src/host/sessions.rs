@@ -1,0 +1,138 @@
+//! Carries out the effects of the sessions with other brokers, and of the table of leaders.
+//!
+//! The two cores share a thread. The table sees each change of a session at once, so that clients are not sent to a broker
+//! that is known to be unreachable.
+
+use millrace_cluster::leaders::{Leaders, LeadersEffect, LeadersEvent};
+use millrace_cluster::sessions::{Peers, PeersEffect, PeersEvent, Plane, PlaneMessage, Start, replica_event};
+use millrace_metadata::Proposer;
+use millrace_raft::ReplicaInstance;
+use millrace_replica::{Core, ReplicaEvent};
+use millrace_storage::wal::{ReportedStart, SeenStart};
+use millrace_types::Now;
+
+use super::message::reply;
+use super::{Address, Host, Message, WalWrite};
+use crate::call::Answer;
+use crate::metadata_store::MetadataEvent;
+
+/// The sessions and the table of leaders in their host. A single broker has neither.
+#[derive(Debug)]
+pub struct HostedSessions {
+    sessions: Peers,
+    leaders: Leaders,
+    effects: Vec<PeersEffect>,
+    /// Whether this turn has queued messages for other brokers.
+    has_queued: bool,
+}
+
+impl HostedSessions {
+    /// The host delivers [`PeersEvent::Start`] first.
+    #[must_use]
+    pub const fn new(sessions: Peers, leaders: Leaders) -> Self {
+        Self { sessions, leaders, effects: Vec::new(), has_queued: false }
+    }
+
+    /// Returns the core of the sessions.
+    #[must_use]
+    pub const fn core(&self) -> &Peers {
+        &self.sessions
+    }
+
+    /// Passes an event to the sessions and carries out their effects.
+    pub fn step(&mut self, now: Now, event: PeersEvent, host: &mut impl Host) {
+        match &event {
+            PeersEvent::Send { to, records, .. } => {
+                host.context().room.arrive(to.broker, records.len());
+                self.has_queued = true;
+            }
+            PeersEvent::SendPlane { .. } => self.has_queued = true,
+            PeersEvent::Leader(partition) => self.step_leaders(now, LeadersEvent::View(*partition), host),
+            PeersEvent::Unhosted(partition) => self.step_leaders(now, LeadersEvent::Unhosted(*partition), host),
+            _ => {}
+        }
+        let mut effects = std::mem::take(&mut self.effects);
+        self.sessions.step(now, event, &mut effects);
+        for effect in effects.drain(..) {
+            self.carry_out(now, effect, host);
+        }
+        self.effects = effects;
+    }
+
+    /// Passes an event to the table of leaders and carries out its effects.
+    pub fn step_leaders(&mut self, now: Now, event: LeadersEvent, host: &mut impl Host) {
+        let mut effects = Vec::new();
+        self.leaders.step(now, event, &mut effects);
+        for effect in effects {
+            match effect {
+                LeadersEffect::Send { to, message } => {
+                    host.send(Message::Sessions(PeersEvent::SendPlane { to, message }))
+                }
+                LeadersEffect::Hint { partition, leader, epoch } => {
+                    host.send(Message::Replica(partition, ReplicaEvent::Hint { leader, epoch }));
+                }
+                LeadersEffect::Transfer { partition, to } => {
+                    host.send(Message::Replica(partition, ReplicaEvent::Transfer { to }));
+                }
+                LeadersEffect::Elected { to, error } => reply(to, Answer::Elected(error), host),
+                LeadersEffect::Timer(at) => host.set_timer(Address::Leaders, at),
+            }
+        }
+    }
+
+    /// Writes the messages of this turn in as few frames as possible, and publishes the lengths of the queues.
+    pub fn end_turn(&mut self, now: Now, host: &mut impl Host) {
+        if std::mem::take(&mut self.has_queued) {
+            self.step(now, PeersEvent::TurnEnded, host);
+        }
+        for (broker, status) in self.sessions.status() {
+            host.context().room.set_queued(broker, status.queued_bytes);
+        }
+    }
+
+    fn carry_out(&mut self, now: Now, effect: PeersEffect, host: &mut impl Host) {
+        match effect {
+            PeersEffect::Socket(effect) => host.peer_socket(effect),
+            PeersEffect::Remember { token, seen } => {
+                let Start { incarnation, nonce } = seen.start;
+                let seen = SeenStart { broker: seen.broker, directory: seen.directory, incarnation, nonce };
+                host.write_wal(WalWrite::seen_start(token, seen));
+            }
+            PeersEffect::Told { broker, start: Start { incarnation, nonce } } => {
+                host.write_wal(WalWrite::reported_start(ReportedStart { broker, incarnation, nonce }));
+            }
+            PeersEffect::Tell { partitions, news } => {
+                partitions.into_iter().for_each(|partition| host.send(Message::Replica(partition, news.into())));
+            }
+            PeersEffect::Deliver { from, messages } => {
+                for message in messages {
+                    let (partition, event) = replica_event(from, host.context().me.key.broker, message);
+                    host.send(Message::Replica(partition, event));
+                }
+            }
+            PeersEffect::Plane { from, message: PlaneMessage { plane: Plane::Metadata, body } } => {
+                host.send(MetadataEvent::PeerMessage { from: proposer(from), bytes: body }.into());
+            }
+            PeersEffect::Plane { from, message: PlaneMessage { plane: Plane::Leaders, body } } => {
+                self.step_leaders(now, LeadersEvent::Plane { from, body }, host);
+            }
+            PeersEffect::Heard(process) => {
+                host.send(MetadataEvent::BrokerUp(proposer(process)).into());
+                self.step_leaders(now, LeadersEvent::Heard(process), host);
+                host.session_changed(process.key.broker, Some(process));
+            }
+            PeersEffect::Silent(broker) => {
+                host.send(MetadataEvent::BrokerDown(broker).into());
+                self.step_leaders(now, LeadersEvent::Silent(broker), host);
+                host.session_changed(broker, None);
+            }
+            PeersEffect::Refused { broker, by_remote, reason } => host.session_refused(broker, by_remote, reason),
+            PeersEffect::Timer(at) => host.set_timer(Address::Sessions, at),
+        }
+    }
+}
+
+/// Returns the name that the metadata log has for a process of another broker.
+const fn proposer(peer: ReplicaInstance) -> Proposer {
+    Proposer { broker: peer.key.broker, directory: peer.key.directory, incarnation: peer.incarnation }
+}

@@ -1,0 +1,197 @@
+//! Starts, stops and removes the partitions and group coordinators of one thread.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millrace_replica::{HardState, Part, PartitionView, ReplicaEvent};
+use millrace_types::TopicPartition;
+
+use super::{Host, HostedGroup, HostedPartition, Message, WalWrite};
+use crate::group::GroupEvent;
+
+/// A request or a report about one partition.
+#[derive(Debug)]
+pub enum SupervisorEvent {
+    /// Run this replica or witness.
+    Start(Box<HostedPartition>),
+    /// The topic is deleted: stop the partition if it runs, then remove its data.
+    Delete,
+    /// The replica no longer leads, or has no successor.
+    HandedOver,
+    /// The replica or witness has stopped.
+    Stopped {
+        /// If it has retired: its kind, and the hard state that must outlive it.
+        retired: Option<(Part, Box<HardState>)>,
+        /// Whether all records of its log are durable.
+        is_flushed: bool,
+    },
+    /// Run the group coordinator that keeps its state in this replica.
+    StartCoordinator(Arc<PartitionView>),
+    /// The partition's group coordinator has stopped.
+    CoordinatorStopped,
+}
+
+/// The stages of an orderly stop, in their order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// No stop has begun.
+    #[default]
+    Serving,
+    /// Leaders hand over to other brokers, and continue as followers.
+    HandOver,
+    /// Group coordinators stop. They still need their replicas for appends in progress.
+    StopGroups,
+    /// Replicas flush and stop, and so do witnesses.
+    StopReplicas,
+}
+
+/// A group coordinator that runs.
+#[derive(Debug)]
+struct Coordinator {
+    partition: TopicPartition,
+    /// A later replica of the partition, whose coordinator starts when this one has stopped.
+    next: Option<Arc<PartitionView>>,
+}
+
+/// The partitions and group coordinators of one thread. It sends no message to a supervisor, so its methods never nest.
+#[derive(Debug, Default)]
+pub struct Supervisor {
+    stage: Stage,
+    process_hangs: bool,
+    running: BTreeSet<TopicPartition>,
+    /// Running partitions whose data is removed when they have stopped.
+    deleted: BTreeSet<TopicPartition>,
+    /// Running partitions that [`Stage::HandOver`] still waits for.
+    handing_over: BTreeSet<TopicPartition>,
+    coordinators: BTreeMap<i32, Coordinator>,
+}
+
+impl Supervisor {
+    /// Handles a [`Message::Supervisor`].
+    pub fn handle(&mut self, partition: TopicPartition, event: SupervisorEvent, host: &mut impl Host) {
+        match event {
+            SupervisorEvent::Start(hosted) => self.start(*hosted, host),
+            SupervisorEvent::Delete if self.running.contains(&partition) => {
+                self.deleted.insert(partition);
+                host.send(Message::Replica(partition, ReplicaEvent::Stop));
+            }
+            SupervisorEvent::Delete => self.remove(partition, None, host),
+            SupervisorEvent::HandedOver => {
+                self.handing_over.remove(&partition);
+            }
+            SupervisorEvent::Stopped { retired, is_flushed } => {
+                self.running.remove(&partition);
+                self.handing_over.remove(&partition);
+                if self.deleted.remove(&partition) {
+                    self.remove(partition, None, host);
+                } else if retired.is_some() {
+                    self.remove(partition, retired, host);
+                } else if !is_flushed {
+                    host.log_left_unflushed();
+                }
+            }
+            SupervisorEvent::StartCoordinator(view) => self.start_coordinator(view, host),
+            SupervisorEvent::CoordinatorStopped => {
+                if let Some(view) = self.coordinators.remove(&partition.partition).and_then(|stopped| stopped.next) {
+                    self.start_coordinator(view, host);
+                }
+            }
+        }
+    }
+
+    /// Begins a stage of the stop. A host may skip [`Stage::HandOver`], and need not wait until a stage is done.
+    pub fn begin(&mut self, stage: Stage, host: &mut impl Host) {
+        self.stage = stage;
+        match stage {
+            Stage::Serving => {}
+            Stage::HandOver => {
+                self.handing_over.clone_from(&self.running);
+                self.send_to_all(|| ReplicaEvent::Leave, host);
+            }
+            Stage::StopGroups => {
+                self.coordinators.keys().for_each(|number| host.send(Message::Group(*number, GroupEvent::Stop)));
+            }
+            Stage::StopReplicas => self.send_to_all(|| ReplicaEvent::Stop, host),
+        }
+    }
+
+    /// Returns the stage that was begun last.
+    #[must_use]
+    pub const fn stage(&self) -> Stage {
+        self.stage
+    }
+
+    /// Whether the stage that was begun last waits for no partition or coordinator.
+    #[must_use]
+    pub fn is_stage_done(&self) -> bool {
+        match self.stage {
+            Stage::Serving => false,
+            Stage::HandOver => self.handing_over.is_empty(),
+            Stage::StopGroups => self.coordinators.is_empty(),
+            Stage::StopReplicas => self.running.is_empty(),
+        }
+    }
+
+    /// Sets whether some thread of the process hangs. Meanwhile no replica leads if another one can.
+    pub fn set_process_hangs(&mut self, hangs: bool, host: &mut impl Host) {
+        if std::mem::replace(&mut self.process_hangs, hangs) != hangs {
+            self.send_to_all(|| ReplicaEvent::Unwell(hangs), host);
+        }
+    }
+
+    fn send_to_all(&self, event: impl Fn() -> ReplicaEvent, host: &mut impl Host) {
+        self.running.iter().for_each(|partition| host.send(Message::Replica(*partition, event())));
+    }
+
+    fn start(&mut self, hosted: HostedPartition, host: &mut impl Host) {
+        let (partition, view) = (hosted.partition(), hosted.view().cloned());
+        if self.running.contains(&partition) {
+            return host.started_twice(partition);
+        }
+        if self.stage >= Stage::StopGroups {
+            // The next process starts the partition. The records that recovery has found may be only in the page cache.
+            if view.is_some() {
+                host.log_left_unflushed();
+                host.replica_start_ended();
+            }
+            return;
+        }
+        self.running.insert(partition);
+        host.start_partition(hosted);
+        if let Some(view) = view {
+            host.context().front.directory.publish(view);
+        }
+        host.send(Message::Replica(partition, ReplicaEvent::Start));
+        if self.process_hangs {
+            host.send(Message::Replica(partition, ReplicaEvent::Unwell(true)));
+        }
+        if self.stage == Stage::HandOver {
+            host.send(Message::Replica(partition, ReplicaEvent::Leave));
+        }
+    }
+
+    fn start_coordinator(&mut self, view: Arc<PartitionView>, host: &mut impl Host) {
+        let (partition, number) = (view.partition, view.partition.partition);
+        if let Some(previous) = self.coordinators.get_mut(&number) {
+            previous.next = Some(view);
+        } else if self.stage < Stage::StopGroups {
+            self.coordinators.insert(number, Coordinator { partition, next: None });
+            let group = HostedGroup::new(view, host);
+            host.start_group(group);
+            host.send(Message::Group(number, GroupEvent::Start));
+        }
+    }
+
+    /// Removes a partition that does not run, and stops its group coordinator if it has one.
+    fn remove(&mut self, partition: TopicPartition, retired: Option<(Part, Box<HardState>)>, host: &mut impl Host) {
+        if let Some(coordinator) = self.coordinators.get_mut(&partition.partition) {
+            coordinator.next.take_if(|next| next.partition == partition);
+            if coordinator.partition == partition {
+                host.send(Message::Group(partition.partition, GroupEvent::Stop));
+            }
+        }
+        let (part, hard_state) = retired.unzip();
+        host.removing(partition, part);
+        host.write_wal(WalWrite::removal(partition, hard_state));
+    }
+}

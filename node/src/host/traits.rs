@@ -1,0 +1,148 @@
+//! The services that a host provides. No method blocks, and none refuses work: a host with a full queue keeps the work,
+//! in order, until there is room. Each core has only a few jobs in progress, which bounds that.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::sessions::{Refusal, SocketEffect};
+use millrace_raft::{ReplicaInstance, Settings};
+use millrace_replica::{ConnectionId, ForceRefusal, Forced, Part, Room};
+use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
+use millrace_types::{BrokerId, Instant, TopicPartition};
+
+use super::{Address, HostedGroup, HostedPartition, JournalWrite, LogToOpen, Message, WalWrite};
+use crate::connection::ConnectionEvent;
+use crate::front_state::FrontState;
+use crate::wire::Frame;
+
+/// An arbiter of the broker, or a process of the simulator.
+pub trait Host: DiskIo + Network + Timers + Threads + Observer {
+    /// Returns the state that all cores of the process share.
+    fn context(&self) -> &Context;
+
+    /// Returns a seed for the random numbers of a new core.
+    fn seed(&mut self) -> u64;
+}
+
+/// The state that all cores of one process share.
+#[derive(Debug)]
+pub struct Context {
+    /// Directory and settings.
+    pub front: Arc<FrontState>,
+    /// The identity of this process in the consensus of partitions.
+    pub me: ReplicaInstance,
+    /// The data directory. Only jobs on storage threads use it.
+    pub disk: Arc<dyn Disk>,
+    /// The bytes that are queued for other brokers.
+    pub room: Arc<Room>,
+    /// The timers of the consensus.
+    pub timing: Settings,
+    /// Whether the cluster has other brokers.
+    pub has_peers: bool,
+}
+
+/// Sends the result of a job from a storage thread to a core.
+pub type Completer = Arc<dyn Fn(Message) + Send + Sync>;
+
+/// Work that waits for the disk.
+pub trait DiskIo {
+    /// Makes the records of a log durable, then delivers [`Message::flushed`].
+    fn flush(&mut self, partition: TopicPartition, work: FlushWork);
+
+    /// Makes records durable in the write-ahead log, in the order of the calls, then calls [`WalWrite::done`].
+    fn write_wal(&mut self, write: WalWrite);
+
+    /// Runs [`super::write_journal`]. The next call comes only after all results of this batch were delivered.
+    fn write_journal(&mut self, batch: Vec<JournalWrite>);
+
+    /// Opens the logs, and delivers the results as [`super::MetadataInput::Opened`], in any order and grouping.
+    fn open_logs(&mut self, logs: Vec<LogToOpen>);
+
+    /// Runs any other job on a storage thread. A job with a result sends it through [`DiskIo::completer`].
+    fn run(&mut self, job: StorageJob);
+
+    /// Returns the function by which a job sends its result.
+    fn completer(&self) -> Completer;
+
+    /// Adds the settings that all logs of the process share to those of a topic.
+    fn log_config(&self, config: LogConfig) -> LogConfig;
+}
+
+/// The sockets to other brokers.
+pub trait Network {
+    /// Opens, writes to or closes a connection, in the order of the calls.
+    fn peer_socket(&mut self, effect: SocketEffect);
+}
+
+/// The socket of one client.
+pub trait ClientSocket {
+    /// Writes a response after the previous ones.
+    fn respond(&mut self, frame: Frame);
+
+    /// Closes the socket after the previous responses. `why` is for the log.
+    fn close(&mut self, why: &'static str);
+}
+
+/// Work at a later time.
+pub trait Timers {
+    /// Delivers the timer event of a core at `at`, instead of the time set before. [`Instant::NEVER`] cancels it.
+    fn set_timer(&mut self, core: Address, at: Instant);
+
+    /// Calls [`DiskIo::write_wal`] after `pause`.
+    fn retry_after(&mut self, pause: Duration, write: WalWrite);
+}
+
+/// The worker threads for one kind of computation. They are separate, so that large responses do not delay produces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pool {
+    /// Checks of records that must be decompressed or compressed.
+    Checks,
+    /// Large responses.
+    Responses,
+}
+
+/// The threads on which cores run, and the messages between them.
+pub trait Threads {
+    /// Delivers a message, or calls [`Message::refuse`]. Messages from one sender to one [`Address`] keep their order.
+    /// The supervisor of the calling thread handles its messages before this method returns.
+    fn send(&mut self, message: Message);
+
+    /// Runs a partition on the calling thread. It receives all messages that are sent after this call.
+    fn start_partition(&mut self, partition: HostedPartition);
+
+    /// Runs a group coordinator on the calling thread. It receives all messages that are sent after this call.
+    fn start_group(&mut self, group: HostedGroup);
+
+    /// Runs a long computation on a worker thread, and delivers its result. The host may drop it if the connection ends.
+    fn compute(&mut self, pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static);
+}
+
+/// Reports to the host: for readiness and metrics in the broker, for invariants in the simulator.
+pub trait Observer {
+    /// A metadata image was published, and [`DiskIo::open_logs`] was called for its new replicas.
+    fn image_published(&mut self);
+
+    /// A log was opened, or could not be opened.
+    fn log_opened(&mut self, partition: TopicPartition, result: Result<(&Log, &Recovery), &LogError>);
+
+    /// A log was closed with records that may not be durable, so the process must not mark its stop as clean.
+    fn log_left_unflushed(&mut self);
+
+    /// A replica of [`DiskIo::open_logs`] knows its first leader, or has ended without one. Called once for each.
+    fn replica_start_ended(&mut self) {}
+
+    /// A partition was started while it was running already, which is a bug of the metadata store.
+    fn started_twice(&mut self, partition: TopicPartition);
+
+    /// The removal of a partition from this broker begins. `retired` is `None` if its topic is deleted.
+    fn removing(&mut self, _partition: TopicPartition, _retired: Option<Part>) {}
+
+    /// A session has begun with `process` of the broker, or has ended (`None`).
+    fn session_changed(&mut self, broker: BrokerId, process: Option<ReplicaInstance>);
+
+    /// This broker has refused a session with `broker`, or was refused by it (`by_remote`).
+    fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal);
+
+    /// A replica answers an operator's request to force a configuration.
+    fn forced(&mut self, _token: u64, _result: Result<Forced, ForceRefusal>) {}
+}

@@ -1,0 +1,115 @@
+//! Writes to the write-ahead log, and the step that follows each of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::sessions::{PeerEvent, PeersEvent};
+use millrace_replica::{HardState, ReplicaEvent};
+use millrace_storage::wal::{Record, ReportedStart, SeenStart};
+use millrace_storage::{DiskError, PartitionRemoval, StorageJob};
+use millrace_types::{BrokerId, TopicPartition};
+
+use super::{Host, Message};
+use crate::metadata_store::MetadataEvent;
+
+/// The pause before the start of another broker is written again after a failure.
+const SEEN_START_PAUSE: Duration = Duration::from_secs(1);
+
+/// The pause before a removal is written again after the disk was full.
+const FULL_DISK_PAUSE: Duration = Duration::from_secs(5);
+
+/// Records for the write-ahead log, with their purpose.
+#[derive(Debug, Clone)]
+pub struct WalWrite {
+    records: Vec<Record>,
+    purpose: Purpose,
+}
+
+#[derive(Debug, Clone)]
+enum Purpose {
+    Replica { partition: TopicPartition, token: u64 },
+    SeenStart { broker: BrokerId, token: u64 },
+    ReportedStart,
+    Removal { partition: TopicPartition, retired: Option<Box<HardState>> },
+}
+
+impl WalWrite {
+    /// Hard state of a replica or a witness.
+    pub(super) const fn replica(partition: TopicPartition, token: u64, records: Vec<Record>) -> Self {
+        Self { records, purpose: Purpose::Replica { partition, token } }
+    }
+
+    /// A start of another broker. The session with it begins only after this write.
+    pub(super) fn seen_start(token: u64, seen: SeenStart) -> Self {
+        Self { records: vec![Record::Seen(seen)], purpose: Purpose::SeenStart { broker: seen.broker, token } }
+    }
+
+    /// The start of this broker that another broker remembers. Nothing waits for this write.
+    pub(super) fn reported_start(reported: ReportedStart) -> Self {
+        Self { records: vec![Record::Reported(reported)], purpose: Purpose::ReportedStart }
+    }
+
+    /// Drops the hard state of a partition, except for the part that a `retired` replica must keep. The data is removed
+    /// afterwards. After a crash in between, the next start removes data without hard state. In the other order it would
+    /// find hard state without data, and take that for lost records.
+    pub(super) fn removal(partition: TopicPartition, retired: Option<Box<HardState>>) -> Self {
+        let records = match &retired {
+            Some(hard_state) => hard_state.retirement(partition),
+            None => vec![Record::Forget { tp: partition }],
+        };
+        Self { records, purpose: Purpose::Removal { partition, retired } }
+    }
+
+    /// Returns the records to write.
+    #[must_use]
+    pub fn records(&self) -> &[Record] {
+        &self.records
+    }
+
+    /// Takes the next step after the records are durable, or could not be written.
+    pub fn done(self, result: Result<(), DiskError>, host: &mut impl Host) {
+        match (&self.purpose, result) {
+            (&Purpose::Replica { partition, token }, result) => {
+                host.send(Message::Replica(partition, ReplicaEvent::WriteDone { token, result }));
+            }
+            (&Purpose::SeenStart { broker, token }, Ok(())) => {
+                host.send(Message::Sessions(PeersEvent::Peer { broker, event: PeerEvent::Remembered { token } }));
+            }
+            (Purpose::SeenStart { broker, .. }, Err(error)) => {
+                tracing::error!(%broker, %error, "cannot record the start of a broker; no session with it until a retry succeeds");
+                host.retry_after(SEEN_START_PAUSE, self);
+            }
+            (Purpose::ReportedStart, Ok(())) => {}
+            (Purpose::ReportedStart, Err(error)) => {
+                tracing::warn!(%error, "cannot record which start of this broker another broker knows");
+            }
+            (Purpose::Removal { partition, retired }, Ok(())) => remove_data(*partition, retired.clone(), host),
+            // The removal frees space, so it must not wait for the next start.
+            (Purpose::Removal { partition, .. }, Err(error)) if error.is_full() => {
+                tracing::warn!(%partition, %error, "the disk is too full to record the removal of a partition; retrying");
+                host.retry_after(FULL_DISK_PAUSE, self);
+            }
+            (Purpose::Removal { partition, .. }, Err(error)) => {
+                tracing::error!(%partition, %error, "cannot record the removal of a partition; its data stays until the next start");
+            }
+        }
+    }
+}
+
+/// Removes the files of a partition. For a retired replica the metadata store then learns that another one may start.
+fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, host: &mut impl Host) {
+    let mut removal = PartitionRemoval::new(Arc::clone(&host.context().disk), partition);
+    let complete = host.completer();
+    host.run(StorageJob::removal("remove a partition", move || {
+        let Some(result) = removal.step() else { return true };
+        if let Err(error) = result {
+            tracing::error!(%partition, %error, "cannot remove the data of a partition; it stays until the next start");
+            return false;
+        }
+        tracing::debug!(%partition, "removed the data of a partition");
+        if let Some(hard_state) = retired.take() {
+            complete(MetadataEvent::ReplicaRetired { partition, hard_state }.into());
+        }
+        false
+    }));
+}

@@ -1,0 +1,271 @@
+//! A simulated process as the host of cores: the event queue behind the traits of `millrace_node::host`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use millrace_cluster::sessions::{PeersEvent, Refusal, SocketEffect};
+use millrace_node::Answer;
+use millrace_node::connection::ConnectionEvent;
+use millrace_node::group::GroupEvent;
+use millrace_node::host::{
+    Address, Completer, Context, DiskIo, Host, HostedGroup, HostedPartition, JournalWrite, LogToOpen, Message, Network,
+    Observer, Pool, Supervisor, Threads, Timers, WalWrite,
+};
+use millrace_raft::ReplicaInstance;
+use millrace_replica::{ConnectionId, Part, PartitionAnswer, ReplicaEvent};
+use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, StorageJob, Upkeep};
+use millrace_types::{BrokerId, Instant, TopicPartition};
+
+use super::disk_work::{Job, StorageThreads};
+use super::port::{Event, Port};
+use super::{Notice, Sent};
+use crate::invariant::fence;
+use crate::queue::Micros;
+
+/// The state of a process outside of its cores.
+pub(super) struct Services {
+    pub(super) context: Context,
+    pub(super) supervisor: Supervisor,
+    pub(super) storage: StorageThreads,
+    pub(super) timers: BTreeMap<Address, Instant>,
+    /// Output that the network has not taken yet.
+    pub(super) sent: Vec<Sent>,
+    /// Cores that the current step has started. The process adopts them after it.
+    pub(super) new_partitions: Vec<HostedPartition>,
+    pub(super) new_groups: Vec<HostedGroup>,
+    pub(super) is_registered: bool,
+    /// Whether a log could not be opened.
+    pub(super) has_offline_log: bool,
+    /// Whether a log was closed with records that may not be durable.
+    pub(super) has_unflushed_log: bool,
+    /// The processes with which this one has a session.
+    reachable: BTreeMap<BrokerId, ReplicaInstance>,
+    open_segments: OpenSegments,
+    upkeep: Upkeep,
+    /// Segments are smaller than their topics state by this factor, so that short runs roll them.
+    segment_divisor: u64,
+}
+
+impl Services {
+    pub(super) fn new(context: Context, storage: StorageThreads, segment_divisor: u64) -> Self {
+        Self {
+            upkeep: Upkeep::new(context.front.settings.scrub_bytes_per_second),
+            context,
+            supervisor: Supervisor::default(),
+            storage,
+            timers: BTreeMap::new(),
+            sent: Vec::new(),
+            new_partitions: Vec::new(),
+            new_groups: Vec::new(),
+            is_registered: false,
+            has_offline_log: false,
+            has_unflushed_log: false,
+            reachable: BTreeMap::new(),
+            open_segments: OpenSegments::default(),
+            segment_divisor: segment_divisor.max(1),
+        }
+    }
+
+    /// Runs `act` as one turn of the core `from`. Its messages to the sessions leave together, as in the broker.
+    pub(super) fn turn(&mut self, port: &mut Port<'_>, from: Address, act: impl FnOnce(&mut SimHost<'_, '_>)) {
+        let mut host = SimHost { services: self, port, from, for_sessions: Vec::new() };
+        act(&mut host);
+        if !host.for_sessions.is_empty() && host.services.context.has_peers {
+            host.port.mail(from, Address::Sessions, Event::Sessions(host.for_sessions));
+        }
+    }
+}
+
+/// The host during one turn of a core.
+pub(super) struct SimHost<'a, 'p> {
+    services: &'a mut Services,
+    port: &'a mut Port<'p>,
+    from: Address,
+    for_sessions: Vec<PeersEvent>,
+}
+
+impl SimHost<'_, '_> {
+    /// Calls the supervisor of the process.
+    pub(super) fn supervise(&mut self, act: impl FnOnce(&mut Supervisor, &mut Self)) {
+        let mut supervisor = std::mem::take(&mut self.services.supervisor);
+        act(&mut supervisor, self);
+        self.services.supervisor = supervisor;
+    }
+
+    /// Passes the messages that matter to the invariants and the trace.
+    fn observe(&mut self, message: &Message) {
+        let Context { front, me, .. } = &self.services.context;
+        match message {
+            Message::Replica(_, ReplicaEvent::Peer { envelope, .. }) => {
+                if let Err(what) = fence::check(&envelope.from, me.key.broker, &self.services.reachable) {
+                    self.port.notices.push(Notice::Stray { what });
+                }
+            }
+            Message::Sessions(PeersEvent::Leader(partition))
+                if let Some(view) = front.directory.partition(partition) =>
+            {
+                let (leader, own, in_sync) = (view.leader(), view.leader_epoch(), view.in_sync());
+                self.port.note(format_args!("{partition} is led by {leader:?}, own {own:?}, {in_sync} in sync"));
+            }
+            Message::Connection(_, ConnectionEvent::Answer { answer: Answer::Partition(answer), .. })
+            | Message::Group(_, GroupEvent::Answer { answer: Answer::Partition(answer), .. }) => {
+                let Address::Replica(partition) = self.from else { return };
+                if let PartitionAnswer::Refused { error, .. } = answer {
+                    self.port.note(format_args!("{partition} refuses: {error}"));
+                }
+                if let PartitionAnswer::Produced { base_offset: offset, .. } = *answer {
+                    let high_watermark =
+                        front.directory.partition(&partition).map_or(-1, |view| view.log.high_watermark());
+                    self.port.note(format_args!("{partition} acknowledges {offset}"));
+                    self.port.notices.push(Notice::Acknowledged { partition, offset, high_watermark });
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Host for SimHost<'_, '_> {
+    fn context(&self) -> &Context {
+        &self.services.context
+    }
+
+    fn seed(&mut self) -> u64 {
+        self.port.dice.number()
+    }
+}
+
+impl DiskIo for SimHost<'_, '_> {
+    fn flush(&mut self, partition: TopicPartition, work: FlushWork) {
+        self.services.storage.flush(partition, work);
+    }
+
+    fn write_wal(&mut self, write: WalWrite) {
+        self.services.storage.write_wal(write);
+    }
+
+    fn write_journal(&mut self, batch: Vec<JournalWrite>) {
+        self.services.storage.write_journal(batch);
+    }
+
+    fn open_logs(&mut self, logs: Vec<LogToOpen>) {
+        logs.into_iter().for_each(|log| self.services.storage.run(Job::Open(Box::new(log))));
+    }
+
+    fn run(&mut self, job: StorageJob) {
+        self.services.storage.run(Job::Other(job));
+    }
+
+    fn completer(&self) -> Completer {
+        self.services.storage.completer()
+    }
+
+    fn log_config(&self, config: LogConfig) -> LogConfig {
+        LogConfig {
+            open_segments: self.services.open_segments.clone(),
+            upkeep: self.services.upkeep.clone(),
+            segment_bytes: config.segment_bytes / self.services.segment_divisor,
+            initial_segment_bytes: config.initial_segment_bytes / self.services.segment_divisor,
+            ..config
+        }
+    }
+}
+
+impl Network for SimHost<'_, '_> {
+    fn peer_socket(&mut self, effect: SocketEffect) {
+        if let SocketEffect::Close { connection, why } = &effect {
+            self.port.note(format_args!("closes {connection}: {why}"));
+        }
+        self.services.sent.push(Sent::Peer(effect));
+    }
+}
+
+impl Timers for SimHost<'_, '_> {
+    fn set_timer(&mut self, core: Address, at: Instant) {
+        self.services.timers.insert(core, at);
+        if at != Instant::NEVER {
+            self.port.at(at, Event::Timer(core, at));
+        }
+    }
+
+    fn retry_after(&mut self, pause: Duration, write: WalWrite) {
+        self.port.after(Micros::try_from(pause.as_micros()).unwrap_or(Micros::MAX), Event::Retry(write));
+    }
+}
+
+impl Threads for SimHost<'_, '_> {
+    fn send(&mut self, message: Message) {
+        self.observe(&message);
+        match message {
+            Message::Sessions(event) => self.for_sessions.push(event),
+            Message::Supervisor(partition, event) => {
+                self.supervise(|supervisor, host| supervisor.handle(partition, event, host))
+            }
+            message => self.port.mail(self.from, message.address(), Event::Message(message)),
+        }
+    }
+
+    fn start_partition(&mut self, partition: HostedPartition) {
+        self.services.new_partitions.push(partition);
+    }
+
+    fn start_group(&mut self, group: HostedGroup) {
+        self.services.new_groups.push(group);
+    }
+
+    fn compute(&mut self, _pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static) {
+        let complete = self.completer();
+        self.run(StorageJob::new("compute", move || complete(Message::Connection(id, job()))));
+    }
+}
+
+impl Observer for SimHost<'_, '_> {
+    fn image_published(&mut self) {
+        self.services.is_registered = true;
+    }
+
+    fn log_opened(&mut self, partition: TopicPartition, result: Result<(&Log, &Recovery), &LogError>) {
+        match result {
+            Ok((log, recovery)) => {
+                self.port.note(format_args!("{partition} opened {}..{} {recovery:?}", log.log_start(), log.log_end()));
+                let damaged = recovery.corruption.is_some() || !recovery.corrupt_segments.is_empty();
+                let (end, suffix_lost) = (log.log_end(), recovery.suffix_lost);
+                self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged });
+            }
+            Err(error) => {
+                self.port.note(format_args!("{partition} cannot be opened: {error}"));
+                self.port.notices.push(Notice::Offline { partition });
+                self.services.has_offline_log = true;
+            }
+        }
+    }
+
+    fn log_left_unflushed(&mut self) {
+        self.services.has_unflushed_log = true;
+    }
+
+    fn started_twice(&mut self, partition: TopicPartition) {
+        let what = format!("{partition} starts on {}, where it runs already", self.context().me.key.broker);
+        self.port.notices.push(Notice::Stray { what });
+    }
+
+    fn removing(&mut self, partition: TopicPartition, retired: Option<Part>) {
+        self.port.note(format_args!("{partition} is removed, retired {retired:?}"));
+        self.port.notices.push(Notice::Removed { partition, retired });
+    }
+
+    fn session_changed(&mut self, broker: BrokerId, process: Option<ReplicaInstance>) {
+        if let Some(process) = process {
+            self.port.note(format_args!("{broker} is reachable, incarnation {}", process.incarnation));
+            self.port.notices.push(Notice::Heard { peer: broker, by: self.services.context.me.key.broker });
+            self.services.reachable.insert(broker, process);
+        } else {
+            self.port.note(format_args!("{broker} is unreachable"));
+            self.services.reachable.remove(&broker);
+        }
+    }
+
+    fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal) {
+        self.port.note(format_args!("{broker}: refused, {reason:?} by_remote={by_remote}"));
+    }
+}
