@@ -282,7 +282,7 @@ impl ServerState {
     pub(crate) fn look_for_lost_brokers(&self) {
         if self.members.is_some() {
             let lost = self.peer_ends.take_closed().into_iter();
-            lost.for_each(|broker| self.node.directory.doubt(self.clock.instant(), broker));
+            lost.for_each(|broker| self.node.directory.note_disconnect(self.clock.instant(), broker));
         }
     }
 

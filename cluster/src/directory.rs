@@ -13,7 +13,7 @@ use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
 use parking_lot::RwLock;
 
 pub use self::hints::{Hint, Hints};
-pub use self::leaderless::{Asked, ELECTION, Leaderless};
+pub use self::leaderless::{ELECTION_WAIT, LeaderQuery, Leaderless};
 
 /// The leader of a partition, as far as this broker knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,9 +78,9 @@ impl Directory {
 
     /// Notes that a connection to `broker` has ended. If the broker still counts as reachable, requests for leaders
     /// wait until the sessions report its state.
-    pub fn doubt(&self, now: Instant, broker: BrokerId) {
+    pub fn note_disconnect(&self, now: Instant, broker: BrokerId) {
         if self.hints.is_reachable(broker) {
-            self.leaderless.doubt(now, broker);
+            self.leaderless.note_disconnect(now, broker);
         }
     }
 
@@ -100,7 +100,7 @@ impl Directory {
 
     /// Whether `broker` is this broker, or has a session with it.
     #[must_use]
-    pub fn is_heard(&self, broker: BrokerId) -> bool {
+    pub fn is_reachable(&self, broker: BrokerId) -> bool {
         self.image.load().local().broker == Some(broker) || self.hints.is_reachable(broker)
     }
 
@@ -129,7 +129,7 @@ impl Directory {
             (None, Some(hint)) => from_hint(hint),
             (None, None) => return None,
         };
-        Some(leader).filter(|leader| self.is_heard(leader.broker))
+        Some(leader).filter(|leader| self.is_reachable(leader.broker))
     }
 
     /// The in-sync replicas of the partition's last known leader, which may be this broker. `None` if no leader was

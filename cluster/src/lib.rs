@@ -1,7 +1,7 @@
 //! Everything between the brokers of a cluster: their sessions, and the table of partition leaders.
 //!
-//! [`sessions::Peers`] carries the messages of replicas and metadata stores between brokers, and reports which brokers
-//! are reachable. [`leaders::Leaders`] exchanges leader hints. It publishes leaders and reachability in the
+//! [`sessions::Sessions`] carries the messages of replicas and metadata stores between brokers, and reports which
+//! brokers are reachable. [`leaders::Leaders`] exchanges leader hints. It publishes leaders and reachability in the
 //! [`Directory`], which any thread may read.
 
 #![forbid(unsafe_code)]

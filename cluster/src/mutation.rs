@@ -21,7 +21,7 @@ pub enum Mutation {
     /// A silent connection is kept.
     KeepSilent,
     /// Only complete frames reset the session timeout, however slowly a frame arrives.
-    HearWholeFrames,
+    IgnorePartialFrames,
     /// A broker whose own event loop lags does not extend the session timeout.
     IgnoreLag,
     /// All partitions that have lost their leader ask for votes at once.
@@ -45,7 +45,7 @@ impl Mutation {
         Self::ShareControl,
         Self::AnswerTwice,
         Self::KeepSilent,
-        Self::HearWholeFrames,
+        Self::IgnorePartialFrames,
         Self::IgnoreLag,
         Self::CampaignAtOnce,
         Self::QueueWithoutBound,

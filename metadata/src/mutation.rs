@@ -41,13 +41,13 @@ pub enum Mutation {
     /// M11: the answer to a forwarded request is sent to a later process of the broker.
     AnswerLaterProcess,
     /// M12: the only acceptor sends an entry to others before it is durable.
-    TellBeforeDurable,
+    ShareBeforeDurable,
     /// M13: a broker registers a new directory while the process with the old one is reachable.
     RegisterOverLiving,
     /// Placement: a broker that holds witnesses only gets replicas.
     ReplicaOnWitness,
     /// Placement: an unreachable broker gets replicas although there are enough others.
-    ReplicaOnSilent,
+    ReplicaOnUnreachable,
     /// Placement: an odd number of replicas gets a witness.
     WitnessBesideOdd,
     /// Placement: an even number of replicas gets no witness.
@@ -87,7 +87,7 @@ impl Mutation {
         Self::ForwardChosen,
         Self::ForwardTwice,
         Self::AnswerLaterProcess,
-        Self::TellBeforeDurable,
+        Self::ShareBeforeDurable,
         Self::RegisterOverLiving,
     ];
 }

@@ -62,7 +62,7 @@ fn may_hold_replicas(broker: &Broker) -> bool {
 }
 
 /// Whether new replicas go to other brokers while there are enough.
-#[mutation(ReplicaOnSilent => false)]
+#[mutation(ReplicaOnUnreachable => false)]
 fn is_avoided(image: &Image, broker: BrokerId) -> bool {
     image.is_unreachable(broker)
 }
@@ -290,7 +290,7 @@ mod tests {
             "a_broken_rule_of_placement_is_noticed",
             &[
                 (Mutation::ReplicaOnWitness, the_witnesses_of_even_numbers_of_replicas_are_spread_evenly),
-                (Mutation::ReplicaOnSilent, unreachable_brokers_get_replicas_only_when_there_are_too_few_others),
+                (Mutation::ReplicaOnUnreachable, unreachable_brokers_get_replicas_only_when_there_are_too_few_others),
                 (Mutation::WitnessBesideOdd, the_witnesses_of_even_numbers_of_replicas_are_spread_evenly),
                 (Mutation::NoWitness, the_witnesses_of_even_numbers_of_replicas_are_spread_evenly),
                 (Mutation::WitnessOnReplica, brokers_with_data_hold_witnesses_only_if_configured),

@@ -135,7 +135,7 @@ impl State {
 
     /// Begins to truncate the log to `left`. The truncation's WAL record becomes durable first, then the truncation,
     /// and only then the next append follows (rule R8).
-    #[mutation(AppendBeforeCut => out.push(Effect::Truncate { to: left.offset, epoch: left.epoch }))]
+    #[mutation(AppendBeforeTruncation => out.push(Effect::Truncate { to: left.offset, epoch: left.epoch }))]
     fn write_truncation(&mut self, left: Position, out: &mut Vec<Effect>) {
         self.log.begin_truncation();
         self.writes.write(vec![Record::Truncated { to: left.offset, epoch: left.epoch }], out);

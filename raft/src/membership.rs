@@ -33,7 +33,7 @@ impl Raft {
     }
 
     /// A configuration is in force when it is durable (rule R3).
-    #[mutation(ConfigureBeforePut => {
+    #[mutation(ConfigureBeforeWrite => {
         self.state.writes.write(vec![Record::Configuration(configuration.clone())], out);
         self.configured(configuration, out);
     })]

@@ -261,7 +261,7 @@ impl FetchResponse {
 
     /// Removes all information about the leader's log. A replica that is not a member may have a different log, and
     /// positions were not compared (rule R15).
-    #[mutation(TellOutsiders => self)]
+    #[mutation(SendCommitToOutsiders => self)]
     fn without_log(self) -> Self {
         Self { high_watermark: 0, log_start: 0, commit: None, unanimous: false, ..self }
     }

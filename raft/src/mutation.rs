@@ -13,15 +13,15 @@ pub enum Mutation {
     /// R2: in votes an epoch counts from its first record on, not from its marker.
     VoteWithoutMarkers,
     /// R3: a vote is sent before it is durable.
-    VoteBeforePut,
+    VoteBeforeWrite,
     /// R3: a replica votes a second time in the same epoch.
     VoteTwice,
     /// R3: a configuration is in force before it is durable.
-    ConfigureBeforePut,
+    ConfigureBeforeWrite,
     /// R4: the leader counts acknowledgements of an earlier epoch.
     CountEarlierEpoch,
     /// R4: a marker is acknowledged before it is durable.
-    CountMarkerBeforePut,
+    CountMarkerBeforeWrite,
     /// R4: records are acknowledged before they are flushed.
     CountBeforeFlush,
     /// R5: a follower takes a response to an earlier position.
@@ -29,17 +29,17 @@ pub enum Mutation {
     /// R6: the leader looks for divergence before it looks for deleted records.
     DivergeBeforeReset,
     /// R6: the leader makes a follower truncate its log below its log start.
-    CutBelowStart,
+    TruncateBelowStart,
     /// R7: a truncation keeps the epochs above it.
-    CutKeepsEpochs,
+    TruncationKeepsEpochs,
     /// R7: a log is truncated to where the leader's epoch ends, even if its own epoch ends earlier.
-    CutToLeadersEnd,
+    TruncateToLeadersEnd,
     /// R8: records are appended before a truncation is durable.
-    AppendBeforeCut,
+    AppendBeforeTruncation,
     /// R8: records are written before the markers up to their epoch are durable. This is a duty of hosts.
     AppendBeforeMarkers,
     /// R8: a start does not record the truncation that its recovery has made.
-    ForgetRecoveryCut,
+    ForgetRecoveryTruncation,
     /// R9: the high watermark does not wait for the majority.
     PassMajority,
     /// R9: the high watermark does not wait for `min.insync.replicas` copies.
@@ -73,13 +73,13 @@ pub enum Mutation {
     /// R13: a majority elects a leader although too few of its voters are clean.
     UncleanMajority,
     /// R13: voters are still recovering after a unanimous election.
-    UnanimousCuresNobody,
+    UnanimousRecoversNone,
     /// R13: a unanimous election needs the witness, too.
     UnanimousAsksWitness,
     /// R13: all voters elect a leader although only the operator may decide that.
     AskNoOperator,
     /// R13: a unanimous election also ends the recovery of later starts of its voters.
-    UnanimousCuresLater,
+    UnanimousRecoversLater,
     /// R13: a leader stays although too many voters are recovering for its epoch to be committed.
     StayUncommittable,
     /// R14: the witness learns of records before the in-sync replicas hold them.
@@ -93,7 +93,7 @@ pub enum Mutation {
     /// R15: a replica begins epochs of a forced generation without knowing its members.
     MeetForcedEpochs,
     /// R15: a replica that is not a member learns how far the log is committed.
-    TellOutsiders,
+    SendCommitToOutsiders,
     /// R15: votes are granted to candidates with an older configuration.
     VoteForOldConfiguration,
     /// R15: the members change before a majority has the present configuration.
@@ -103,7 +103,7 @@ pub enum Mutation {
     /// R15: the members change before the present voters hold all committed records.
     ChangeBeforeCommit,
     /// R15: a voter is removed although no majority of the remaining ones is reachable.
-    LeaveSilentMajority,
+    LeaveUnreachableMajority,
     /// R15: the members change while a live voter is recovering.
     ChangeWhileRecovering,
     /// R15: a replica asks for votes although it is not a voter in its own configuration.
@@ -149,7 +149,7 @@ pub enum Mutation {
     /// R18: a leader hands over to a replica that has asked not to lead.
     TransferToUnfit,
     /// R19: a leader reports its latest offset before the start of its epoch is committed.
-    TellLatestEarly,
+    ReportLatestEarly,
     /// R20: a replica takes messages for another directory of its broker.
     IgnoreDirectory,
     /// R21: a follower fetches before its raised log start is durable.
@@ -170,20 +170,20 @@ impl Mutation {
         Self::AdoptEpochBeforeLog,
         Self::VoteForAnyPosition,
         Self::VoteWithoutMarkers,
-        Self::VoteBeforePut,
+        Self::VoteBeforeWrite,
         Self::VoteTwice,
-        Self::ConfigureBeforePut,
+        Self::ConfigureBeforeWrite,
         Self::CountEarlierEpoch,
-        Self::CountMarkerBeforePut,
+        Self::CountMarkerBeforeWrite,
         Self::CountBeforeFlush,
         Self::TakeStaleAnswer,
         Self::DivergeBeforeReset,
-        Self::CutBelowStart,
-        Self::CutKeepsEpochs,
-        Self::CutToLeadersEnd,
-        Self::AppendBeforeCut,
+        Self::TruncateBelowStart,
+        Self::TruncationKeepsEpochs,
+        Self::TruncateToLeadersEnd,
+        Self::AppendBeforeTruncation,
         Self::AppendBeforeMarkers,
-        Self::ForgetRecoveryCut,
+        Self::ForgetRecoveryTruncation,
         Self::PassMajority,
         Self::PassCopies,
         Self::PassInSync,
@@ -200,22 +200,22 @@ impl Mutation {
         Self::RecoverToHighWatermark,
         Self::CountOldIncarnation,
         Self::UncleanMajority,
-        Self::UnanimousCuresNobody,
+        Self::UnanimousRecoversNone,
         Self::UnanimousAsksWitness,
         Self::AskNoOperator,
-        Self::UnanimousCuresLater,
+        Self::UnanimousRecoversLater,
         Self::StayUncommittable,
         Self::WitnessAtOnce,
         Self::WitnessEarlierEpochs,
         Self::JoinBehindWitness,
         Self::MeetLostEpochs,
         Self::MeetForcedEpochs,
-        Self::TellOutsiders,
+        Self::SendCommitToOutsiders,
         Self::VoteForOldConfiguration,
         Self::ChangeBeforeConfiguration,
         Self::ChangeBeforeEpoch,
         Self::ChangeBeforeCommit,
-        Self::LeaveSilentMajority,
+        Self::LeaveUnreachableMajority,
         Self::ChangeWhileRecovering,
         Self::CampaignOutside,
         Self::CountBeforeJoining,
@@ -238,7 +238,7 @@ impl Mutation {
         Self::TransferEarly,
         Self::AppendWhileHandingOver,
         Self::TransferToUnfit,
-        Self::TellLatestEarly,
+        Self::ReportLatestEarly,
         Self::IgnoreDirectory,
         Self::FetchBeforeStart,
         Self::DeletedByFew,

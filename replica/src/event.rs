@@ -72,7 +72,7 @@ pub enum ReplicaEvent {
     /// Space allocated ahead is ready.
     Prepared(Prepared),
     /// A check or repair job is done.
-    Upkept(UpkeepResult),
+    UpkeepDone(UpkeepResult),
     /// The time that the latest `Timer` effect has asked for has come.
     Timer,
     /// The topic's settings changed.
@@ -129,7 +129,7 @@ pub enum ReplicaEvent {
     },
     /// Whether a part of the process hangs, so that no other broker can reach it. The replica lets other replicas lead
     /// until that is over.
-    Unwell(bool),
+    ProcessHangs(bool),
     /// The broker is about to stop: the replica goes on as a follower, and lets other replicas lead.
     /// [`super::Replica::has_handed_over`] returns true when that is done.
     Leave,

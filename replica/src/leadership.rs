@@ -23,7 +23,7 @@ pub(crate) fn publish(state: &State) -> Change {
     let epoch = raft.epoch();
     let leads = state.is_elected() && raft.acknowledged().epoch == epoch && state.log.is_intact();
     // The high watermark was published before: a reader that sees the epoch may ask for the latest offset (rule R19).
-    view.set_tells_latest(raft.latest().is_some());
+    view.set_reports_latest(raft.latest().is_some());
     view.set_held_by_all(raft.held_by_all());
     let me = raft.me().key;
     let leader = raft.leader().filter(|leader| leads || *leader != me).map(|leader| leader.broker);

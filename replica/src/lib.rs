@@ -13,7 +13,7 @@
 //! # What is inside
 //!
 //! [`ReplicaEvent`] and [`ReplicaEffect`] are the interface. `replica.rs` passes each event to the part that it concerns. In its
-//! folder, `hosting.rs` does the same with the effects of the consensus, `start_and_stop.rs` begins and ends the life of a
+//! folder, `raft_effects.rs` does the same with the effects of the consensus, `start_and_stop.rs` begins and ends the life of a
 //! replica, and `settle.rs` gives the order of the work that may be due after any event.
 //!
 //! | part | holds |

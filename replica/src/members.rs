@@ -187,7 +187,7 @@ impl Members {
     }
 
     /// Whether the broker of a voter has registered another directory. Such a voter never comes back; an unreachable one may.
-    #[mutation(SilentFirst => true)]
+    #[mutation(UnreachableFirst => true)]
     fn is_replaced(&self, voter: &Voter) -> bool {
         self.data().any(|next| next.key.broker == voter.key.broker)
     }
@@ -399,7 +399,7 @@ mod tests {
                 (Mutation::VacateEarly, a_learner_outside_the_target_goes_first),
                 (Mutation::GrowFirst, a_new_directory_replaces_the_lost_one),
                 (
-                    Mutation::SilentFirst,
+                    Mutation::UnreachableFirst,
                     an_unreachable_voter_keeps_its_vote_until_another_has_one_and_delays_no_other_replica,
                 ),
                 (Mutation::TwoWitnesses, there_are_never_two_witnesses_and_never_two_steps_in_one),

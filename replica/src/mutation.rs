@@ -41,7 +41,7 @@ pub enum Mutation {
     /// A directory gets its vote before the one that it replaces has lost its own.
     GrowFirst,
     /// An unreachable voter loses its vote before another replica has one in its place.
-    SilentFirst,
+    UnreachableFirst,
     /// A witness gets its vote before the one that it replaces has lost its own.
     TwoWitnesses,
     /// A witness that starts again has forgotten the end of the log.

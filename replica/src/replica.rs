@@ -1,7 +1,7 @@
 //! The core of a replica: it passes each event to the part that it concerns.
 
-mod hosting;
 mod invariants;
+mod raft_effects;
 mod settle;
 mod start_and_stop;
 
@@ -170,7 +170,7 @@ impl Replica {
             ReplicaEvent::Flushed { upto, result, .. } => self.flushed(now, upto, result, out),
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
             ReplicaEvent::Prepared(prepared) => self.state.log.allocated(prepared),
-            ReplicaEvent::Upkept(result) => {
+            ReplicaEvent::UpkeepDone(result) => {
                 if let Err(failed) = self.upkeep.done(now, result, &mut self.state, out) {
                     self.give_up(failed, out);
                 }
@@ -199,7 +199,7 @@ impl Replica {
                     self.deliver(now, event, out);
                 }
             }
-            ReplicaEvent::Unwell(hangs) => self.fitness.process_hangs(hangs),
+            ReplicaEvent::ProcessHangs(hangs) => self.fitness.process_hangs(hangs),
             ReplicaEvent::Leave => self.fitness.leave(),
             ReplicaEvent::Stop => self.stop(now, out),
         }

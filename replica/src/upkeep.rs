@@ -175,5 +175,5 @@ impl Upkeep {
 
 /// Returns the effect that runs `job`; [`Upkeep::done`] gets its result.
 fn on_storage_thread(job: UpkeepJob) -> ReplicaEffect {
-    ReplicaEffect::Job(DiskJob::new("upkeep", move || ReplicaEvent::Upkept(job.run())))
+    ReplicaEffect::Job(DiskJob::new("upkeep", move || ReplicaEvent::UpkeepDone(job.run())))
 }

@@ -36,7 +36,7 @@ pub struct PartitionView {
     leadership: AtomicU64,
     /// Whether a leader reports its latest offset: every offset that an earlier leader may have reported is committed here
     /// (KIP-207).
-    tells_latest: AtomicBool,
+    reports_latest: AtomicBool,
     /// For a leader: how many replicas are in sync, itself included.
     in_sync: AtomicUsize,
     /// The brokers of these replicas. Of a replica that does not lead: of those that were in sync when it last led; empty if it
@@ -69,7 +69,7 @@ impl PartitionView {
             partition,
             log,
             leadership: AtomicU64::new(Leadership::default().packed()),
-            tells_latest: AtomicBool::new(false),
+            reports_latest: AtomicBool::new(false),
             in_sync: AtomicUsize::new(1),
             in_sync_brokers: ArcSwap::from_pointee(Arc::from([])),
             led_epoch: AtomicI32::new(0),
@@ -113,8 +113,8 @@ impl PartitionView {
     /// Whether this leader may report its latest offset. Until then clients ask again, since another leader may have reported a
     /// later one.
     #[must_use]
-    pub fn tells_latest(&self) -> bool {
-        self.tells_latest.load(Ordering::Acquire)
+    pub fn reports_latest(&self) -> bool {
+        self.reports_latest.load(Ordering::Acquire)
     }
 
     /// How many replicas are in sync with this leader, itself included.
@@ -215,8 +215,8 @@ impl PartitionView {
     }
 
     /// Publishes whether a leader reports its latest offset.
-    pub fn set_tells_latest(&self, tells: bool) {
-        self.tells_latest.store(tells, Ordering::Release);
+    pub fn set_reports_latest(&self, reports: bool) {
+        self.reports_latest.store(reports, Ordering::Release);
     }
 
     /// Publishes the offset below which every other replica is known to hold the records.

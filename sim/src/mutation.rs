@@ -151,15 +151,15 @@ mod table {
         Raft::VoteTwice,
         Raft::CountEarlierEpoch,
         Raft::CountBeforeFlush,
-        Raft::CutKeepsEpochs,
-        Raft::CutToLeadersEnd,
-        Raft::AppendBeforeCut,
+        Raft::TruncationKeepsEpochs,
+        Raft::TruncateToLeadersEnd,
+        Raft::AppendBeforeTruncation,
         Raft::PassMajority,
         Raft::PassCopies,
         Raft::ForgetRecovering,
         Raft::CountOldIncarnation,
         Raft::UncleanMajority,
-        Raft::UnanimousCuresNobody,
+        Raft::UnanimousRecoversNone,
     ];
 
     /// The mutations of sessions between brokers. Each also has its own seed in the `cluster` crate.
@@ -171,7 +171,7 @@ mod table {
         (Peer::ForgetQueued, SESSIONS),
         (Peer::ShareControl, SESSIONS),
         (Peer::AnswerTwice, SESSIONS),
-        (Peer::HearWholeFrames, SESSIONS),
+        (Peer::IgnorePartialFrames, SESSIONS),
         (Peer::KeepSilent, Simulator),
         (Peer::IgnoreLag, SESSIONS),
         (
@@ -211,7 +211,7 @@ mod table {
         (Replica::KeepStrayLearner, STEPS),
         (Replica::VacateEarly, STEPS),
         (Replica::GrowFirst, STEPS),
-        (Replica::SilentFirst, STEPS),
+        (Replica::UnreachableFirst, STEPS),
         (Replica::TwoWitnesses, STEPS),
         (Replica::ForgetWitnessEnd, WITNESSES),
         (Replica::WitnessBeforeDurable, WITNESSES),
@@ -238,9 +238,12 @@ mod table {
     const SESSIONS: Catcher = Test("cluster/src/sessions/peer/tests/seeds.rs: every_broken_rule_is_noticed");
 
     pub(super) const STORAGE: &[(Storage, Catcher)] = &[
-        (Storage::NoDurableCut, Test("storage/tests/crash/main.rs: a_truncation_that_is_not_durable_is_caught")),
-        (Storage::ForgetCut, Test("storage/src/log/truncate/tests.rs: a_truncation_that_a_start_forgets_is_noticed")),
-        (Storage::CutWithoutZeroing, Simulator),
+        (Storage::NoDurableTruncation, Test("storage/tests/crash/main.rs: a_truncation_that_is_not_durable_is_caught")),
+        (
+            Storage::ForgetTruncation,
+            Test("storage/src/log/truncate/tests.rs: a_truncation_that_a_start_forgets_is_noticed"),
+        ),
+        (Storage::TruncateWithoutZeroing, Simulator),
         (Storage::NoFdatasyncAfterScan, Simulator),
         (Storage::NoTruncRecord, Simulator),
         (Storage::AcceptDecreasingEpoch, Test("storage/tests/crash/main.rs: a_falling_epoch_is_caught")),
@@ -261,17 +264,20 @@ mod table {
         ),
         (Storage::NoDirectorySync, Simulator),
         (
-            Storage::KeepSnapshotsAboveCut,
+            Storage::KeepSnapshotsAboveTruncation,
             Test("storage/tests/crash/main.rs: a_producer_snapshot_above_a_truncation_is_caught"),
         ),
         (
             Storage::JournalTailNotZeroed,
             Test("storage/src/journal/tests.rs: breaking_a_rule_of_the_journal_is_noticed"),
         ),
-        (Storage::JournalRotIsCut, Test("storage/src/journal/tests.rs: breaking_a_rule_of_the_journal_is_noticed")),
+        (
+            Storage::TruncateCorruptJournal,
+            Test("storage/src/journal/tests.rs: breaking_a_rule_of_the_journal_is_noticed"),
+        ),
         (Storage::SnapshotNotFlushed, Simulator),
         (Storage::SnapshotNameNotSynced, Simulator),
-        (Storage::CutToSealedDamage, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
+        (Storage::TruncateAtCorruptSegment, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
         (Storage::TakeAnyRepair, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
         (Storage::RepairNotFlushed, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
         (Storage::RepairTooLate, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),

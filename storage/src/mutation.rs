@@ -8,11 +8,11 @@
 #[non_exhaustive]
 pub enum Mutation {
     /// A truncation is not durable before the next append (rule T1).
-    NoDurableCut,
+    NoDurableTruncation,
     /// A start does not finish a truncation that was begun.
-    ForgetCut,
+    ForgetTruncation,
     /// A truncation lowers the log end offset and leaves the bytes behind it.
-    CutWithoutZeroing,
+    TruncateWithoutZeroing,
     /// Records that a start finds in the page cache count as flushed without a flush.
     NoFdatasyncAfterScan,
     /// A recovery that drops an epoch does not record that (rule T2).
@@ -34,9 +34,9 @@ pub enum Mutation {
     /// A flush does not make the name of a segment durable.
     NoDirectorySync,
     /// Producer snapshots above a truncation are kept.
-    KeepSnapshotsAboveCut,
+    KeepSnapshotsAboveTruncation,
     /// A start truncates the log at a corrupt segment although its extent is known.
-    CutToSealedDamage,
+    TruncateAtCorruptSegment,
     /// A repair accepts any records from another replica.
     TakeAnyRepair,
     /// A repaired file replaces the corrupt one before it is durable.
@@ -46,7 +46,7 @@ pub enum Mutation {
     /// Complete records behind a torn one stay in a journal.
     JournalTailNotZeroed,
     /// Corruption of a journal is treated as a torn tail.
-    JournalRotIsCut,
+    TruncateCorruptJournal,
     /// A journal goes on in a snapshot that is not durable.
     SnapshotNotFlushed,
     /// A journal goes on in a snapshot whose name is not durable.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::leaders::LeadersEvent;
-use millrace_cluster::sessions::{PeersEvent, Refusal, SocketEffect};
+use millrace_cluster::sessions::{Refusal, SessionsEvent, SocketEffect};
 use millrace_node::host::HostedSessions;
 use millrace_types::{BrokerId, Instant, Now};
 
@@ -61,7 +61,7 @@ pub(super) struct SessionsHandle {
 }
 
 impl SessionsHandle {
-    pub(super) fn push(&self, event: PeersEvent) {
+    pub(super) fn push(&self, event: SessionsEvent) {
         self.mail.push(event.into());
     }
 
@@ -120,7 +120,7 @@ impl SessionsHandle {
         }
         refusals.insert((broker, by_remote), (name, now));
         let why = reason.explain();
-        if reason.is_lasting() {
+        if reason.needs_operator() {
             tracing::error!(%broker, by_remote, why, "a session is refused, until an operator acts");
         } else {
             tracing::warn!(%broker, by_remote, why, "a session is refused");
@@ -138,8 +138,8 @@ impl Fire for SessionsHandle {
     fn fire(&self, at: Instant) {
         self.take_arrivals();
         let now = self.clock.instant().max(at);
-        self.push(PeersEvent::Lag(now.since(self.due.get())));
-        self.push(PeersEvent::Timer(now));
+        self.push(SessionsEvent::Lag(now.since(self.due.get())));
+        self.push(SessionsEvent::Timer(now));
     }
 }
 
@@ -147,7 +147,7 @@ impl Fire for SessionsHandle {
 pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
     let SessionsParts { hosted, sockets, arrivals, lag_interval } = parts;
     // The mail never creates this event, since the timer fires through the handle.
-    let mail = Rc::new(Mail::new(local.timers.slot(), || PeersEvent::Timer(Instant::ZERO).into()));
+    let mail = Rc::new(Mail::new(local.timers.slot(), || SessionsEvent::Timer(Instant::ZERO).into()));
     let handle = Rc::new(SessionsHandle {
         mail: Rc::clone(&mail),
         arrivals,
@@ -162,7 +162,7 @@ pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
     });
     let is_first = local.sessions.set(Rc::clone(&handle)).is_ok();
     debug_assert!(is_first, "a broker has one actor for its sessions");
-    handle.push(PeersEvent::Start);
+    handle.push(SessionsEvent::Start);
     turn::start(SessionsActor { hosted, handle: Rc::clone(&handle), sockets }, mail, local);
     handle.take_arrivals();
     actix_rt::spawn(measure_lag(handle, lag_interval));
@@ -173,7 +173,7 @@ async fn measure_lag(handle: Rc<SessionsHandle>, interval: Duration) {
     loop {
         let due = handle.clock.instant().after(interval);
         tokio::time::sleep(interval).await;
-        handle.push(PeersEvent::Lag(handle.clock.instant().since(due)));
+        handle.push(SessionsEvent::Lag(handle.clock.instant().since(due)));
     }
 }
 
@@ -187,7 +187,7 @@ impl Behaviour for SessionsActor {
     type Event = Arrival;
 
     fn step(&mut self, now: Now, arrival: Arrival, local: &Rc<Local>) {
-        if matches!(arrival.event, PeersEvent::Lag(_)) && self.handle.leaders_due.get() <= now.instant {
+        if matches!(arrival.event, SessionsEvent::Lag(_)) && self.handle.leaders_due.get() <= now.instant {
             self.handle.leaders_due.set(Instant::NEVER);
             self.hosted.step_leaders(now, LeadersEvent::Timer, &mut ArbiterHost(local));
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::leaders::Leaders;
-use millrace_cluster::sessions::{LocalBroker, PeerSettings, Peers, Remembered, Start};
+use millrace_cluster::sessions::{LocalBroker, PeerSettings, Remembered, Sessions, Start};
 use millrace_node::Settings;
 use millrace_node::host::HostedSessions;
 use millrace_storage::DataDir;
@@ -31,7 +31,7 @@ pub(crate) struct Identity {
     directory: DirectoryId,
     starts: Vec<Start>,
     seen: Vec<Remembered>,
-    told: BTreeMap<BrokerId, Start>,
+    reported: BTreeMap<BrokerId, Start>,
 }
 
 impl Identity {
@@ -44,15 +44,15 @@ impl Identity {
             directory: seen.directory,
             start: Start { incarnation: seen.incarnation, nonce: seen.nonce },
         });
-        let told = wal.reported_starts().map(|told| {
-            let start = Start { incarnation: told.incarnation, nonce: told.nonce };
-            (told.broker, start)
+        let reported = wal.reported_starts().map(|reported| {
+            let start = Start { incarnation: reported.incarnation, nonce: reported.nonce };
+            (reported.broker, start)
         });
         Self {
             directory: data_dir.identity().directory_id,
             starts: boots.map(start).collect(),
             seen: seen.collect(),
-            told: told.collect(),
+            reported: reported.collect(),
         }
     }
 }
@@ -82,13 +82,13 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
         broker: settings.broker_id,
         directory: identity.directory,
         starts: identity.starts,
-        told: identity.told,
+        reported: identity.reported,
         generation: GENERATION,
     };
     let directory = Arc::clone(&shared.node.directory);
     let leaders = Leaders::new(settings.broker_id, Arc::clone(&directory), settings.leader_patience);
     let brokers = members.brokers.keys().copied();
-    let core = Peers::new(&local, brokers, &identity.seen, &tuned, directory, random::seed());
+    let core = Sessions::new(&local, brokers, &identity.seen, &tuned, directory, random::seed());
     let hosted = HostedSessions::new(core, leaders);
     Some(SessionsParts {
         hosted,

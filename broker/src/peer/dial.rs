@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use millrace_cluster::sessions::{MAX_FRAME, PeerEvent, PeersEvent};
+use millrace_cluster::sessions::{MAX_FRAME, PeerEvent, SessionsEvent};
 use millrace_types::BrokerId;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -33,14 +33,14 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
         Ok(stream) => {
             let link = io.open(broker);
             let event = PeerEvent::Connected { shard, attempt, connection: link.id };
-            io.arrivals.push(PeersEvent::Peer { broker, event });
+            io.arrivals.push(SessionsEvent::Peer { broker, event });
             link.run(io, stream, FrameReader::new(MAX_FRAME)).await;
         }
         Err(error) => {
             tracing::debug!(%broker, shard, %error, "a dial has failed");
             let refused = error.kind() == io::ErrorKind::ConnectionRefused;
             let event = PeerEvent::DialFailed { shard, attempt, refused };
-            io.arrivals.push(PeersEvent::Peer { broker, event });
+            io.arrivals.push(SessionsEvent::Peer { broker, event });
         }
     }
 }

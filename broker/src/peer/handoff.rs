@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use millrace_cluster::sessions::{LinkId, PeerEvent, PeersEvent, SocketEffect};
+use millrace_cluster::sessions::{LinkId, PeerEvent, SessionsEvent, SocketEffect};
 use millrace_types::{BrokerId, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -125,13 +125,13 @@ impl Drop for Charge {
 /// An event for the sessions.
 #[derive(Debug)]
 pub(crate) struct Arrival {
-    pub(crate) event: PeersEvent,
+    pub(crate) event: SessionsEvent,
     /// The memory of its frame, if it has one.
     pub(crate) charge: Option<Charge>,
 }
 
-impl From<PeersEvent> for Arrival {
-    fn from(event: PeersEvent) -> Self {
+impl From<SessionsEvent> for Arrival {
+    fn from(event: SessionsEvent) -> Self {
         Self { event, charge: None }
     }
 }
@@ -173,7 +173,7 @@ impl Arrivals {
     pub(crate) fn take(&self) -> impl Iterator<Item = Arrival> {
         let Waiting { arrivals, progress } = std::mem::take(&mut *self.waiting.lock());
         let progress = progress.into_iter().map(|(connection, (broker, at))| {
-            PeersEvent::Peer { broker, event: PeerEvent::Progress { connection, at } }.into()
+            SessionsEvent::Peer { broker, event: PeerEvent::Progress { connection, at } }.into()
         });
         progress.chain(arrivals)
     }
@@ -226,13 +226,14 @@ mod tests {
     #[test]
     fn the_time_of_the_last_bytes_comes_before_other_events() {
         let arrivals = Arrivals::new(Inbox::new());
-        let closed = PeersEvent::Peer { broker: BrokerId(2), event: PeerEvent::Closed { connection: 7 } };
+        let closed = SessionsEvent::Peer { broker: BrokerId(2), event: PeerEvent::Closed { connection: 7 } };
         arrivals.push(closed);
         for micros in 1..=1_000 {
             arrivals.progress(7, BrokerId(2), Instant::from_micros(micros));
         }
-        let events: Vec<PeersEvent> = arrivals.take().map(|arrival| arrival.event).collect();
-        let [PeersEvent::Peer { event: first, .. }, PeersEvent::Peer { event: second, .. }] = events.as_slice() else {
+        let events: Vec<SessionsEvent> = arrivals.take().map(|arrival| arrival.event).collect();
+        let [SessionsEvent::Peer { event: first, .. }, SessionsEvent::Peer { event: second, .. }] = events.as_slice()
+        else {
             panic!("one of each, however often bytes came: {events:?}")
         };
         assert!(matches!(first, PeerEvent::Progress { connection: 7, at } if at.as_micros() == 1_000), "{first:?}");

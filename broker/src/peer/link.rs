@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
 use millrace_cluster::sessions::{
-    LinkId, MAX_FRAME, PeerEvent, PeersEvent, UNREPORTED_BYTES, frame_size, is_keepalive, keepalive_frame,
+    LinkId, MAX_FRAME, PeerEvent, SessionsEvent, UNREPORTED_BYTES, frame_size, is_keepalive, keepalive_frame,
 };
 use millrace_node::wire::Frame;
 use millrace_types::BrokerId;
@@ -137,7 +137,7 @@ impl Link {
             tracing::debug!(broker = %self.broker, connection = self.id, %error, "a connection has ended");
         }
         if self.end.get() != End::Drain {
-            io.doubt(self.broker);
+            io.note_disconnect(self.broker);
         }
         io.forget(self.id);
         if self.end.get() != End::Drain {
@@ -155,7 +155,7 @@ impl Link {
     }
 
     fn tell(&self, io: &Io, event: PeerEvent) {
-        io.arrivals.push(PeersEvent::Peer { broker: self.broker, event });
+        io.arrivals.push(SessionsEvent::Peer { broker: self.broker, event });
     }
 
     /// Delivers frames as they come, those that `reader` holds already first. Only the first keepalive is delivered.
@@ -173,7 +173,7 @@ impl Link {
                 self.budget.room().await;
                 let charge = Some(self.budget.charge(frame.len()));
                 let event = PeerEvent::Frame { connection: self.id, frame };
-                io.arrivals.push(Arrival { event: PeersEvent::Peer { broker: self.broker, event }, charge });
+                io.arrivals.push(Arrival { event: SessionsEvent::Peer { broker: self.broker, event }, charge });
             }
             self.budget.room().await;
             if read_some(&mut read, &mut reader, io).await? == 0 {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_cluster::sessions::{MAX_GREETING, PeerFrame, PeersEvent, decode};
+use millrace_cluster::sessions::{MAX_FIRST_FRAME, PeerFrame, SessionsEvent, decode};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
@@ -54,7 +54,7 @@ pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
 
 /// Reads the first frame and hands it over; then the connection is served as any other.
 async fn greet(io: Rc<Io>, mut stream: TcpStream) {
-    let mut reader = FrameReader::new(MAX_GREETING);
+    let mut reader = FrameReader::new(MAX_FIRST_FRAME);
     let first = timeout(GREETING, first_frame(&io, &mut stream, &mut reader)).await;
     io.greeting.set(io.greeting.get() - 1);
     let frame = match first {
@@ -75,7 +75,7 @@ async fn greet(io: Rc<Io>, mut stream: TcpStream) {
     };
     io.accepted.set(io.accepted.get() + 1);
     let link = io.open(hello.broker);
-    io.arrivals.push(PeersEvent::Accepted { connection: link.id, frame });
+    io.arrivals.push(SessionsEvent::Accepted { connection: link.id, frame });
     link.run(Rc::clone(&io), stream, reader).await;
     io.accepted.set(io.accepted.get() - 1);
 }

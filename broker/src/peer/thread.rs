@@ -84,8 +84,8 @@ impl Io {
     }
 
     /// Called when the other broker has closed a connection. Requests for leaders wait until the sessions have handled that.
-    pub(super) fn doubt(&self, broker: BrokerId) {
-        self.directory.doubt(self.clock.instant(), broker);
+    pub(super) fn note_disconnect(&self, broker: BrokerId) {
+        self.directory.note_disconnect(self.clock.instant(), broker);
     }
 
     /// The connection has ended.

@@ -84,7 +84,7 @@ impl Hints {
     }
 
     /// Publishes whether a broker is reachable. Only the leader table and tests call this.
-    pub fn set_heard(&self, broker: BrokerId, is_reachable: bool) {
+    pub fn set_reachable(&self, broker: BrokerId, is_reachable: bool) {
         let mut reachable = self.reachable.write();
         if is_reachable {
             reachable.insert(broker);

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 /// How long requests wait for an election, counted from the loss of the leader. Most elections take less than 50 ms.
 /// Each failed candidate or split vote adds about 300 ms.
-pub const ELECTION: Duration = Duration::from_secs(1);
+pub const ELECTION_WAIT: Duration = Duration::from_secs(1);
 
 /// How long requests wait for the sessions to react to a closed connection. The sessions need far less than a
 /// millisecond, unless the machine is overloaded.
@@ -25,7 +25,7 @@ const MAX_WAITING: usize = 100_000;
 
 /// The partitions whose leaders a request asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Asked {
+pub enum LeaderQuery {
     /// All partitions.
     All,
     /// All partitions of these topics.
@@ -76,7 +76,7 @@ impl Leaderless {
         if state.given_up.contains(&partition) || state.open.contains_key(&partition) {
             return;
         }
-        let until = now.after(ELECTION);
+        let until = now.after(ELECTION_WAIT);
         state.open.insert(partition, Election { until, waiting: Vec::new() });
         state.order.push_back((until, partition));
         self.until.fetch_max(until.as_micros(), Ordering::AcqRel);
@@ -94,7 +94,7 @@ impl Leaderless {
 
     /// Notes that a connection to `broker` has ended, before the sessions have reported whether the broker is
     /// reachable.
-    pub fn doubt(&self, now: Instant, broker: BrokerId) {
+    pub fn note_disconnect(&self, now: Instant, broker: BrokerId) {
         let until = now.after(DISCONNECT_WAIT);
         self.state.lock().disconnected.entry(broker).or_insert_with(|| Election { until, waiting: Vec::new() });
         self.until.fetch_max(until.as_micros(), Ordering::AcqRel);
@@ -125,7 +125,7 @@ impl Leaderless {
     /// Makes `from` wait if one of the requested partitions is electing a leader, and returns the deadline. After the
     /// answer, the caller calls again for the remaining partitions.
     #[must_use]
-    pub fn wait(&self, now: Instant, asked: &Asked, from: ReplyTo) -> Option<Instant> {
+    pub fn wait(&self, now: Instant, asked: &LeaderQuery, from: ReplyTo) -> Option<Instant> {
         if !self.is_any(now) {
             return None;
         }
@@ -167,14 +167,14 @@ impl State {
 
     /// Finds a requested partition with an open election. In a range it picks the last, because elections run in
     /// ascending order.
-    fn find(&self, asked: &Asked) -> Option<TopicPartition> {
+    fn find(&self, asked: &LeaderQuery) -> Option<TopicPartition> {
         match asked {
-            Asked::All => self.open.last_key_value().map(|(partition, _)| *partition),
-            Asked::Topics(topics) => topics.iter().find_map(|topic| {
+            LeaderQuery::All => self.open.last_key_value().map(|(partition, _)| *partition),
+            LeaderQuery::Topics(topics) => topics.iter().find_map(|topic| {
                 let all = TopicPartition::new(*topic, 0)..=TopicPartition::new(*topic, i32::MAX);
                 self.open.range(all).next_back().map(|(partition, _)| *partition)
             }),
-            Asked::Partitions(partitions) => {
+            LeaderQuery::Partitions(partitions) => {
                 partitions.iter().find(|partition| self.open.contains_key(partition)).copied()
             }
         }
@@ -204,21 +204,21 @@ mod tests {
     #[test]
     fn an_election_is_waited_for_until_it_ends_or_has_taken_long() {
         let leaderless = Leaderless::default();
-        assert_eq!(leaderless.wait(at(0), &Asked::All, from(1)), None, "all partitions have a leader");
+        assert_eq!(leaderless.wait(at(0), &LeaderQuery::All, from(1)), None, "all partitions have a leader");
         leaderless.begin(at(0), tp(1, 0));
         leaderless.begin(at(10), tp(1, 0));
-        assert_eq!(leaderless.wait(at(20), &Asked::All, from(1)), Some(at(1_000)));
+        assert_eq!(leaderless.wait(at(20), &LeaderQuery::All, from(1)), Some(at(1_000)));
         assert_eq!(
-            leaderless.wait(at(20), &Asked::Topics(vec![tp(2, 0).topic, tp(1, 0).topic]), from(2)),
+            leaderless.wait(at(20), &LeaderQuery::Topics(vec![tp(2, 0).topic, tp(1, 0).topic]), from(2)),
             Some(at(1_000))
         );
-        assert_eq!(leaderless.wait(at(20), &Asked::Topics(vec![tp(2, 0).topic]), from(3)), None);
-        assert_eq!(leaderless.wait(at(20), &Asked::Partitions(vec![tp(1, 1)]), from(4)), None);
+        assert_eq!(leaderless.wait(at(20), &LeaderQuery::Topics(vec![tp(2, 0).topic]), from(3)), None);
+        assert_eq!(leaderless.wait(at(20), &LeaderQuery::Partitions(vec![tp(1, 1)]), from(4)), None);
         assert_eq!(leaderless.end(&tp(1, 0)), [from(1), from(2)]);
-        assert_eq!(leaderless.wait(at(20), &Asked::All, from(5)), None);
+        assert_eq!(leaderless.wait(at(20), &LeaderQuery::All, from(5)), None);
         leaderless.begin(at(500), tp(1, 0));
-        assert_eq!(leaderless.wait(at(1_200), &Asked::All, from(6)), Some(at(1_500)), "a new deadline");
-        assert_eq!(leaderless.wait(at(1_500), &Asked::All, from(7)), None);
+        assert_eq!(leaderless.wait(at(1_200), &LeaderQuery::All, from(6)), Some(at(1_500)), "a new deadline");
+        assert_eq!(leaderless.wait(at(1_500), &LeaderQuery::All, from(7)), None);
     }
 
     #[test]
@@ -228,24 +228,28 @@ mod tests {
         // A replica reports the missing leader again each time that it requests votes.
         leaderless.begin(at(1_100), tp(1, 0));
         leaderless.begin(at(1_200), tp(1, 1));
-        assert_eq!(leaderless.wait(at(1_300), &Asked::Partitions(vec![tp(1, 0)]), from(1)), None);
+        assert_eq!(leaderless.wait(at(1_300), &LeaderQuery::Partitions(vec![tp(1, 0)]), from(1)), None);
         assert_eq!(leaderless.open(), [tp(1, 1)]);
         assert!(leaderless.end(&tp(1, 0)).is_empty());
         leaderless.begin(at(1_400), tp(1, 0));
-        assert_eq!(leaderless.wait(at(1_500), &Asked::Partitions(vec![tp(1, 0)]), from(2)), Some(at(2_400)));
+        assert_eq!(leaderless.wait(at(1_500), &LeaderQuery::Partitions(vec![tp(1, 0)]), from(2)), Some(at(2_400)));
     }
 
     #[test]
     fn requests_for_leaders_wait_while_a_broker_may_be_gone() {
         let leaderless = Leaderless::default();
-        leaderless.doubt(at(0), BrokerId(2));
-        leaderless.doubt(at(50), BrokerId(2));
-        assert_eq!(leaderless.wait(at(50), &Asked::Topics(Vec::new()), from(1)), Some(at(100)));
+        leaderless.note_disconnect(at(0), BrokerId(2));
+        leaderless.note_disconnect(at(50), BrokerId(2));
+        assert_eq!(leaderless.wait(at(50), &LeaderQuery::Topics(Vec::new()), from(1)), Some(at(100)));
         leaderless.begin(at(51), tp(1, 0));
         assert_eq!(leaderless.resolve(BrokerId(2)), [from(1)]);
-        assert_eq!(leaderless.wait(at(52), &Asked::All, from(2)), Some(at(1_051)), "waits for the election");
-        leaderless.doubt(at(60), BrokerId(3));
-        assert_eq!(leaderless.wait(at(160), &Asked::Partitions(vec![tp(1, 1)]), from(3)), None, "the wait has expired");
+        assert_eq!(leaderless.wait(at(52), &LeaderQuery::All, from(2)), Some(at(1_051)), "waits for the election");
+        leaderless.note_disconnect(at(60), BrokerId(3));
+        assert_eq!(
+            leaderless.wait(at(160), &LeaderQuery::Partitions(vec![tp(1, 1)]), from(3)),
+            None,
+            "the wait has expired"
+        );
         assert!(leaderless.resolve(BrokerId(3)).is_empty());
     }
 
@@ -254,11 +258,11 @@ mod tests {
         let leaderless = Leaderless::default();
         leaderless.begin(at(0), tp(1, 0));
         for token in 0..MAX_WAITING as u64 {
-            assert!(leaderless.wait(at(1), &Asked::All, from(token)).is_some());
+            assert!(leaderless.wait(at(1), &LeaderQuery::All, from(token)).is_some());
         }
-        assert_eq!(leaderless.wait(at(1), &Asked::All, from(0)), None);
+        assert_eq!(leaderless.wait(at(1), &LeaderQuery::All, from(0)), None);
         assert_eq!(leaderless.end(&tp(1, 0)).len(), MAX_WAITING);
         leaderless.begin(at(1), tp(1, 0));
-        assert!(leaderless.wait(at(1), &Asked::All, from(0)).is_some());
+        assert!(leaderless.wait(at(1), &LeaderQuery::All, from(0)).is_some());
     }
 }

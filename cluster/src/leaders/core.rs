@@ -112,7 +112,7 @@ impl Leaders {
         self.next_stream += 1;
         sender.advance(&self.owned, out);
         self.senders.insert(broker, sender);
-        self.directory.hints().set_heard(broker, true);
+        self.directory.hints().set_reachable(broker, true);
         self.lost.remove(&broker);
         self.directory.hints().set_just_lost(broker, false);
         for partition in self.directory.leaderless().open() {
@@ -126,7 +126,7 @@ impl Leaders {
         self.forget_left();
         self.lost.insert(broker, now.after(LISTED_AFTER_LOSS));
         self.directory.hints().set_just_lost(broker, true);
-        self.directory.hints().set_heard(broker, false);
+        self.directory.hints().set_reachable(broker, false);
         let led: Vec<TopicPartition> =
             self.remotes.get(&broker).iter().flat_map(|remote| remote.entries.keys()).copied().collect();
         for partition in led {
@@ -306,8 +306,8 @@ impl Core for Leaders {
     fn step(&mut self, now: Now, event: LeadersEvent, out: &mut Vec<LeadersEffect>) {
         match event {
             LeadersEvent::View(partition) | LeadersEvent::Unhosted(partition) => self.view(now.instant, partition, out),
-            LeadersEvent::Heard(peer) => self.peer_up(now.instant, peer.key.broker, out),
-            LeadersEvent::Silent(broker) => self.peer_down(now.instant, broker, out),
+            LeadersEvent::Reachable(peer) => self.peer_up(now.instant, peer.key.broker, out),
+            LeadersEvent::Unreachable(broker) => self.peer_down(now.instant, broker, out),
             LeadersEvent::Plane { from, body } => self.message(now.instant, from, body, out),
             LeadersEvent::Elect { from, partition, to, deadline } => self.elect((from, partition), to, deadline, out),
             LeadersEvent::Timer => {

@@ -15,9 +15,9 @@ pub enum LeadersEvent {
     /// The local replica was removed.
     Unhosted(TopicPartition),
     /// A broker has become reachable.
-    Heard(ReplicaInstance),
+    Reachable(ReplicaInstance),
     /// A broker has become unreachable.
-    Silent(BrokerId),
+    Unreachable(BrokerId),
     /// A message has arrived from the leader table of another broker.
     Plane {
         /// The sender.

@@ -15,7 +15,7 @@
 //! 1. Send [`LeadersEvent::View`] after each change of the leader or the in-sync replicas in a replica's view
 //!    ([`PartitionView::changes`](millrace_replica::PartitionView::changes)). Send [`LeadersEvent::Unhosted`] when the
 //!    view is withdrawn.
-//! 2. Forward the effects of the sessions in order, as [`LeadersEvent::Heard`], [`LeadersEvent::Silent`] and
+//! 2. Forward the effects of the sessions in order, as [`LeadersEvent::Reachable`], [`LeadersEvent::Unreachable`] and
 //!    [`LeadersEvent::Plane`].
 //! 3. Deliver a connection's call for an election as [`LeadersEvent::Elect`]. [`LeadersEffect::Elected`] answers it.
 //! 4. Call [`Leaderless::begin`] when the metadata store announces new partitions. With duty 1, call
@@ -39,4 +39,4 @@ pub use codec::{Entry, LeadersMessage, MAX_ENTRIES, MAX_IN_SYNC};
 pub use elections::MAX_ELECTIONS;
 pub use event::{LeadersEffect, LeadersEvent};
 
-pub use crate::directory::{Asked, ELECTION, Hint, Hints, Leaderless};
+pub use crate::directory::{ELECTION_WAIT, Hint, Hints, LeaderQuery, Leaderless};

@@ -19,7 +19,7 @@ use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, LogView, SimDisk}
 use millrace_types::{BrokerId, DirectoryId, ErrorCode, Instant, LeaderEpoch, TopicId, TopicPartition};
 use uuid::Uuid;
 
-use super::{Asked, Leaders, LeadersEffect, LeadersEvent, LeadersMessage, MAX_ENTRIES};
+use super::{LeaderQuery, Leaders, LeadersEffect, LeadersEvent, LeadersMessage, MAX_ENTRIES};
 use crate::directory::Directory;
 
 const BROKERS: i32 = 4;
@@ -134,7 +134,7 @@ impl Net {
             self.links.insert((by, of), VecDeque::new());
         }
         for (by, of) in [(a, b), (b, a)] {
-            self.step(by, LeadersEvent::Heard(peer(of)));
+            self.step(by, LeadersEvent::Reachable(peer(of)));
         }
     }
 
@@ -142,7 +142,7 @@ impl Net {
     fn part(&mut self, a: i32, b: i32) {
         for (by, of) in [(a, b), (b, a)] {
             if self.links.remove(&(by, of)).is_some() {
-                self.step(by, LeadersEvent::Silent(BrokerId(of)));
+                self.step(by, LeadersEvent::Unreachable(BrokerId(of)));
             }
         }
     }
@@ -498,7 +498,7 @@ fn a_waiting_request_is_answered_when_a_leader_is_known() {
     net.view(1, 0, (5, Some(1)), &[1, 2]);
     net.settle();
     let wait = |net: &Net, at: i32, token| {
-        let asked = Asked::Partitions(vec![tp(0)]);
+        let asked = LeaderQuery::Partitions(vec![tp(0)]);
         net.sides[&at].directory.leaderless().wait(at_ms(0).instant, &asked, caller(token))
     };
     assert_eq!(wait(&net, 3, 1), None, "the partition has a leader");

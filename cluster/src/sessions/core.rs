@@ -9,7 +9,7 @@ use millrace_replica::Core;
 use millrace_types::{BrokerId, DirectoryId, Instant, Now, Random};
 
 use super::codec::{PeerFrame, PeerMessage, Refusal, decode, refused_frame};
-use super::event::{LinkId, PeerEvent, PeersEffect, PeersEvent, Remembered, SocketEffect};
+use super::event::{LinkId, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect};
 use super::peer::{Output, Peer, PeerStatus};
 use super::replicas::LocalReplicas;
 use super::settings::{LocalBroker, PeerSettings};
@@ -18,7 +18,7 @@ use crate::frame::Frame;
 
 /// The sessions with all other brokers of the cluster.
 #[derive(Debug)]
-pub struct Peers {
+pub struct Sessions {
     peers: BTreeMap<BrokerId, Peer>,
     /// The id of this broker's data directory.
     me: DirectoryId,
@@ -27,7 +27,7 @@ pub struct Peers {
     timer: Instant,
 }
 
-impl Peers {
+impl Sessions {
     /// Creates the sessions of `local` with `brokers`. `seen` holds the starts of peers that the write-ahead log has
     /// stored. `seed` randomizes the pauses between dials.
     #[must_use]
@@ -79,7 +79,7 @@ impl Peers {
         &mut self,
         now: Instant,
         broker: BrokerId,
-        out: &mut Vec<PeersEffect>,
+        out: &mut Vec<SessionsEffect>,
         change: impl FnOnce(&mut Peer, &mut Output<'_>),
     ) {
         match self.peers.get_mut(&broker) {
@@ -91,7 +91,7 @@ impl Peers {
     fn with_each_peer(
         &mut self,
         now: Instant,
-        out: &mut Vec<PeersEffect>,
+        out: &mut Vec<SessionsEffect>,
         change: impl Fn(&mut Peer, &mut Output<'_>),
     ) {
         for peer in self.peers.values_mut() {
@@ -100,12 +100,12 @@ impl Peers {
     }
 
     /// Handles an I/O result, and answers the fetches in it that have no local replica.
-    fn peer_event(&mut self, now: Instant, broker: BrokerId, event: PeerEvent, out: &mut Vec<PeersEffect>) {
+    fn peer_event(&mut self, now: Instant, broker: BrokerId, event: PeerEvent, out: &mut Vec<SessionsEffect>) {
         let first = out.len();
         self.with_peer(now, broker, out, |peer, out| peer.handle(now, event, out));
         // An event has at most one frame, and so causes at most one `Deliver`.
         let delivery = out.iter().enumerate().skip(first).find_map(|(at, effect)| match effect {
-            PeersEffect::Deliver { from, messages } => Some((at, self.refuse_fetches(*from, messages))),
+            SessionsEffect::Deliver { from, messages } => Some((at, self.refuse_fetches(*from, messages))),
             _ => None,
         });
         let Some((at, refusals)) = delivery.filter(|(_, refusals)| !refusals.is_empty()) else { return };
@@ -131,7 +131,7 @@ impl Peers {
         unhosted.filter_map(refusal).collect()
     }
 
-    fn accepted(&mut self, now: Instant, connection: LinkId, frame: Bytes, out: &mut Vec<PeersEffect>) {
+    fn accepted(&mut self, now: Instant, connection: LinkId, frame: Bytes, out: &mut Vec<SessionsEffect>) {
         match decode(frame) {
             Ok(PeerFrame::Hello(hello)) if self.peers.contains_key(&hello.broker) => {
                 self.with_peer(now, hello.broker, out, |peer, out| peer.accepted(now, connection, &hello, out));
@@ -149,7 +149,7 @@ impl Peers {
         }
     }
 
-    fn timer_fired(&mut self, now: Instant, delivered_until: Instant, out: &mut Vec<PeersEffect>) {
+    fn timer_fired(&mut self, now: Instant, delivered_until: Instant, out: &mut Vec<SessionsEffect>) {
         self.timer = Instant::NEVER;
         for peer in self.peers.values_mut().filter(|peer| peer.timer() <= now) {
             let out = &mut Output::new(out, &mut self.replicas);
@@ -158,41 +158,41 @@ impl Peers {
         self.replicas.start_campaigns(now, out);
     }
 
-    fn schedule(&mut self, out: &mut Vec<PeersEffect>) {
+    fn schedule(&mut self, out: &mut Vec<SessionsEffect>) {
         let deadline = self.peers.values().map(Peer::timer).fold(self.replicas.deadline(), Instant::min);
         if deadline < self.timer {
             self.timer = deadline;
-            out.push(PeersEffect::Timer(deadline));
+            out.push(SessionsEffect::Timer(deadline));
         }
     }
 }
 
-impl Core for Peers {
-    type Event = PeersEvent;
-    type Effect = PeersEffect;
+impl Core for Sessions {
+    type Event = SessionsEvent;
+    type Effect = SessionsEffect;
 
-    fn step(&mut self, now: Now, event: PeersEvent, out: &mut Vec<PeersEffect>) {
+    fn step(&mut self, now: Now, event: SessionsEvent, out: &mut Vec<SessionsEffect>) {
         let now = now.instant;
         match event {
             // Every update of a peer starts the dials that are due.
-            PeersEvent::Start => self.with_each_peer(now, out, |_, _| {}),
-            PeersEvent::Peer { broker, event } => self.peer_event(now, broker, event, out),
-            PeersEvent::Accepted { connection, frame } => self.accepted(now, connection, frame, out),
-            PeersEvent::Send { partition, to, message, records, catch_up } => {
+            SessionsEvent::Start => self.with_each_peer(now, out, |_, _| {}),
+            SessionsEvent::Peer { broker, event } => self.peer_event(now, broker, event, out),
+            SessionsEvent::Accepted { connection, frame } => self.accepted(now, connection, frame, out),
+            SessionsEvent::Send { partition, to, message, records, catch_up } => {
                 let message = PeerMessage { partition, to: to.directory, message, records: records.into() };
                 self.with_peer(now, to.broker, out, |peer, out| peer.send(now, message, catch_up, out));
             }
-            PeersEvent::SendPlane { to, message } => {
+            SessionsEvent::SendPlane { to, message } => {
                 self.with_peer(now, to, out, |peer, out| peer.send_plane(now, &message, out));
             }
-            PeersEvent::TurnEnded => self.with_each_peer(now, out, |peer, out| peer.end_turn(now, out)),
-            PeersEvent::Hosted(partition) => {
+            SessionsEvent::TurnEnded => self.with_each_peer(now, out, |peer, out| peer.end_turn(now, out)),
+            SessionsEvent::Hosted(partition) => {
                 self.replicas.add(partition, self.peers.values().filter_map(Peer::session), out);
             }
-            PeersEvent::Unhosted(partition) => self.replicas.remove(now, partition, out),
-            PeersEvent::Leader(partition) => self.replicas.leader_changed(now, partition, out),
-            PeersEvent::Lag(lag) => self.with_each_peer(now, out, |peer, _| peer.observe_lag(lag)),
-            PeersEvent::Timer(delivered_until) => self.timer_fired(now, delivered_until, out),
+            SessionsEvent::Unhosted(partition) => self.replicas.remove(now, partition, out),
+            SessionsEvent::Leader(partition) => self.replicas.leader_changed(now, partition, out),
+            SessionsEvent::Lag(lag) => self.with_each_peer(now, out, |peer, _| peer.observe_lag(lag)),
+            SessionsEvent::Timer(delivered_until) => self.timer_fired(now, delivered_until, out),
         }
         self.schedule(out);
     }

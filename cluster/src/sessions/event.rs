@@ -16,7 +16,7 @@ pub type LinkId = u64;
 /// An input of the sessions.
 #[derive(Debug, Clone)]
 #[allow(clippy::large_enum_variant, reason = "a box in `Send` would cost an allocation for each message")]
-pub enum PeersEvent {
+pub enum SessionsEvent {
     /// The first event: the core begins to dial.
     Start,
     /// The host reports the result of I/O for one peer.
@@ -163,7 +163,7 @@ impl From<News> for ReplicaEvent {
 
 /// A request of the sessions to their host. The host carries effects out in order.
 #[derive(Debug, Clone)]
-pub enum PeersEffect {
+pub enum SessionsEffect {
     /// Open, write to or close a connection.
     Socket(SocketEffect),
     /// Store a peer's process start durably, then report [`PeerEvent::Remembered`].
@@ -175,14 +175,14 @@ pub enum PeersEffect {
     },
     /// Record durably, after all earlier writes, that a peer has stored this broker's start. The core does not wait for
     /// the write.
-    Told {
+    Reported {
         /// The peer.
         broker: BrokerId,
         /// The start of this process.
         start: Start,
     },
     /// Notify local replicas of a change in a session.
-    Tell {
+    Notify {
         /// The partitions of the replicas.
         partitions: Vec<TopicPartition>,
         /// The change.
@@ -203,10 +203,10 @@ pub enum PeersEffect {
         message: PlaneMessage,
     },
     /// Notify the metadata store and the leader table that a peer has become reachable.
-    Heard(ReplicaInstance),
+    Reachable(ReplicaInstance),
     /// Notify the metadata store and the leader table that a peer has become unreachable.
-    Silent(BrokerId),
-    /// Report a refused hello. It needs an operator's attention if [`Refusal::is_lasting`].
+    Unreachable(BrokerId),
+    /// Report a refused hello. It needs an operator's attention if [`Refusal::needs_operator`].
     Refused {
         /// The peer.
         broker: BrokerId,
@@ -255,7 +255,7 @@ pub enum SocketEffect {
     },
 }
 
-impl From<SocketEffect> for PeersEffect {
+impl From<SocketEffect> for SessionsEffect {
     fn from(effect: SocketEffect) -> Self {
         Self::Socket(effect)
     }

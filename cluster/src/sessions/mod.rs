@@ -1,9 +1,9 @@
 //! Sessions with the other brokers, the *peers*. They carry the messages of replicas and metadata stores, and detect
 //! which peers are reachable.
 //!
-//! [`Peers`] is the core. For each peer, it dials or accepts connections, checks the peer's identity, and batches the
-//! messages of all partitions into frames (`peer/`). It also notifies local replicas when a session begins or ends, and
-//! limits how many of them campaign at once (`campaigns.rs`).
+//! [`Sessions`] is the core. For each peer, it dials or accepts connections, checks the peer's identity, and batches
+//! the messages of all partitions into frames (`peer/`). It also notifies local replicas when a session begins or ends,
+//! and limits how many of them campaign at once (`campaigns.rs`).
 //!
 //! The frames and the rules P1 to P9 are in `docs/peer_protocol.md`. The reason for not using Kafka's Fetch is in
 //! `docs/adr/0025-sessions-of-our-own-between-brokers.md`.
@@ -14,8 +14,8 @@
 //! in addition to those of [`millrace_replica::Core`]:
 //!
 //! 1. *Connections.* Open, read and write the sockets, and give each a [`LinkId`] that is never reused. Read the first
-//!    frame of an accepted connection, with a timeout and at most [`MAX_GREETING`] bytes. Deliver it as
-//!    [`PeersEvent::Accepted`].
+//!    frame of an accepted connection, with a timeout and at most [`MAX_FIRST_FRAME`] bytes. Deliver it as
+//!    [`SessionsEvent::Accepted`].
 //! 2. *Frames.* Check each length prefix with [`frame_size`], and deliver the complete frame. A frame may arrive
 //!    slowly, so report received bytes as [`PeerEvent::Progress`] before the next event; they need not wake the core.
 //!    That report may replace all keepalives but the first ([`is_keepalive`]). Drop nothing else: under overload, stop
@@ -24,16 +24,16 @@
 //!    [`PeerEvent::Written`]. Keep little unsent data in the kernel, because an urgent message waits behind it.
 //! 4. *Keepalives.* After [`SocketEffect::Keepalives`], write a [`keepalive_frame`] at once and then at each interval,
 //!    between two frames, until the connection closes. Use a thread that waits neither for a disk nor for the core.
-//! 5. *Starts.* Append [`PeersEffect::Remember`] to the write-ahead log, whose records become durable in order. At
-//!    startup, pass the stored starts to [`Peers::new`] as `seen`. Make this process's own start durable before the
+//! 5. *Starts.* Append [`SessionsEffect::Remember`] to the write-ahead log, whose records become durable in order. At
+//!    startup, pass the stored starts to [`Sessions::new`] as `seen`. Make this process's own start durable before the
 //!    first hello.
-//! 6. *Turns.* Deliver the messages that replicas send in one turn as [`PeersEvent::Send`], followed by
-//!    [`PeersEvent::TurnEnded`].
-//! 7. *Replicas.* Send [`PeersEvent::Hosted`] before a replica's first message, and [`PeersEvent::Unhosted`] when it is
-//!    removed. Send [`PeersEvent::Leader`] after each change of the leader in its view. Pass [`PeersEffect::Tell`] and
-//!    [`PeersEffect::Deliver`] to each replica in the order of the effects.
-//! 8. *Time.* Send [`PeersEvent::Timer`] at the requested time, after the frames that arrived before it. If the timer
-//!    is late, first report the delay as [`PeersEvent::Lag`].
+//! 6. *Turns.* Deliver the messages that replicas send in one turn as [`SessionsEvent::Send`], followed by
+//!    [`SessionsEvent::TurnEnded`].
+//! 7. *Replicas.* Send [`SessionsEvent::Hosted`] before a replica's first message, and [`SessionsEvent::Unhosted`] when
+//!    it is removed. Send [`SessionsEvent::Leader`] after each change of the leader in its view. Pass
+//!    [`SessionsEffect::Notify`] and [`SessionsEffect::Deliver`] to each replica in the order of the effects.
+//! 8. *Time.* Send [`SessionsEvent::Timer`] at the requested time, after the frames that arrived before it. If the
+//!    timer is late, first report the delay as [`SessionsEvent::Lag`].
 
 mod campaigns;
 mod codec;
@@ -46,13 +46,13 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-pub use self::core::Peers;
+pub use self::core::Sessions;
 pub(crate) use codec::Fields;
 pub use codec::{
-    Hello, LENGTH_LEN, MAX_FRAME, MAX_GREETING, MAX_MESSAGES, MAX_STARTS, PROTOCOL, PeerFrame, PeerMessage,
+    Hello, LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, MAX_STARTS, PROTOCOL, PeerFrame, PeerMessage,
     PeerWireError, Plane, PlaneMessage, Refusal, Start, decode, frame_size, hello_frame, is_keepalive, keepalive_frame,
     refused_frame,
 };
-pub use event::{LinkId, News, PeerEvent, PeersEffect, PeersEvent, Remembered, SocketEffect, replica_event};
+pub use event::{LinkId, News, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect, replica_event};
 pub use peer::{MAX_SHARDS, PeerStatus, UNREPORTED_BYTES, shard_of};
 pub use settings::{LocalBroker, PeerSettings};

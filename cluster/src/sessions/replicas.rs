@@ -7,7 +7,7 @@ use std::sync::Arc;
 use millrace_raft::ReplicaInstance;
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
-use super::event::{News, PeersEffect};
+use super::event::{News, SessionsEffect};
 use super::lost_leaders::LostLeaders;
 use super::settings::PeerSettings;
 use crate::directory::Directory;
@@ -44,20 +44,20 @@ impl LocalReplicas {
         &mut self,
         partition: TopicPartition,
         sessions: impl Iterator<Item = ReplicaInstance>,
-        out: &mut Vec<PeersEffect>,
+        out: &mut Vec<SessionsEffect>,
     ) {
         self.hosted.insert(partition);
         sessions.for_each(|peer| notify(vec![partition], News::Up(peer), out));
     }
 
     /// Removes a replica, and discards its pending notification.
-    pub(super) fn remove(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<PeersEffect>) {
+    pub(super) fn remove(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<SessionsEffect>) {
         self.hosted.remove(&partition);
         self.lost_leaders.done(partition);
         self.start_campaigns(now, out);
     }
 
-    pub(super) fn leader_changed(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<PeersEffect>) {
+    pub(super) fn leader_changed(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<SessionsEffect>) {
         if self.leader(partition).is_none() {
             return;
         }
@@ -67,12 +67,12 @@ impl LocalReplicas {
         self.start_campaigns(now, out);
     }
 
-    pub(super) fn session_up(&mut self, now: Instant, peer: ReplicaInstance, out: &mut Vec<PeersEffect>) {
+    pub(super) fn session_up(&mut self, now: Instant, peer: ReplicaInstance, out: &mut Vec<SessionsEffect>) {
         // Each replica must first learn that the previous session ended, because the peer may have lost state since.
         for (partitions, news) in self.lost_leaders.end(peer.key.broker) {
             notify(partitions, news, out);
         }
-        out.push(PeersEffect::Heard(peer));
+        out.push(SessionsEffect::Reachable(peer));
         notify(self.hosted.iter().copied().collect(), News::Up(peer), out);
         self.start_campaigns(now, out);
     }
@@ -83,7 +83,7 @@ impl LocalReplicas {
         now: Instant,
         broker: BrokerId,
         last_received: Instant,
-        out: &mut Vec<PeersEffect>,
+        out: &mut Vec<SessionsEffect>,
     ) {
         let (mut led, others): (Vec<_>, Vec<_>) =
             self.hosted.iter().copied().partition(|partition| self.leader(*partition) == Some(broker));
@@ -99,12 +99,12 @@ impl LocalReplicas {
         // because most producers wait for those.
         led.sort_by_cached_key(|partition| (!is_internal(partition), Reverse(written(partition)), *partition));
         self.lost_leaders.begin(broker, last_received, led);
-        out.push(PeersEffect::Silent(broker));
+        out.push(SessionsEffect::Unreachable(broker));
         self.start_campaigns(now, out);
     }
 
     /// Reports the lost leader to the replicas whose turn to campaign has come.
-    pub(super) fn start_campaigns(&mut self, now: Instant, out: &mut Vec<PeersEffect>) {
+    pub(super) fn start_campaigns(&mut self, now: Instant, out: &mut Vec<SessionsEffect>) {
         for (partitions, news) in self.lost_leaders.next(now) {
             notify(partitions, news, out);
         }
@@ -116,7 +116,7 @@ impl LocalReplicas {
         &self,
         broker: BrokerId,
         is_affected: impl Fn(TopicPartition) -> bool,
-        out: &mut Vec<PeersEffect>,
+        out: &mut Vec<SessionsEffect>,
     ) {
         let follows = |partition: &TopicPartition| match self.directory.partition(partition) {
             Some(view) => view.leader().is_some_and(|(leader, _epoch)| leader == broker),
@@ -133,8 +133,8 @@ impl LocalReplicas {
     }
 }
 
-fn notify(partitions: Vec<TopicPartition>, news: News, out: &mut Vec<PeersEffect>) {
+fn notify(partitions: Vec<TopicPartition>, news: News, out: &mut Vec<SessionsEffect>) {
     if !partitions.is_empty() {
-        out.push(PeersEffect::Tell { partitions, news });
+        out.push(SessionsEffect::Notify { partitions, news });
     }
 }

@@ -24,7 +24,7 @@ pub struct LocalBroker {
     /// The most recent process starts of the directory, oldest first. The last is this process, and must be durable.
     pub starts: Vec<Start>,
     /// For each peer, the newest start of this directory that the peer is known to have stored.
-    pub told: BTreeMap<BrokerId, Start>,
+    pub reported: BTreeMap<BrokerId, Start>,
     /// Generation of the metadata log.
     pub generation: u32,
 }

@@ -50,7 +50,7 @@ fn log_view() -> LogView {
 
 /// A broker, and the notifications and messages that it has delivered.
 struct Side {
-    core: Peers,
+    core: Sessions,
     directory: Arc<Directory>,
     notified: Vec<(Vec<TopicPartition>, News)>,
     delivered: Vec<(TopicPartition, ReplicaEventName)>,
@@ -66,13 +66,13 @@ impl Side {
             broker: BrokerId(broker),
             directory: directory_of(broker),
             starts: (1..=incarnation).map(|number| Start { incarnation: number, nonce: number }).collect(),
-            told: BTreeMap::new(),
+            reported: BTreeMap::new(),
             generation: 0,
         };
         let image = Image::new(Local { broker: Some(BrokerId(broker)), config: BrokerConfig::default() });
         let directory = Arc::new(Directory::new(image));
         let brokers = [1, 2].map(BrokerId);
-        let core = Peers::new(&local, brokers, &[], &PeerSettings::default(), Arc::clone(&directory), 7);
+        let core = Sessions::new(&local, brokers, &[], &PeerSettings::default(), Arc::clone(&directory), 7);
         Self { core, directory, notified: Vec::new(), delivered: Vec::new(), planes: Vec::new() }
     }
 
@@ -87,7 +87,7 @@ impl Side {
 struct Pair {
     now: Now,
     sides: BTreeMap<i32, Side>,
-    mail: VecDeque<(i32, PeersEvent)>,
+    mail: VecDeque<(i32, SessionsEvent)>,
     timers: BTreeMap<i32, Instant>,
     /// The last connection id of broker 1. Its ids are even, and broker 2 uses the next odd id for the other end.
     links: u64,
@@ -106,13 +106,13 @@ impl Pair {
             refused: Vec::new(),
         };
         for side in [1, 2] {
-            pair.step(side, PeersEvent::Start);
+            pair.step(side, SessionsEvent::Start);
         }
         pair.settle();
         pair
     }
 
-    fn step(&mut self, side: i32, event: PeersEvent) {
+    fn step(&mut self, side: i32, event: SessionsEvent) {
         let Some(at) = self.sides.get_mut(&side) else { return };
         let mut out = Vec::new();
         at.core.step(self.now, event, &mut out);
@@ -120,7 +120,7 @@ impl Pair {
         for effect in out {
             let at = self.sides.get_mut(&side).expect("it stepped");
             match effect {
-                PeersEffect::Socket(SocketEffect::Dial { broker, shard, attempt }) => {
+                SessionsEffect::Socket(SocketEffect::Dial { broker, shard, attempt }) => {
                     assert_eq!((side, broker), (1, BrokerId(2)), "the smaller id dials");
                     let event = if self.sides.contains_key(&other) {
                         self.links += 2;
@@ -128,47 +128,47 @@ impl Pair {
                     } else {
                         PeerEvent::DialFailed { shard, attempt, refused: true }
                     };
-                    self.mail.push_back((side, PeersEvent::Peer { broker, event }));
+                    self.mail.push_back((side, SessionsEvent::Peer { broker, event }));
                 }
-                PeersEffect::Socket(SocketEffect::Write { connection, frame }) => {
+                SessionsEffect::Socket(SocketEffect::Write { connection, frame }) => {
                     let there = if side == 1 { connection + 1 } else { connection - 1 };
                     let bytes = frame.len();
                     let written = PeerEvent::Written { connection, bytes };
-                    self.mail.push_back((side, PeersEvent::Peer { broker: BrokerId(other), event: written }));
+                    self.mail.push_back((side, SessionsEvent::Peer { broker: BrokerId(other), event: written }));
                     let frame = frame.to_bytes().slice(LENGTH_LEN..);
                     let greets = side == 1 && matches!(decode(frame.clone()), Ok(PeerFrame::Hello(_)));
                     let event = PeerEvent::Frame { connection: there, frame: frame.clone() };
                     let event = if greets {
-                        PeersEvent::Accepted { connection: there, frame }
+                        SessionsEvent::Accepted { connection: there, frame }
                     } else {
-                        PeersEvent::Peer { broker: BrokerId(side), event }
+                        SessionsEvent::Peer { broker: BrokerId(side), event }
                     };
                     self.mail.push_back((other, event));
                 }
-                PeersEffect::Remember { token, seen } => {
+                SessionsEffect::Remember { token, seen } => {
                     let event = PeerEvent::Remembered { token };
-                    self.mail.push_back((side, PeersEvent::Peer { broker: seen.broker, event }));
+                    self.mail.push_back((side, SessionsEvent::Peer { broker: seen.broker, event }));
                 }
-                PeersEffect::Tell { partitions, news } => at.notified.push((partitions, news)),
-                PeersEffect::Deliver { from, messages } => {
+                SessionsEffect::Notify { partitions, news } => at.notified.push((partitions, news)),
+                SessionsEffect::Deliver { from, messages } => {
                     for message in messages {
                         let (partition, event) = replica_event(from, BrokerId(side), message);
                         at.delivered.push((partition, format!("{event:?}")));
                     }
                 }
-                PeersEffect::Plane { message, .. } => at.planes.push(message),
-                PeersEffect::Refused { reason, .. } => self.refused.push(reason),
-                PeersEffect::Timer(when) => drop(self.timers.insert(side, when)),
-                PeersEffect::Socket(SocketEffect::Keepalives { connection, .. }) => {
+                SessionsEffect::Plane { message, .. } => at.planes.push(message),
+                SessionsEffect::Refused { reason, .. } => self.refused.push(reason),
+                SessionsEffect::Timer(when) => drop(self.timers.insert(side, when)),
+                SessionsEffect::Socket(SocketEffect::Keepalives { connection, .. }) => {
                     let there = if side == 1 { connection + 1 } else { connection - 1 };
                     let frame = keepalive_frame(1).slice(LENGTH_LEN..);
                     let event = PeerEvent::Frame { connection: there, frame };
-                    self.mail.push_back((other, PeersEvent::Peer { broker: BrokerId(side), event }));
+                    self.mail.push_back((other, SessionsEvent::Peer { broker: BrokerId(side), event }));
                 }
-                PeersEffect::Socket(SocketEffect::Close { .. })
-                | PeersEffect::Told { .. }
-                | PeersEffect::Heard(_)
-                | PeersEffect::Silent(_) => {}
+                SessionsEffect::Socket(SocketEffect::Close { .. })
+                | SessionsEffect::Reported { .. }
+                | SessionsEffect::Reachable(_)
+                | SessionsEffect::Unreachable(_) => {}
             }
         }
     }
@@ -185,7 +185,7 @@ impl Pair {
         while let Some((&side, &at)) = self.timers.iter().min_by_key(|(_, at)| **at).filter(|(_, at)| **at <= until) {
             self.timers.remove(&side);
             self.now.instant = self.now.instant.max(at);
-            self.step(side, PeersEvent::Timer(self.now.instant));
+            self.step(side, SessionsEvent::Timer(self.now.instant));
             self.settle();
         }
         self.now.instant = until;
@@ -196,7 +196,7 @@ impl Pair {
         self.sides.remove(&2);
         for link in (2..=self.links).step_by(2) {
             let event = PeerEvent::Closed { connection: link };
-            self.step(1, PeersEvent::Peer { broker: BrokerId(2), event });
+            self.step(1, SessionsEvent::Peer { broker: BrokerId(2), event });
         }
         self.settle();
     }
@@ -214,13 +214,13 @@ fn is_down(news: News) -> bool {
 fn a_new_replica_is_notified_of_existing_sessions() {
     let mut pair = Pair::new();
     assert_eq!(pair.notified(), [], "no replica is hosted");
-    pair.step(1, PeersEvent::Hosted(tp(0)));
+    pair.step(1, SessionsEvent::Hosted(tp(0)));
     let notified = pair.notified();
     assert!(
         matches!(notified.as_slice(), [(to, News::Up(peer))] if *to == [tp(0)] && peer.key == key(2)),
         "{notified:?}"
     );
-    pair.step(1, PeersEvent::Unhosted(tp(0)));
+    pair.step(1, SessionsEvent::Unhosted(tp(0)));
     pair.crash();
     assert_eq!(pair.notified(), [], "a removed replica is not notified");
 }
@@ -231,13 +231,13 @@ fn messages_reach_the_replica_they_are_for_in_their_order() {
     for epoch in 1..=3 {
         let message = Message::BeginEpoch(BeginEpoch { epoch });
         let (to, records) = (key(1), Bytes::new());
-        pair.step(2, PeersEvent::Send { partition: tp(4), to, message, records, catch_up: false });
+        pair.step(2, SessionsEvent::Send { partition: tp(4), to, message, records, catch_up: false });
     }
     pair.settle();
     assert!(pair.sides[&1].delivered.is_empty(), "nothing leaves before the turn ends");
     let message = PlaneMessage { plane: Plane::Metadata, body: Bytes::from_static(b"chosen") };
-    pair.step(2, PeersEvent::SendPlane { to: BrokerId(1), message: message.clone() });
-    pair.step(2, PeersEvent::TurnEnded);
+    pair.step(2, SessionsEvent::SendPlane { to: BrokerId(1), message: message.clone() });
+    pair.step(2, SessionsEvent::TurnEnded);
     pair.settle();
     let delivered = &pair.sides[&1].delivered;
     assert_eq!(delivered.len(), 3);
@@ -264,8 +264,8 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
     };
     let ask = |pair: &mut Pair, to: ReplicaKey| {
         let (message, records) = (Message::Fetch(request), Bytes::new());
-        pair.step(2, PeersEvent::Send { partition: tp(4), to, message, records, catch_up: false });
-        pair.step(2, PeersEvent::TurnEnded);
+        pair.step(2, SessionsEvent::Send { partition: tp(4), to, message, records, catch_up: false });
+        pair.step(2, SessionsEvent::TurnEnded);
         pair.settle();
         std::mem::take(&mut pair.sides.get_mut(&2).expect("the broker runs").delivered)
     };
@@ -273,7 +273,7 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
     assert!(matches!(&answers[..], [(at, text)] if *at == tp(4) && text.contains("NotLeader")), "{answers:?}");
     let wiped = ReplicaKey { broker: BrokerId(1), directory: directory_of(9) };
     assert_eq!(ask(&mut pair, wiped), [], "it is another replica");
-    pair.step(1, PeersEvent::Hosted(tp(4)));
+    pair.step(1, SessionsEvent::Hosted(tp(4)));
     assert_eq!(ask(&mut pair, key(1)), [], "the replica answers for itself");
 }
 
@@ -283,13 +283,13 @@ fn followers_and_witnesses_fetch_again_after_a_loss() {
     pair.sides[&1].lead(tp(0), Some(2), 1, &log);
     pair.sides[&1].lead(tp(1), Some(1), 1, &log);
     // The third replica is a witness: it has no log, and so no view.
-    (0..3).for_each(|number| pair.step(1, PeersEvent::Hosted(tp(number))));
+    (0..3).for_each(|number| pair.step(1, SessionsEvent::Hosted(tp(number))));
     pair.notified();
     // Close all connections but the first, which is control.
     for link in (4..=pair.links).step_by(2) {
         for (side, other) in [(1, 2), (2, 1)] {
             let event = PeerEvent::Closed { connection: link + u64::from(side == 2) };
-            pair.step(side, PeersEvent::Peer { broker: BrokerId(other), event });
+            pair.step(side, SessionsEvent::Peer { broker: BrokerId(other), event });
         }
     }
     pair.settle();
@@ -311,7 +311,7 @@ fn recently_written_partitions_campaign_first() {
     });
     for (number, log) in [&idle, &written[0], &idle, &written[1]].into_iter().enumerate() {
         pair.sides[&1].lead(tp(number), Some(2), 1, log);
-        pair.step(1, PeersEvent::Hosted(tp(number)));
+        pair.step(1, SessionsEvent::Hosted(tp(number)));
     }
     pair.notified();
     pair.crash();
@@ -326,7 +326,7 @@ fn replicas_learn_of_a_lost_leader_slice_by_slice() {
     for number in 0..LED + 10 {
         let leader = if number < LED { 2 } else { 1 };
         pair.sides[&1].lead(tp(number), Some(leader), 1, &log);
-        pair.step(1, PeersEvent::Hosted(tp(number)));
+        pair.step(1, SessionsEvent::Hosted(tp(number)));
     }
     pair.notified();
     pair.crash();
@@ -340,15 +340,15 @@ fn replicas_learn_of_a_lost_leader_slice_by_slice() {
     assert!(slices.iter().all(|(_, news)| is_down(*news)));
     // A waiting replica learns of a new leader from another broker. It is still notified that the session ended.
     pair.sides[&1].lead(tp(LED - 1), Some(1), 2, &log);
-    pair.step(1, PeersEvent::Leader(tp(LED - 1)));
+    pair.step(1, SessionsEvent::Leader(tp(LED - 1)));
     assert!(matches!(pair.notified().as_slice(), [(to, news)] if *to == [tp(LED - 1)] && is_down(*news)));
     // When all elections of a slice finish, the next slice starts.
     for number in 0..SLICE {
         pair.sides[&1].lead(tp(number), None, 1, &log);
-        pair.step(1, PeersEvent::Leader(tp(number)));
+        pair.step(1, SessionsEvent::Leader(tp(number)));
         assert_eq!(pair.notified(), [], "losing the old leader does not finish the election");
         pair.sides[&1].lead(tp(number), Some(1), 2, &log);
-        pair.step(1, PeersEvent::Leader(tp(number)));
+        pair.step(1, SessionsEvent::Leader(tp(number)));
     }
     let notified = pair.notified();
     assert!(matches!(notified.as_slice(), [(to, news)] if to.len() == SLICE && is_down(*news)), "{}", notified.len());
@@ -365,12 +365,12 @@ fn a_waiting_replica_gets_session_down_before_session_up() {
     let (mut pair, log) = (Pair::new(), log_view());
     for number in 0..LED {
         pair.sides[&1].lead(tp(number), Some(2), 1, &log);
-        pair.step(1, PeersEvent::Hosted(tp(number)));
+        pair.step(1, SessionsEvent::Hosted(tp(number)));
     }
     pair.crash();
     pair.notified();
     pair.sides.insert(2, Side::new(2, 2));
-    pair.step(2, PeersEvent::Start);
+    pair.step(2, SessionsEvent::Start);
     pair.pass(Duration::from_millis(300));
     let notified = pair.notified();
     let [(late, down), (all, News::Up(peer)), ..] = notified.as_slice() else { panic!("{}", notified.len()) };
@@ -397,10 +397,10 @@ fn an_unknown_broker_is_refused() {
     let mut out = Vec::new();
     let side = pair.sides.get_mut(&2).expect("the broker runs");
     let frame = hello_frame(&hello).slice(LENGTH_LEN..);
-    side.core.step(at_ms(1), PeersEvent::Accepted { connection: 99, frame }, &mut out);
+    side.core.step(at_ms(1), SessionsEvent::Accepted { connection: 99, frame }, &mut out);
     let [
-        PeersEffect::Socket(SocketEffect::Write { connection: 99, frame }),
-        PeersEffect::Socket(SocketEffect::Close { connection: 99, .. }),
+        SessionsEffect::Socket(SocketEffect::Write { connection: 99, frame }),
+        SessionsEffect::Socket(SocketEffect::Close { connection: 99, .. }),
     ] = out.as_slice()
     else {
         panic!("{out:?}")
@@ -410,9 +410,9 @@ fn an_unknown_broker_is_refused() {
     out.clear();
     for garbage in [&b""[..], b"garbage", &[0; 64]] {
         let frame = Bytes::copy_from_slice(garbage);
-        side.core.step(at_ms(1), PeersEvent::Accepted { connection: 99, frame }, &mut out);
+        side.core.step(at_ms(1), SessionsEvent::Accepted { connection: 99, frame }, &mut out);
         assert!(
-            matches!(out.pop(), Some(PeersEffect::Socket(SocketEffect::Close { connection: 99, .. })))
+            matches!(out.pop(), Some(SessionsEffect::Socket(SocketEffect::Close { connection: 99, .. })))
                 && out.is_empty()
         );
     }

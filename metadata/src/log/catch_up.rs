@@ -112,7 +112,7 @@ impl Log {
 
     /// Whether other brokers may get the entry of `epoch`. An entry that the only acceptor writes is not chosen before
     /// it is durable (M12).
-    #[mutation(TellBeforeDurable => true)]
+    #[mutation(ShareBeforeDurable => true)]
     fn may_share(&self, epoch: u64) -> bool {
         epoch <= self.durable.epoch()
     }

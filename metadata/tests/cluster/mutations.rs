@@ -40,7 +40,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::ForwardChosen, Seeds(Profile::Duel)),
     (M::ForwardTwice, Seeds(Profile::Duel)),
     (M::AnswerLaterProcess, Seeds(Profile::Wipe)),
-    (M::TellBeforeDurable, Seeds(Profile::Pair)),
+    (M::ShareBeforeDurable, Seeds(Profile::Pair)),
     (M::RegisterOverLiving, Fails(stories::old_directory_lives)),
 ];
 

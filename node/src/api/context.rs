@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kafka_protocol::protocol::Encodable;
 use millrace_cluster::Directory;
-use millrace_cluster::leaders::Asked;
+use millrace_cluster::leaders::LeaderQuery;
 use millrace_protocol::CheckJob;
 use millrace_replica::{Caller, PartitionOp, ReplyTo};
 use millrace_storage::WarmJob;
@@ -61,7 +61,7 @@ impl Context<'_> {
 
     /// Waits for one of the requested partitions that have an election in progress; `None` when there is no such partition. The
     /// answer arrives under the returned token, before the returned moment or never.
-    pub(crate) fn await_leader(&mut self, asked: &Asked) -> Option<(u64, Instant)> {
+    pub(crate) fn await_leader(&mut self, asked: &LeaderQuery) -> Option<(u64, Instant)> {
         let token = self.out.token();
         let from = ReplyTo { caller: Caller::Connection(self.connection.id), token };
         let until = self.directory.leaderless().wait(self.now.instant, asked, from)?;

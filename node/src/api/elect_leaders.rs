@@ -123,7 +123,7 @@ fn elect(cx: &mut Context<'_>, topic: &Topic, number: i32, election: Election, d
     }
     match (leader, assignment.target_replicas().first().copied()) {
         (Some(leader), Some(preferred)) if leader.broker == preferred => Outcome::Known(ErrorCode::ElectionNotNeeded),
-        (Some(leader), Some(to)) if leader.in_sync.contains(&to) && cx.directory.is_heard(to) => {
+        (Some(leader), Some(to)) if leader.in_sync.contains(&to) && cx.directory.is_reachable(to) => {
             Outcome::Asked(cx.call(Call::Elect { partition: at, to, deadline }))
         }
         _ => Outcome::Known(ErrorCode::PreferredLeaderNotAvailable),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
-use millrace_cluster::leaders::{Asked, ELECTION};
+use millrace_cluster::leaders::{ELECTION_WAIT, LeaderQuery};
 use millrace_types::{Instant, TopicPartition};
 
 use super::{Context, Resume, Step, Waiting};
@@ -24,7 +24,7 @@ pub fn asks_for_leaders(frame: &[u8]) -> bool {
 
 /// The partitions whose leaders a request needs.
 pub(super) struct Question {
-    pub(super) asked: Asked,
+    pub(super) asked: LeaderQuery,
     /// Whether the request changes nothing, so that the requests behind it can begin before it is handled.
     pub(super) changes_nothing: bool,
 }
@@ -49,7 +49,7 @@ pub(super) fn after(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handl
 /// A wait for the elections of some partitions.
 #[derive(Debug)]
 pub(super) struct Wait {
-    asked: Asked,
+    asked: LeaderQuery,
     /// Token of the current wait.
     token: u64,
     until: Instant,
@@ -59,14 +59,14 @@ pub(super) struct Wait {
 
 impl Wait {
     /// Begins a wait if a partition has an election in progress.
-    pub(super) fn begin(cx: &mut Context<'_>, asked: Asked) -> Option<Self> {
+    pub(super) fn begin(cx: &mut Context<'_>, asked: LeaderQuery) -> Option<Self> {
         let (token, until) = cx.await_leader(&asked)?;
-        Some(Self { asked, token, until, limit: cx.now.instant.after(ELECTION) })
+        Some(Self { asked, token, until, limit: cx.now.instant.after(ELECTION_WAIT) })
     }
 
     /// Waits for the leaders of partitions to which the client must be redirected, while this broker does not know them.
     pub(super) fn for_leaders(cx: &mut Context<'_>, partitions: Vec<TopicPartition>) -> Option<Self> {
-        if partitions.is_empty() { None } else { Self::begin(cx, Asked::Partitions(partitions)) }
+        if partitions.is_empty() { None } else { Self::begin(cx, LeaderQuery::Partitions(partitions)) }
     }
 
     /// Whether this wait expects the answer with this token.

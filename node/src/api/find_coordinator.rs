@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{ApiKey, BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
-use millrace_cluster::leaders::Asked;
+use millrace_cluster::leaders::LeaderQuery;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image};
 use millrace_types::{ErrorCode, TopicPartition};
 
@@ -41,7 +41,7 @@ fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
     let topic = image.topic(CONSUMER_OFFSETS).filter(|_| request.key_type == GROUP);
     let keys = keys(cx.version, request);
     let place = |group: &StrBytes| Some(TopicPartition::new(topic?.id, groups::partition_of(&image, group).ok()?));
-    let asked = Asked::Partitions(keys.iter().filter_map(place).collect());
+    let asked = LeaderQuery::Partitions(keys.iter().filter_map(place).collect());
     Ok(Question { asked, changes_nothing: topic.is_some() })
 }
 
@@ -98,7 +98,7 @@ fn find(cx: &Context<'_>, image: &Image, group: &str) -> Found {
     let leader = match (leader, topic.assignment(partition).map(|assignment| assignment.target_replicas())) {
         (Some(leader), _) => leader.broker,
         // Only a single replica can become the leader; it answers with an error itself until it is ready.
-        (None, Some([only])) if cx.directory.is_heard(*only) => *only,
+        (None, Some([only])) if cx.directory.is_reachable(*only) => *only,
         (None, _) => return Err(unavailable("the group's partition has no reachable leader")),
     };
     let broker = image.broker(leader).ok_or_else(|| unavailable("the coordinator is not registered"))?;

@@ -228,7 +228,7 @@ fn find(
     let epoch_at = |offset: Offset| log.epoch_at(offset).unwrap_or(epoch);
     // The start of the log is always known. Its end, and the records below it, are known only when the start of the epoch is
     // committed (KIP-207).
-    if !view.tells_latest() && !matches!(wanted.timestamp, EARLIEST | EARLIEST_LOCAL) {
+    if !view.reports_latest() && !matches!(wanted.timestamp, EARLIEST | EARLIEST_LOCAL) {
         return Err(ErrorCode::OffsetNotAvailable);
     }
     let known = |timestamp, offset, epoch| Ok(ByTime::Found(Some((timestamp, offset, epoch))));

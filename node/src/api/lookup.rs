@@ -58,7 +58,7 @@ pub(super) fn in_sync(
     }
     let last = directory.last_in_sync(at);
     let last = last.as_deref().map_or_else(|| replicas.to_vec(), of);
-    last.into_iter().filter(|id| directory.is_heard(*id)).collect()
+    last.into_iter().filter(|id| directory.is_reachable(*id)).collect()
 }
 
 /// Returns the registered brokers that are hidden from clients: those that have been unreachable for more than a moment. Clients
@@ -68,7 +68,7 @@ pub(super) fn in_sync(
 /// would never find the others.
 pub(super) fn silent(directory: &Directory, image: &Image) -> BTreeSet<BrokerId> {
     let registered = image.brokers();
-    let mut silent: BTreeSet<BrokerId> = registered.keys().copied().filter(|id| !directory.is_heard(*id)).collect();
+    let mut silent: BTreeSet<BrokerId> = registered.keys().copied().filter(|id| !directory.is_reachable(*id)).collect();
     if silent.len() * 2 >= registered.len() {
         return BTreeSet::new();
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
-use millrace_cluster::leaders::Asked;
+use millrace_cluster::leaders::LeaderQuery;
 use millrace_types::TopicId;
 
 use self::auto_create::Creating;
@@ -32,7 +32,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
     let request: MetadataRequest = wire::decode(body, cx.version)?;
     let topics = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
-    let Some(topics) = topics else { return Ok(Question { asked: Asked::All, changes_nothing: true }) };
+    let Some(topics) = topics else { return Ok(Question { asked: LeaderQuery::All, changes_nothing: true }) };
     let image = cx.directory.image();
     let find = |topic: &MetadataRequestTopic| match &topic.name {
         Some(name) => image.topic(name),
@@ -41,7 +41,7 @@ fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
     let found: Vec<TopicId> = topics.iter().filter_map(|topic| find(topic).map(|found| found.id)).collect();
     // The request may create a missing topic.
     let changes_nothing = found.len() == topics.len();
-    Ok(Question { asked: Asked::Topics(found), changes_nothing })
+    Ok(Question { asked: LeaderQuery::Topics(found), changes_nothing })
 }
 
 fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use millrace_cluster::leaders::ELECTION;
+use millrace_cluster::leaders::ELECTION_WAIT;
 use millrace_coordinator::GroupRequest;
 use millrace_replica::ReplyTo;
 use millrace_types::Instant;
@@ -23,7 +23,7 @@ pub(super) struct Early {
 impl Early {
     /// Queues a request; returns false when the queue is full or the wait has ended.
     pub(super) fn push(&mut self, now: Instant, from: ReplyTo, request: GroupRequest) -> bool {
-        let until = *self.until.get_or_insert_with(|| now.after(ELECTION));
+        let until = *self.until.get_or_insert_with(|| now.after(ELECTION_WAIT));
         let waits = now < until && self.requests.len() < MAX_REQUESTS;
         if waits {
             self.requests.push_back((from, request));

@@ -118,7 +118,7 @@ impl Load {
             return self.fail_step(now, view, "acknowledged records are corrupt");
         }
         if self.next >= self.end {
-            if view.tells_latest() {
+            if view.reports_latest() {
                 return Progress::Done;
             }
             // Everything is read, but the start of the epoch is not committed: an earlier coordinator may have acknowledged more.

@@ -7,7 +7,7 @@ use millrace_cluster::Directory;
 #[cfg(doc)]
 use millrace_cluster::leaders::LeadersEvent;
 #[cfg(doc)]
-use millrace_cluster::sessions::PeersEvent;
+use millrace_cluster::sessions::SessionsEvent;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_replica::PartitionView;
 
@@ -20,7 +20,7 @@ use crate::metadata_store::MetadataEvent;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Announcement {
     /// The leader or the in-sync replicas have changed. [`Directory::settle`] returns the requests that waited for it. In a
-    /// cluster, the sessions with other brokers receive [`PeersEvent::Leader`], and the table of leaders [`LeadersEvent::View`].
+    /// cluster, the sessions with other brokers receive [`SessionsEvent::Leader`], and the table of leaders [`LeadersEvent::View`].
     Leader,
     /// The partition has its first leader: the metadata store receives [`MetadataEvent::ReplicaLed`].
     FirstLeader,

@@ -1,7 +1,7 @@
 //! Messages between the cores of one process.
 
 use millrace_cluster::leaders::LeadersEvent;
-use millrace_cluster::sessions::PeersEvent;
+use millrace_cluster::sessions::SessionsEvent;
 use millrace_replica::{Caller, ConnectionId, ForceRefusal, ReplicaEvent, ReplyTo};
 use millrace_storage::{DiskError, FlushWork, StorageJob, WarmJob};
 use millrace_types::{ErrorCode, TopicPartition};
@@ -43,7 +43,7 @@ pub enum Message {
     /// To a client connection.
     Connection(ConnectionId, ConnectionEvent),
     /// To the sessions with other brokers.
-    Sessions(PeersEvent),
+    Sessions(SessionsEvent),
     /// To the table of leaders.
     Leaders(LeadersEvent),
 }

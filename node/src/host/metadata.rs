@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_cluster::sessions::{PeersEvent, Plane, PlaneMessage};
+use millrace_cluster::sessions::{Plane, PlaneMessage, SessionsEvent};
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_raft::{Configuration, Voter};
 use millrace_replica::{Core, Part, Replica, ReplicaEvent, Witness};
@@ -126,7 +126,7 @@ impl HostedMetadata {
             }
             MetadataEffect::SendPeer { to, bytes } => {
                 let message = PlaneMessage { plane: Plane::Metadata, body: bytes };
-                host.send(Message::Sessions(PeersEvent::SendPlane { to, message }));
+                host.send(Message::Sessions(SessionsEvent::SendPlane { to, message }));
             }
             MetadataEffect::Expect(partitions) => front.directory.expect_leaders(now.instant, partitions),
             MetadataEffect::Publish(image) => {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_cluster::sessions::PeersEvent;
+use millrace_cluster::sessions::SessionsEvent;
 use millrace_metadata::Image;
 use millrace_raft::Raft;
 use millrace_replica::{Core, HardState, Part, PartitionView, Replica, ReplicaEffect, ReplicaEvent, Witness};
@@ -50,7 +50,7 @@ impl HostedPartition {
     pub fn step(&mut self, now: Now, event: ReplicaEvent, host: &mut impl Host) {
         let partition = self.partition;
         match event {
-            ReplicaEvent::Start => host.send(Message::Sessions(PeersEvent::Hosted(partition))),
+            ReplicaEvent::Start => host.send(Message::Sessions(SessionsEvent::Hosted(partition))),
             ReplicaEvent::Leave => self.handing_over = true,
             _ => {}
         }
@@ -70,7 +70,7 @@ impl HostedPartition {
                 ReplicaEffect::Answer { to, answer } => reply(to, Answer::Partition(answer), host),
                 ReplicaEffect::Send { to, message, records, catch_up } => {
                     host.context().room.leave(to.broker, records.len());
-                    host.send(Message::Sessions(PeersEvent::Send { partition, to, message, records, catch_up }));
+                    host.send(Message::Sessions(SessionsEvent::Send { partition, to, message, records, catch_up }));
                 }
                 ReplicaEffect::TargetReached { epoch, voters } => {
                     host.send(MetadataEvent::TargetReached { partition, epoch, voters }.into());
@@ -116,7 +116,7 @@ impl HostedPartition {
         if self.awaits_first_leader() {
             host.replica_start_ended();
         }
-        host.send(Message::Sessions(PeersEvent::Unhosted(self.partition)));
+        host.send(Message::Sessions(SessionsEvent::Unhosted(self.partition)));
         let retired = is_retired.then(|| (part, Box::new(HardState::of_retired(self.consensus()))));
         host.send(Message::Supervisor(self.partition, SupervisorEvent::Stopped { retired, is_flushed }));
     }
@@ -159,7 +159,7 @@ fn announce(now: Now, announcement: Announcement, view: &Arc<PartitionView>, hos
             for waiting in host.context().front.directory.settle(now.instant, &partition) {
                 reply(waiting, Answer::Elected(ErrorCode::None), host);
             }
-            host.send(Message::Sessions(PeersEvent::Leader(partition)));
+            host.send(Message::Sessions(SessionsEvent::Leader(partition)));
         }
         Announcement::FirstLeader => {
             host.replica_start_ended();

@@ -4,7 +4,7 @@
 //! that is known to be unreachable.
 
 use millrace_cluster::leaders::{Leaders, LeadersEffect, LeadersEvent};
-use millrace_cluster::sessions::{Peers, PeersEffect, PeersEvent, Plane, PlaneMessage, Start, replica_event};
+use millrace_cluster::sessions::{Plane, PlaneMessage, Sessions, SessionsEffect, SessionsEvent, Start, replica_event};
 use millrace_metadata::Proposer;
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{Core, ReplicaEvent};
@@ -19,36 +19,36 @@ use crate::metadata_store::MetadataEvent;
 /// The sessions and the table of leaders in their host. A single broker has neither.
 #[derive(Debug)]
 pub struct HostedSessions {
-    sessions: Peers,
+    sessions: Sessions,
     leaders: Leaders,
-    effects: Vec<PeersEffect>,
+    effects: Vec<SessionsEffect>,
     /// Whether this turn has queued messages for other brokers.
     has_queued: bool,
 }
 
 impl HostedSessions {
-    /// The host delivers [`PeersEvent::Start`] first.
+    /// The host delivers [`SessionsEvent::Start`] first.
     #[must_use]
-    pub const fn new(sessions: Peers, leaders: Leaders) -> Self {
+    pub const fn new(sessions: Sessions, leaders: Leaders) -> Self {
         Self { sessions, leaders, effects: Vec::new(), has_queued: false }
     }
 
     /// Returns the core of the sessions.
     #[must_use]
-    pub const fn core(&self) -> &Peers {
+    pub const fn core(&self) -> &Sessions {
         &self.sessions
     }
 
     /// Passes an event to the sessions and carries out their effects.
-    pub fn step(&mut self, now: Now, event: PeersEvent, host: &mut impl Host) {
+    pub fn step(&mut self, now: Now, event: SessionsEvent, host: &mut impl Host) {
         match &event {
-            PeersEvent::Send { to, records, .. } => {
+            SessionsEvent::Send { to, records, .. } => {
                 host.context().room.arrive(to.broker, records.len());
                 self.has_queued = true;
             }
-            PeersEvent::SendPlane { .. } => self.has_queued = true,
-            PeersEvent::Leader(partition) => self.step_leaders(now, LeadersEvent::View(*partition), host),
-            PeersEvent::Unhosted(partition) => self.step_leaders(now, LeadersEvent::Unhosted(*partition), host),
+            SessionsEvent::SendPlane { .. } => self.has_queued = true,
+            SessionsEvent::Leader(partition) => self.step_leaders(now, LeadersEvent::View(*partition), host),
+            SessionsEvent::Unhosted(partition) => self.step_leaders(now, LeadersEvent::Unhosted(*partition), host),
             _ => {}
         }
         let mut effects = std::mem::take(&mut self.effects);
@@ -66,7 +66,7 @@ impl HostedSessions {
         for effect in effects {
             match effect {
                 LeadersEffect::Send { to, message } => {
-                    host.send(Message::Sessions(PeersEvent::SendPlane { to, message }))
+                    host.send(Message::Sessions(SessionsEvent::SendPlane { to, message }))
                 }
                 LeadersEffect::Hint { partition, leader, epoch } => {
                     host.send(Message::Replica(partition, ReplicaEvent::Hint { leader, epoch }));
@@ -83,51 +83,51 @@ impl HostedSessions {
     /// Writes the messages of this turn in as few frames as possible, and publishes the lengths of the queues.
     pub fn end_turn(&mut self, now: Now, host: &mut impl Host) {
         if std::mem::take(&mut self.has_queued) {
-            self.step(now, PeersEvent::TurnEnded, host);
+            self.step(now, SessionsEvent::TurnEnded, host);
         }
         for (broker, status) in self.sessions.status() {
             host.context().room.set_queued(broker, status.queued_bytes);
         }
     }
 
-    fn carry_out(&mut self, now: Now, effect: PeersEffect, host: &mut impl Host) {
+    fn carry_out(&mut self, now: Now, effect: SessionsEffect, host: &mut impl Host) {
         match effect {
-            PeersEffect::Socket(effect) => host.peer_socket(effect),
-            PeersEffect::Remember { token, seen } => {
+            SessionsEffect::Socket(effect) => host.peer_socket(effect),
+            SessionsEffect::Remember { token, seen } => {
                 let Start { incarnation, nonce } = seen.start;
                 let seen = SeenStart { broker: seen.broker, directory: seen.directory, incarnation, nonce };
                 host.write_wal(WalWrite::seen_start(token, seen));
             }
-            PeersEffect::Told { broker, start: Start { incarnation, nonce } } => {
+            SessionsEffect::Reported { broker, start: Start { incarnation, nonce } } => {
                 host.write_wal(WalWrite::reported_start(ReportedStart { broker, incarnation, nonce }));
             }
-            PeersEffect::Tell { partitions, news } => {
+            SessionsEffect::Notify { partitions, news } => {
                 partitions.into_iter().for_each(|partition| host.send(Message::Replica(partition, news.into())));
             }
-            PeersEffect::Deliver { from, messages } => {
+            SessionsEffect::Deliver { from, messages } => {
                 for message in messages {
                     let (partition, event) = replica_event(from, host.context().me.key.broker, message);
                     host.send(Message::Replica(partition, event));
                 }
             }
-            PeersEffect::Plane { from, message: PlaneMessage { plane: Plane::Metadata, body } } => {
+            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Metadata, body } } => {
                 host.send(MetadataEvent::PeerMessage { from: proposer(from), bytes: body }.into());
             }
-            PeersEffect::Plane { from, message: PlaneMessage { plane: Plane::Leaders, body } } => {
+            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Leaders, body } } => {
                 self.step_leaders(now, LeadersEvent::Plane { from, body }, host);
             }
-            PeersEffect::Heard(process) => {
+            SessionsEffect::Reachable(process) => {
                 host.send(MetadataEvent::BrokerUp(proposer(process)).into());
-                self.step_leaders(now, LeadersEvent::Heard(process), host);
+                self.step_leaders(now, LeadersEvent::Reachable(process), host);
                 host.session_changed(process.key.broker, Some(process));
             }
-            PeersEffect::Silent(broker) => {
+            SessionsEffect::Unreachable(broker) => {
                 host.send(MetadataEvent::BrokerDown(broker).into());
-                self.step_leaders(now, LeadersEvent::Silent(broker), host);
+                self.step_leaders(now, LeadersEvent::Unreachable(broker), host);
                 host.session_changed(broker, None);
             }
-            PeersEffect::Refused { broker, by_remote, reason } => host.session_refused(broker, by_remote, reason),
-            PeersEffect::Timer(at) => host.set_timer(Address::Sessions, at),
+            SessionsEffect::Refused { broker, by_remote, reason } => host.session_refused(broker, by_remote, reason),
+            SessionsEffect::Timer(at) => host.set_timer(Address::Sessions, at),
         }
     }
 }

@@ -135,7 +135,7 @@ impl Supervisor {
     /// Sets whether some thread of the process hangs. Meanwhile no replica leads if another one can.
     pub fn set_process_hangs(&mut self, hangs: bool, host: &mut impl Host) {
         if std::mem::replace(&mut self.process_hangs, hangs) != hangs {
-            self.send_to_all(|| ReplicaEvent::Unwell(hangs), host);
+            self.send_to_all(|| ReplicaEvent::ProcessHangs(hangs), host);
         }
     }
 
@@ -163,7 +163,7 @@ impl Supervisor {
         }
         host.send(Message::Replica(partition, ReplicaEvent::Start));
         if self.process_hangs {
-            host.send(Message::Replica(partition, ReplicaEvent::Unwell(true)));
+            host.send(Message::Replica(partition, ReplicaEvent::ProcessHangs(true)));
         }
         if self.stage == Stage::HandOver {
             host.send(Message::Replica(partition, ReplicaEvent::Leave));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_cluster::sessions::{PeerEvent, PeersEvent};
+use millrace_cluster::sessions::{PeerEvent, SessionsEvent};
 use millrace_replica::{HardState, ReplicaEvent};
 use millrace_storage::wal::{Record, ReportedStart, SeenStart};
 use millrace_storage::{DiskError, PartitionRemoval, StorageJob};
@@ -73,7 +73,7 @@ impl WalWrite {
                 host.send(Message::Replica(partition, ReplicaEvent::WriteDone { token, result }));
             }
             (&Purpose::SeenStart { broker, token }, Ok(())) => {
-                host.send(Message::Sessions(PeersEvent::Peer { broker, event: PeerEvent::Remembered { token } }));
+                host.send(Message::Sessions(SessionsEvent::Peer { broker, event: PeerEvent::Remembered { token } }));
             }
             (Purpose::SeenStart { broker, .. }, Err(error)) => {
                 tracing::error!(%broker, %error, "cannot record the start of a broker; no session with it until a retry succeeds");

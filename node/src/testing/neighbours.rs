@@ -28,7 +28,7 @@ impl World {
 
     /// Sets whether another broker is reachable.
     pub(crate) fn set_reachable(&self, id: i32, is_reachable: bool) {
-        self.shared.directory.hints().set_heard(BrokerId(id), is_reachable);
+        self.shared.directory.hints().set_reachable(BrokerId(id), is_reachable);
     }
 
     /// Creates a topic whose partitions are on these brokers. Replicas on this broker start as if they had no others.

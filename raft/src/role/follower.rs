@@ -104,7 +104,7 @@ impl Follower {
 
     /// A replica that voted in a unanimous election has recovered when it holds the marker of that epoch: all voters
     /// have given up the lost records (rule R13).
-    #[mutation(UnanimousCuresNobody => false)]
+    #[mutation(UnanimousRecoversNone => false)]
     fn has_recovered_by_election(&self, held: Acknowledged, epoch: LeaderEpoch) -> bool {
         self.is_elector && held.epoch == epoch
     }

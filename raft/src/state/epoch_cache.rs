@@ -17,7 +17,7 @@ struct Entry {
 
 impl Entry {
     /// A marker is acknowledged when it is durable, like a record (rule R4).
-    #[mutation(CountMarkerBeforePut => true)]
+    #[mutation(CountMarkerBeforeWrite => true)]
     fn counts(&self) -> bool {
         self.durable
     }
@@ -91,7 +91,7 @@ impl EpochCache {
     }
 
     /// Drops epochs above `epoch` and those that begin above `to` (rules R7, R8).
-    #[mutation(CutKeepsEpochs)]
+    #[mutation(TruncationKeepsEpochs)]
     pub(crate) fn truncate(&mut self, to: Offset, epoch: LeaderEpoch) {
         self.entries.retain(|entry| entry.epoch <= epoch && entry.start <= to);
     }

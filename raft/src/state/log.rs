@@ -283,7 +283,7 @@ fn continues(span: Span, end: Position) -> bool {
 }
 
 /// The end of the prefix that two logs surely share: where the earlier of their epochs ends (rule R7).
-#[mutation(CutToLeadersEnd => leaders)]
+#[mutation(TruncateToLeadersEnd => leaders)]
 fn common_end(leaders: Offset, own: Offset) -> Offset {
     leaders.min(own)
 }

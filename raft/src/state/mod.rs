@@ -118,7 +118,7 @@ impl State {
     }
 
     /// Sends a vote when it is durable (rule R3).
-    #[mutation(VoteBeforePut => self.send(to, message, out))]
+    #[mutation(VoteBeforeWrite => self.send(to, message, out))]
     pub(crate) fn send_when_durable(&mut self, to: ReplicaKey, message: Message, out: &mut Vec<Effect>) {
         if self.writes.is_pending() {
             self.writes.then(Continuation::Send { to, message });

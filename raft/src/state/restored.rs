@@ -52,7 +52,7 @@ impl Restored {
     }
 
     /// Records and epochs that recovery has dropped must not come back at the next start (rule R8).
-    #[mutation(ForgetRecoveryCut => None)]
+    #[mutation(ForgetRecoveryTruncation => None)]
     fn truncation_record(&self) -> Option<Record> {
         let epoch = self.epochs.last().map_or(0, |last| last.epoch);
         self.truncated.then_some(Record::Truncated { to: self.log_end, epoch })

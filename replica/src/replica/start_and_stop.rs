@@ -51,7 +51,7 @@ impl Replica {
         self.state.lifecycle.fail();
         self.state.log.serve_intact_part(corruption);
         let (view, raft) = (&self.state.view, &self.state.raft);
-        view.set_tells_latest(true);
+        view.set_reports_latest(true);
         let leader = Some(raft.me().key.broker);
         view.set_leadership(Leadership { epoch: raft.epoch().max(1), leader, is_own: true });
     }

@@ -182,7 +182,7 @@ impl Cluster {
     /// A cluster with a leader that reports its latest offset.
     pub fn led(seed: u64, brokers: usize, config: LogConfig, min_in_sync: usize) -> Self {
         let mut cluster = Self::new(seed, brokers, config, min_in_sync);
-        cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+        cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
         cluster
     }
 

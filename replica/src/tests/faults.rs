@@ -214,7 +214,7 @@ impl History {
             assert_eq!(leader, one, "seed {seed}: epoch {epoch} has two leaders");
             // Only the newest leader may be asked: an older one is slow to learn of its end.
             let newest = self.leaders.keys().next_back() == Some(&epoch);
-            if newest && view.tells_latest() {
+            if newest && view.reports_latest() {
                 let latest = view.log.high_watermark();
                 assert!(latest >= self.latest, "seed {seed}: latest falls from {} to {latest}", self.latest);
                 self.latest = latest;

@@ -55,7 +55,7 @@ fn the_survivor_leads_alone_and_a_voter_that_comes_back_follows_it() {
     // The others continue for a while without the survivor. The records that they acknowledge then are given up.
     cluster.isolate(survivor, false);
     cluster.run_until("the two go on", |cluster| {
-        cluster.leader().is_some_and(|at| at != survivor && cluster.view(at).tells_latest())
+        cluster.leader().is_some_and(|at| at != survivor && cluster.view(at).reports_latest())
     });
     let given_up = write(&mut cluster, "given up");
     lost.iter().for_each(|at| cluster.crash(*at, CrashKind::Process));
@@ -105,7 +105,7 @@ fn a_reachable_voter_is_not_left_out_and_the_longest_log_leads() {
     let voters = [me, other];
     let first = force(&mut cluster, stale, &voters).expect("forced");
     assert_eq!(first.log_end, last, "the log of the stale replica");
-    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
     assert_eq!(cluster.leader(), Some(leader), "the replica with more records");
     assert!(write(&mut cluster, "two") > last);
 }
@@ -126,6 +126,6 @@ fn recovering_by_hand_waits_for_the_operator_and_has_one() {
     assert_eq!(cluster.leader(), None, "no voter is sure of what was acknowledged");
     let voters: Vec<BrokerId> = (0..3).map(|at| broker(&cluster, at)).collect();
     assert_eq!(force(&mut cluster, 0, &voters).expect("forced").generation, 1);
-    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
     write(&mut cluster, "on");
 }

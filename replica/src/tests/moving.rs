@@ -24,7 +24,7 @@ fn scene(seed: u64, spares: usize) -> Cluster {
 }
 
 fn lead(cluster: &mut Cluster) {
-    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
 }
 
 /// A producer with acks=all that writes while the cluster runs, and repeats refused records.
@@ -148,7 +148,7 @@ fn a_leader_that_dies_in_the_middle_costs_nothing() {
             let Some(dies) = cluster.leader() else { continue };
             cluster.crash(dies, if seed % 2 == 0 { CrashKind::Power } else { CrashKind::Process });
             writer.until(&mut cluster, "another leader", |cluster| {
-                cluster.leader().is_some_and(|at| at != dies && cluster.view(at).tells_latest())
+                cluster.leader().is_some_and(|at| at != dies && cluster.view(at).reports_latest())
             });
             cluster.start(dies);
         }

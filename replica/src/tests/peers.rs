@@ -77,7 +77,7 @@ fn another_replica_leads_when_the_leader_is_gone() {
             let old = cluster.leader().expect("a leader");
             cluster.crash(old, kind);
             let took = cluster
-                .run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+                .run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
             assert!(took < 200, "{took} ms");
             let leader = cluster.leader().expect("a leader");
             let next = cluster.view(leader).leader_epoch().expect("leads");
@@ -107,7 +107,7 @@ fn diverged(seed: u64) -> (Cluster, usize) {
     }
     let waits = cluster.produce(old, batch(&["never"]), Acks::All, Instant::NEVER);
     cluster.run_until("another leader", |cluster| {
-        cluster.leader().is_some_and(|at| at != old && cluster.view(at).tells_latest())
+        cluster.leader().is_some_and(|at| at != old && cluster.view(at).reports_latest())
     });
     cluster.write("new");
     cluster.run_until("the old leader resigns", |cluster| cluster.view(old).leader_epoch().is_none());
@@ -296,11 +296,11 @@ fn a_new_leader_reports_no_latest_offset_before_its_epoch_is_committed() {
     cluster.crash(old, CrashKind::Process);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());
     let leader = cluster.leader().expect("a leader");
-    assert!(!cluster.view(leader).tells_latest());
+    assert!(!cluster.view(leader).reports_latest());
     let token = cluster.call(leader, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
     assert_eq!(failed(&mut cluster, token), ErrorCode::NotLeaderOrFollower);
     cluster.lost.clear();
-    cluster.run_until("its epoch is committed", |cluster| cluster.view(leader).tells_latest());
+    cluster.run_until("its epoch is committed", |cluster| cluster.view(leader).reports_latest());
     assert_eq!(cluster.view(leader).log.high_watermark(), 2);
 }
 

@@ -34,7 +34,7 @@ fn a_wiped_replica_catches_up_and_counts_again() {
         let wiped = if of_leader { leader } else { (leader + 1) % 3 };
         cluster.wipe(wiped);
         cluster.run_until("another leader", |cluster| {
-            cluster.leader().is_some_and(|at| at != wiped && cluster.view(at).tells_latest())
+            cluster.leader().is_some_and(|at| at != wiped && cluster.view(at).reports_latest())
         });
         cluster.start(wiped);
         cluster.run(2_000);
@@ -50,7 +50,7 @@ fn a_wiped_replica_catches_up_and_counts_again() {
         let other = (0..3).find(|at| *at != wiped && *at != leader).unwrap_or(leader);
         cluster.crash(other, CrashKind::Power);
         cluster.run_until("a leader", |cluster| {
-            cluster.leader().is_some_and(|at| at != other && cluster.view(at).tells_latest())
+            cluster.leader().is_some_and(|at| at != other && cluster.view(at).reports_latest())
         });
         cluster.write("with it");
         let held = cluster.values(wiped);
@@ -63,7 +63,7 @@ fn a_wiped_replica_catches_up_and_counts_again() {
 #[test]
 fn a_wiped_witness_votes_again() {
     let mut cluster = Cluster::with_witness(3, 3, Some(2), config(), 1);
-    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
     cluster.write("a");
     cluster.wipe(2);
     cluster.start(2);
@@ -75,7 +75,7 @@ fn a_wiped_witness_votes_again() {
     assert_eq!(witness, Some(VoterRole::Witness));
     cluster.crash(leader, CrashKind::Power);
     cluster.run_until("the other leads", |cluster| {
-        cluster.leader() == Some(1 - leader) && cluster.view(1 - leader).tells_latest()
+        cluster.leader() == Some(1 - leader) && cluster.view(1 - leader).reports_latest()
     });
     cluster.write("b");
     assert_eq!(cluster.values(1 - leader), ["a", "b"]);

@@ -196,7 +196,7 @@ fn the_same_records_corrupt_everywhere() {
     }
     cluster.run_until("found everywhere", |_| found(&upkeep.snapshot()) == 3);
     cluster.run(2_000);
-    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
     assert_eq!(write(&mut cluster, 14), 14);
     let leader = cluster.leader().expect("a leader");
     cluster.run(8_000);
@@ -205,7 +205,7 @@ fn the_same_records_corrupt_everywhere() {
     assert_eq!(refused.error_code(), ErrorCode::KafkaStorageError);
     // The leader crashes: the others know of no intact replica, and one of them leads all the same.
     cluster.crash(leader, CrashKind::Process);
-    let led = |cluster: &Cluster| cluster.leader().is_some_and(|at| at != leader && cluster.view(at).tells_latest());
+    let led = |cluster: &Cluster| cluster.leader().is_some_and(|at| at != leader && cluster.view(at).reports_latest());
     cluster.run_until("another leader", led);
     assert_eq!(write(&mut cluster, 15), 15);
     cluster.start(leader);

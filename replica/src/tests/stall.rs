@@ -13,7 +13,7 @@ use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, batch};
 
 fn other_leads(cluster: &Cluster, old: usize) -> bool {
-    cluster.leader().is_some_and(|at| at != old && cluster.view(at).tells_latest())
+    cluster.leader().is_some_and(|at| at != old && cluster.view(at).reports_latest())
 }
 
 /// A flush of the leader does not end.
@@ -63,7 +63,7 @@ fn a_replica_whose_disk_hangs_asks_for_no_votes() {
     }
     cluster.nodes[hung].hold = false;
     cluster.work(hung);
-    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
 }
 
 #[test]
@@ -86,18 +86,18 @@ fn a_replica_of_a_process_that_hangs_leaves_leading_to_others() {
     write(&mut cluster, 0);
     cluster.run_until("agreement", Cluster::agree);
     let old = cluster.leader().expect("a leader");
-    cluster.step(old, ReplicaEvent::Unwell(true));
+    cluster.step(old, ReplicaEvent::ProcessHangs(true));
     cluster.run_until("another leader", |cluster| other_leads(cluster, old));
     let second = cluster.leader().expect("a leader");
     cluster.run(200);
     cluster.crash(second, CrashKind::Process);
     cluster.run_until("the third leads", |cluster| other_leads(cluster, old));
-    cluster.step(old, ReplicaEvent::Unwell(false));
+    cluster.step(old, ReplicaEvent::ProcessHangs(false));
     let third = cluster.leader().expect("a leader");
     cluster.crash(third, CrashKind::Process);
     cluster.start(second);
     cluster
-        .run_until("one of the others", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+        .run_until("one of the others", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
 }
 
 /// Writes to the leader every 100 ms for `ms` milliseconds. Returns how many writes were refused, and which replicas have led.

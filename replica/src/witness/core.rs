@@ -224,14 +224,14 @@ impl Core for Witness {
             | ReplicaEvent::Cancel { .. }
             | ReplicaEvent::Flushed { .. }
             | ReplicaEvent::Prepared(_)
-            | ReplicaEvent::Upkept(_)
+            | ReplicaEvent::UpkeepDone(_)
             | ReplicaEvent::Warmed { .. }
             | ReplicaEvent::Truncated(_)
             | ReplicaEvent::Configure { .. }
             | ReplicaEvent::Transfer { .. }
             | ReplicaEvent::Target(_)
             | ReplicaEvent::Change(_)
-            | ReplicaEvent::Unwell(_)
+            | ReplicaEvent::ProcessHangs(_)
             | ReplicaEvent::Leave
             | ReplicaEvent::Stop => {}
         }

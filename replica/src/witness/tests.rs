@@ -13,7 +13,7 @@ const WITNESS: usize = 2;
 fn cluster(seed: u64) -> Cluster {
     let config = LogConfig { segment_bytes: 1 << 20, retention_ms: -1, ..LogConfig::default() };
     let mut cluster = Cluster::with_witness(seed, 3, Some(WITNESS), config, 1);
-    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
     cluster
 }
 
@@ -31,7 +31,7 @@ fn either_replica_may_die_and_writes_go_on() {
         let dies = if dies_leader { leader } else { 1 - leader };
         cluster.crash(dies, CrashKind::Power);
         cluster.run_until("the other leads", |cluster| {
-            cluster.leader() == Some(1 - dies) && cluster.view(1 - dies).tells_latest()
+            cluster.leader() == Some(1 - dies) && cluster.view(1 - dies).reports_latest()
         });
         cluster.write("one");
         assert_eq!(cluster.values(1 - dies), ["both", "one"]);
@@ -122,7 +122,7 @@ fn records_that_all_replicas_have_lost_are_not_waited_for() {
         let config =
             LogConfig { segment_bytes: 1 << 20, retention_ms: -1, flush_messages: 1_000_000, ..LogConfig::default() };
         let mut cluster = Cluster::with_witness(seed, 3, Some(WITNESS), config, 1);
-        cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+        cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
         cluster.run_until("both in sync", |cluster| in_sync(cluster) == 2);
         for n in 0..5 {
             cluster.write(&n.to_string());
@@ -134,7 +134,7 @@ fn records_that_all_replicas_have_lost_are_not_waited_for() {
         for at in [0, 1] {
             cluster.start(at);
         }
-        cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).tells_latest()));
+        cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
         cluster.write("more");
         cluster.run_until("agreement", Cluster::agree);
         assert_eq!(cluster.values(0).last().map(String::as_str), Some("more"));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use millrace_cluster::Directory;
 use millrace_cluster::leaders::Leaders;
-use millrace_cluster::sessions::{LocalBroker, PeerSettings, Peers, Remembered as SeenPeer, Start as PeerStart};
+use millrace_cluster::sessions::{LocalBroker, PeerSettings, Remembered as SeenPeer, Sessions, Start as PeerStart};
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::log::{Member, Members};
 use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, Local};
@@ -138,11 +138,11 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(store, remembered), sessions))
 }
 
-fn reported_start(told: ReportedStart) -> PeerStart {
-    PeerStart { incarnation: told.incarnation, nonce: told.nonce }
+fn reported_start(reported: ReportedStart) -> PeerStart {
+    PeerStart { incarnation: reported.incarnation, nonce: reported.nonce }
 }
 
-fn sessions(start: &mut Start<'_>, me: ReplicaInstance, wal: &Wal, directory: &Arc<Directory>) -> Peers {
+fn sessions(start: &mut Start<'_>, me: ReplicaInstance, wal: &Wal, directory: &Arc<Directory>) -> Sessions {
     let brokers = start.cluster.brokers.clone();
     let seed = if brokers.is_empty() { 0 } else { start.dice.number() };
     let boot = wal.starts();
@@ -153,7 +153,7 @@ fn sessions(start: &mut Start<'_>, me: ReplicaInstance, wal: &Wal, directory: &A
         broker: me.key.broker,
         directory: me.key.directory,
         starts: starts.filter(|boot| boot.directory == me.key.directory).map(start_of).collect(),
-        told: wal.reported_starts().map(|told| (told.broker, reported_start(told))).collect(),
+        reported: wal.reported_starts().map(|reported| (reported.broker, reported_start(reported))).collect(),
         generation: 0,
     };
     let seen = |seen: SeenStart| {
@@ -161,7 +161,7 @@ fn sessions(start: &mut Start<'_>, me: ReplicaInstance, wal: &Wal, directory: &A
         SeenPeer { broker: seen.broker, directory: seen.directory, start }
     };
     let seen: Vec<SeenPeer> = wal.seen_starts().map(seen).collect();
-    Peers::new(&local, brokers, &seen, &start.cluster.sessions, Arc::clone(directory), seed)
+    Sessions::new(&local, brokers, &seen, &start.cluster.sessions, Arc::clone(directory), seed)
 }
 
 fn remembered(data_dir: &DataDir, wal: &Wal) -> BTreeMap<TopicPartition, Remembered> {

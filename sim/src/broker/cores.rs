@@ -4,7 +4,7 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 
 use millrace_cluster::leaders::LeadersEvent;
-use millrace_cluster::sessions::PeersEvent;
+use millrace_cluster::sessions::SessionsEvent;
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::group::GroupEvent;
 use millrace_node::host::{Address, Message, MetadataInput, Threads, Undeliverable};
@@ -47,7 +47,7 @@ impl Process {
     }
 
     /// Passes an event from the network to the sessions.
-    pub fn tell_peers(&mut self, port: &mut Port<'_>, event: PeersEvent) {
+    pub fn notify_sessions(&mut self, port: &mut Port<'_>, event: SessionsEvent) {
         self.step_sessions(port, [event]);
     }
 
@@ -61,7 +61,7 @@ impl Process {
             Address::Replica(partition) => Message::Replica(partition, ReplicaEvent::Timer),
             Address::Group(number) => Message::Group(number, GroupEvent::Timer),
             Address::Connection(id) => Message::Connection(id, ConnectionEvent::Timer),
-            Address::Sessions => Message::Sessions(PeersEvent::Timer(at)),
+            Address::Sessions => Message::Sessions(SessionsEvent::Timer(at)),
             Address::Leaders => Message::Leaders(LeadersEvent::Timer),
         };
         self.deliver(port, message);
@@ -107,7 +107,7 @@ impl Process {
         }
     }
 
-    fn step_sessions(&mut self, port: &mut Port<'_>, events: impl IntoIterator<Item = PeersEvent>) {
+    fn step_sessions(&mut self, port: &mut Port<'_>, events: impl IntoIterator<Item = SessionsEvent>) {
         let (Some(hosted), now) = (&mut self.sessions, port.now) else { return };
         self.services.turn(port, Address::Sessions, |host| {
             events.into_iter().for_each(|event| hosted.step(now, event, host));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millrace_cluster::sessions::{PeersEvent, Refusal, SocketEffect};
+use millrace_cluster::sessions::{Refusal, SessionsEvent, SocketEffect};
 use millrace_node::Answer;
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::group::GroupEvent;
@@ -81,7 +81,7 @@ pub(super) struct SimHost<'a, 'p> {
     services: &'a mut Services,
     port: &'a mut Port<'p>,
     from: Address,
-    for_sessions: Vec<PeersEvent>,
+    for_sessions: Vec<SessionsEvent>,
 }
 
 impl SimHost<'_, '_> {
@@ -101,7 +101,7 @@ impl SimHost<'_, '_> {
                     self.port.notices.push(Notice::Stray { what });
                 }
             }
-            Message::Sessions(PeersEvent::Leader(partition))
+            Message::Sessions(SessionsEvent::Leader(partition))
                 if let Some(view) = front.directory.partition(partition) =>
             {
                 let (leader, own, in_sync) = (view.leader(), view.leader_epoch(), view.in_sync());
@@ -257,7 +257,7 @@ impl Observer for SimHost<'_, '_> {
     fn session_changed(&mut self, broker: BrokerId, process: Option<ReplicaInstance>) {
         if let Some(process) = process {
             self.port.note(format_args!("{broker} is reachable, incarnation {}", process.incarnation));
-            self.port.notices.push(Notice::Heard { peer: broker, by: self.services.context.me.key.broker });
+            self.port.notices.push(Notice::Reachable { peer: broker, by: self.services.context.me.key.broker });
             self.services.reachable.insert(broker, process);
         } else {
             self.port.note(format_args!("{broker} is unreachable"));

@@ -89,7 +89,7 @@ pub enum Notice {
         high_watermark: i64,
     },
     /// A session between two brokers has begun.
-    Heard {
+    Reachable {
         /// The other broker.
         peer: BrokerId,
         /// The reporting broker.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_cluster::sessions::{LinkId, PeersEvent};
+use millrace_cluster::sessions::{LinkId, SessionsEvent};
 use millrace_node::host::{Address, Message, WalWrite};
 use millrace_types::{BrokerId, Instant, Now};
 
@@ -20,7 +20,7 @@ pub enum Event {
     /// A message arrives at a core.
     Message(Message),
     /// The messages of one turn of a core arrive at the sessions.
-    Sessions(Vec<PeersEvent>),
+    Sessions(Vec<SessionsEvent>),
     /// The timer of a core, if it is still set to this moment.
     Timer(Address, Instant),
     /// The group of flushes under way is done.
@@ -73,7 +73,7 @@ pub enum Wire {
         /// The process that has dialed.
         process: u64,
         /// The result, for its sessions.
-        event: Box<PeersEvent>,
+        event: Box<SessionsEvent>,
     },
     /// A frame arrives, without its length.
     Frame {
@@ -148,7 +148,7 @@ pub enum Happening {
     /// The process goes on after a pause.
     Resume(u64),
     /// The network partition with this number ends.
-    Mended(u64),
+    OutageEnded(u64),
     /// The faults end.
     Calm,
     /// The periodic check of clients and progress is due.

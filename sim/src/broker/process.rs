@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use millrace_cluster::sessions::PeersEvent;
+use millrace_cluster::sessions::SessionsEvent;
 use millrace_node::host::{Address, HostedGroup, HostedMetadata, HostedPartition, HostedSessions, Stage};
 use millrace_node::metadata_store::{MetadataEvent, Orphans};
 use millrace_raft::{Raft, ReplicaKey};
@@ -106,7 +106,7 @@ impl Process {
         }
         self.clear_orphans(port);
         port.mail(Address::Metadata, Address::Metadata, Event::Message(MetadataEvent::Start.into()));
-        self.tell_peers(port, PeersEvent::Start);
+        self.notify_sessions(port, SessionsEvent::Start);
     }
 
     /// Reports the retired replicas that the start has removed, and queues the removal of deleted partitions.
@@ -169,7 +169,7 @@ impl Process {
 
     /// Whether only a restart can repair the process: it [is closed](Self::is_closed), or a replica has failed.
     #[must_use]
-    pub fn is_hurt(&self) -> bool {
+    pub fn needs_restart(&self) -> bool {
         self.is_closed() || self.views().any(|view| view.readable_end() != i64::MAX)
     }
 

@@ -130,7 +130,7 @@ impl World {
                     self.history.check_reopened(&part, *end, may_lose, *suffix_lost);
                 }
             }
-            Notice::Heard { peer, by } => {
+            Notice::Reachable { peer, by } => {
                 if let Some(other) = self.brokers.iter_mut().find(|machine| machine.broker == *peer) {
                     other.missed_starts.insert(*by, 0);
                 }

@@ -51,7 +51,7 @@ impl World {
     /// know its high watermark yet.
     pub(super) fn recreated_ends(&self) -> Result<BTreeMap<Part, Offset>, String> {
         let end = |(part, (_, leader)): (Part, (_, Option<Arc<PartitionView>>))| match leader {
-            Some(view) if view.tells_latest() => Ok((part, view.log.high_watermark())),
+            Some(view) if view.reports_latest() => Ok((part, view.log.high_watermark())),
             Some(_) => Err(format!("the leader of {part} does not know its high watermark")),
             None => Err(format!("{part} has no leader")),
         };

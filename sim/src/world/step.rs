@@ -1,6 +1,6 @@
 //! Dispatches one event to a broker, a client or the network, and checks the result.
 
-use millrace_cluster::sessions::PeersEvent;
+use millrace_cluster::sessions::SessionsEvent;
 use millrace_node::host::{Address, Message};
 use millrace_replica::ReplicaEvent;
 use millrace_types::TopicPartition;
@@ -53,7 +53,7 @@ impl World {
             }
             Happening::Start(at) => self.start(at),
             Happening::Resume(process) => self.resume(process),
-            Happening::Mended(outage) => self.unblock_routes(outage),
+            Happening::OutageEnded(outage) => self.unblock_routes(outage),
             Happening::DiskFreed(at) => self.brokers[at].disk.set_capacity(None),
             Happening::Calm => self.calm(),
             Happening::Look => self.look(),
@@ -122,7 +122,7 @@ impl World {
         others.into_iter().for_each(|happening| self.happen(happening));
         if self.machine_of(process) == Some(at) {
             let lag = self.options.cluster.reported_lag;
-            self.broker(at, Event::Sessions(vec![PeersEvent::Lag(lag)]));
+            self.broker(at, Event::Sessions(vec![SessionsEvent::Lag(lag)]));
         }
         timers.into_iter().for_each(|happening| self.happen(happening));
     }

@@ -52,7 +52,7 @@ impl World {
         }
         // Act as the operator: after a failed disk operation, only a restart makes the broker work again.
         for at in 0..self.brokers.len() {
-            let needs_restart = self.brokers[at].process.as_deref().is_some_and(crate::broker::Process::is_hurt);
+            let needs_restart = self.brokers[at].process.as_deref().is_some_and(crate::broker::Process::needs_restart);
             if needs_restart && !self.has_only_corruption(at) && self.fault_dice.chance(10) {
                 self.crash(at, false);
             }

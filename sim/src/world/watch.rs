@@ -170,7 +170,7 @@ impl World {
         if let Some(known) = part.as_ref().and_then(|part| self.history.parts.get_mut(part)) {
             known.high_watermarks.clone_from(&ghost.high_watermarks);
         }
-        if let Some(latest) = latest.filter(|_| view.tells_latest()) {
+        if let Some(latest) = latest.filter(|_| view.reports_latest()) {
             found.push(("monotonic", monotonic::check(ghost, status.epoch, latest)));
         }
         if self.options.leaders_stay() {

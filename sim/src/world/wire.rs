@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_cluster::sessions::{LinkId, PeerEvent, PeersEvent, SocketEffect, is_keepalive, keepalive_frame};
+use millrace_cluster::sessions::{LinkId, PeerEvent, SessionsEvent, SocketEffect, is_keepalive, keepalive_frame};
 use millrace_types::{BrokerId, Instant};
 
 use super::World;
@@ -166,7 +166,7 @@ impl World {
             return;
         }
         let delay = if refused { self.wire_delay() } else { self.net_dice.between(1_000, 1_000_000) };
-        let event = PeersEvent::Peer { broker, event: PeerEvent::DialFailed { shard, attempt, refused } };
+        let event = SessionsEvent::Peer { broker, event: PeerEvent::DialFailed { shard, attempt, refused } };
         self.after(delay, Happening::Wire(Wire::Dialed { process, event: Box::new(event) }));
     }
 
@@ -209,7 +209,7 @@ impl World {
             Wire::Dial { link, from, to, shard, attempt } => self.dialed(link, from, (to, shard, attempt)),
             Wire::Dialed { process, event } => {
                 if let Some(at) = self.machine_of(process) {
-                    self.with_process(at, |process, port| process.tell_peers(port, *event));
+                    self.with_process(at, |process, port| process.notify_sessions(port, *event));
                 }
             }
             Wire::Frame { link, accepted, frame } => self.arrive(link, accepted, frame),
@@ -237,7 +237,7 @@ impl World {
         let ends = [end(dialer, from.0), end(at, machine.number())];
         self.wires.cables.insert(link, Cable { ends, greeted: false, dead: false });
         let event = PeerEvent::Connected { shard, attempt, connection: link };
-        let event = Box::new(PeersEvent::Peer { broker, event });
+        let event = Box::new(SessionsEvent::Peer { broker, event });
         self.send_wire(link, false, Wire::Dialed { process: from.0, event });
         if self.machine_of(from.0).is_none() {
             // The dialing process has ended in the meantime.
@@ -270,11 +270,11 @@ impl World {
             ),
         );
         let event = if first {
-            PeersEvent::Accepted { connection: link, frame }
+            SessionsEvent::Accepted { connection: link, frame }
         } else {
-            PeersEvent::Peer { broker, event: PeerEvent::Frame { connection: link, frame } }
+            SessionsEvent::Peer { broker, event: PeerEvent::Frame { connection: link, frame } }
         };
-        self.with_process(at, |process, port| process.tell_peers(port, event));
+        self.with_process(at, |process, port| process.notify_sessions(port, event));
     }
 
     /// Notifies one end that bytes have arrived.
@@ -301,8 +301,8 @@ impl World {
         let at = end.at;
         if !accepted || cable.greeted {
             let now = self.brokers[at].clock.now(self.micros()).instant;
-            let event = PeersEvent::Peer { broker, event: event(link, now) };
-            self.with_process(at, |process, port| process.tell_peers(port, event));
+            let event = SessionsEvent::Peer { broker, event: event(link, now) };
+            self.with_process(at, |process, port| process.notify_sessions(port, event));
         }
         if closes {
             self.wires.sweep();
@@ -378,7 +378,7 @@ impl World {
         self.trace.line(self.now.instant.as_micros(), format_args!("outage {outage}: {:?}", self.wires.blocked));
         let length = self.fault_dice.pick(&[10_000, 300_000, 1_000_000, 5_000_000]);
         let length = self.fault_dice.between(1_000, length);
-        self.after(length, Happening::Mended(outage));
+        self.after(length, Happening::OutageEnded(outage));
     }
 
     /// Unblocks the routes of this outage.

@@ -68,7 +68,7 @@ fn damage(corruption: &Corruption, next_start: String) -> Finding {
         corruption.flushed.saturating_sub(1)
     );
     Finding {
-        severity: Severity::Damage,
+        severity: Severity::Corruption,
         file: corruption.file.clone(),
         position: Some(corruption.position),
         offset: Some(corruption.offset),
@@ -90,7 +90,7 @@ pub(super) fn segments(check: &mut LogCheck, known: &Known, recovery: &Recovery,
             .any(|corruption| corruption.file == segment.file);
         if segment.next < due && !reported {
             check.findings.push(Finding {
-                severity: Severity::Damage,
+                severity: Severity::Corruption,
                 file: segment.file.clone(),
                 position: Some(segment.position),
                 offset: Some(segment.next),
@@ -116,10 +116,10 @@ fn sidecar(segment: &Scanned) -> Option<Finding> {
         Sidecar::Unreadable(why) => (Severity::Recovery, why.as_str(), rebuilt),
         // The sidecar of a corrupt segment holds its extent.
         Sidecar::Wrong(why) if segment.following.is_some_and(|following| segment.next < following) => {
-            (Severity::Damage, why.as_str(), "relies on it; keep the file, since its segment is corrupt")
+            (Severity::Corruption, why.as_str(), "relies on it; keep the file, since its segment is corrupt")
         }
         Sidecar::Wrong(why) => {
-            (Severity::Damage, why.as_str(), "trusts it; remove the file, and the next start writes it again")
+            (Severity::Corruption, why.as_str(), "trusts it; remove the file, and the next start writes it again")
         }
     };
     Some(Finding {

@@ -23,7 +23,7 @@ pub enum Severity {
     /// The next start fixes it.
     Recovery,
     /// Durable data is missing or changed. No start can fix that.
-    Damage,
+    Corruption,
 }
 
 /// A difference from the state after a clean stop.

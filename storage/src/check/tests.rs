@@ -110,13 +110,13 @@ fn a_flipped_bit_below_the_flushed_offset_is_corruption() {
     // A start does not read this segment, since it is sealed and flushed.
     disk.flip_bit(&file(3, "log"), 200, 1).unwrap();
     let finding = only(check(&disk, &known));
-    assert_eq!((finding.severity, finding.file, finding.position), (Severity::Damage, file(3, "log"), Some(0)));
+    assert_eq!((finding.severity, finding.file, finding.position), (Severity::Corruption, file(3, "log"), Some(0)));
     assert_eq!(finding.offset, Some(3));
     // A start after a crash of the machine reads this one.
     let (disk, known) = written();
     disk.flip_bit(&file(9, "log"), 200, 1).unwrap();
     let finding = only(check(&disk, &Known { clean: false, ..known }));
-    assert_eq!((finding.severity, finding.file, finding.offset), (Severity::Damage, file(9, "log"), Some(9)));
+    assert_eq!((finding.severity, finding.file, finding.offset), (Severity::Corruption, file(9, "log"), Some(9)));
     assert!(finding.next_start.contains("truncates nothing"), "{}", finding.next_start);
 }
 
@@ -155,7 +155,7 @@ fn sidecars_are_compared_with_their_segments() {
     let bytes = crate::index::encode_sidecar(&summary, &index);
     disk.open(&file(3, "index"), 0).unwrap().write_at(0, &[&bytes]).unwrap();
     let finding = only(check(&disk, &known));
-    assert_eq!((finding.severity, finding.file), (Severity::Damage, file(3, "index")));
+    assert_eq!((finding.severity, finding.file), (Severity::Corruption, file(3, "index")));
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn a_missing_segment_is_corruption() {
     let (disk, known) = written();
     disk.remove_file(&file(3, "log")).unwrap();
     let check = check(&disk, &known);
-    assert_eq!(check.findings[0].severity, Severity::Damage);
+    assert_eq!(check.findings[0].severity, Severity::Corruption);
     assert_eq!(check.findings[0].offset, Some(3));
 }
 

@@ -268,7 +268,7 @@ impl Beyond {
     }
 
     /// A bad frame is corrupt if a later frame calls its position durable; otherwise it is a torn tail.
-    #[mutation(JournalRotIsCut => false)]
+    #[mutation(TruncateCorruptJournal => false)]
     fn proves_corruption_at(&self, bad: u64) -> bool {
         self.durable > bad
     }

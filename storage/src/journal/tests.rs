@@ -472,8 +472,8 @@ fn breaking_a_rule_of_the_journal_is_noticed() {
         disk.flip_bit(journal.path(), journal.writer.snapshot_end + 40, 0).unwrap();
         open(&disk).is_ok_and(|(_, found, _)| found == model.records)
     };
-    assert!(is_caught(Mutation::JournalRotIsCut, |seed, rounds| opens_when_corrupt(seed, rounds)));
-    println!("noticed JournalRotIsCut: breaking_a_rule_of_the_journal_is_noticed");
+    assert!(is_caught(Mutation::TruncateCorruptJournal, |seed, rounds| opens_when_corrupt(seed, rounds)));
+    println!("noticed TruncateCorruptJournal: breaking_a_rule_of_the_journal_is_noticed");
 }
 
 /// Any bytes in place of a journal: an error or records, never a panic, and no memory beyond the file's size.

@@ -48,7 +48,7 @@ impl Files {
 
     /// Removes the producer snapshots above `offset`, the end of the log. Otherwise one of them would be used once the
     /// log has grown past it. Returns whether there were any.
-    #[mutation(KeepSnapshotsAboveCut => Ok(false))]
+    #[mutation(KeepSnapshotsAboveTruncation => Ok(false))]
     pub(super) fn remove_snapshots_above(&self, home: &Home, offset: Offset) -> Result<bool, DiskError> {
         let mut above = self.snapshots.range(offset.saturating_add(1)..).peekable();
         let has_some = above.peek().is_some();

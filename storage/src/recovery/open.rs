@@ -144,7 +144,7 @@ impl Opening<'_> {
     }
 
     /// The log end offset of a truncation that an earlier process has begun and not finished.
-    #[mutation(ForgetCut => None)]
+    #[mutation(ForgetTruncation => None)]
     pub(super) fn truncating(&self) -> Option<Offset> {
         self.known.truncating.map(|(to, _)| to)
     }

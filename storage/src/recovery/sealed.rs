@@ -67,7 +67,7 @@ impl Opening<'_> {
     }
 
     /// A corrupt sealed segment does not end the log when a snapshot holds the state of the producers behind it.
-    #[mutation(CutToSealedDamage => false)]
+    #[mutation(TruncateAtCorruptSegment => false)]
     fn can_open_without_records_below(&self, next: Offset) -> bool {
         has_snapshot(self.home, next)
     }

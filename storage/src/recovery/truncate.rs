@@ -10,19 +10,19 @@ use crate::disk::{DiskError, FileRef};
 use crate::segment::{FileKind, Home, file_name, remove_if_there};
 
 /// Everything behind `position` is zeroed, so that no old batch can follow a later one.
-#[mutation(CutWithoutZeroing => Ok(()))]
+#[mutation(TruncateWithoutZeroing => Ok(()))]
 pub(crate) fn zero_from(file: &FileRef, position: u64) -> Result<(), DiskError> {
     file.zero(position..file.len())
 }
 
 /// A truncated segment is durable before the next append.
-#[mutation(NoDurableCut => Ok(()))]
+#[mutation(NoDurableTruncation => Ok(()))]
 pub(crate) fn flush_truncated(file: &FileRef) -> Result<(), DiskError> {
     file.flush()
 }
 
 /// The removal of files is durable before the next append.
-#[mutation(NoDurableCut => Ok(()))]
+#[mutation(NoDurableTruncation => Ok(()))]
 pub(crate) fn sync_removed(home: &Home) -> Result<(), DiskError> {
     home.disk.sync_dir(&home.dir)
 }

@@ -473,7 +473,7 @@ fn a_broken_rule_of_repair_is_noticed() {
     assert_noticed(
         "a_broken_rule_of_repair_is_noticed",
         &[
-            (Mutation::CutToSealedDamage, opened_with_a_corrupt_segment),
+            (Mutation::TruncateAtCorruptSegment, opened_with_a_corrupt_segment),
             (Mutation::TakeAnyRepair, wrong_records),
             (Mutation::RepairNotFlushed, interrupted),
             (Mutation::RepairTooLate, || too_late(true)),

@@ -30,12 +30,12 @@ fn is_caught(mutation: Mutation) {
 
 #[test]
 fn a_truncation_that_is_not_durable_is_caught() {
-    is_caught(Mutation::NoDurableCut);
+    is_caught(Mutation::NoDurableTruncation);
 }
 
 #[test]
 fn a_truncation_without_zeroing_is_caught() {
-    is_caught(Mutation::CutWithoutZeroing);
+    is_caught(Mutation::TruncateWithoutZeroing);
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_segment_without_a_durable_name_is_caught() {
 
 #[test]
 fn a_producer_snapshot_above_a_truncation_is_caught() {
-    is_caught(Mutation::KeepSnapshotsAboveCut);
+    is_caught(Mutation::KeepSnapshotsAboveTruncation);
 }
 
 #[test]

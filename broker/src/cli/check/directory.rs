@@ -27,7 +27,7 @@ pub(super) fn check(data_dir: &DataDir, config: &BrokerConfig, report: &mut Repo
     let Some(wal) = wal else { return };
     let partitions = match partitions(data_dir) {
         Ok(partitions) => partitions,
-        Err(error) => return report.add(Severity::Damage, Path::new(TOPICS_DIR), error.to_string(), REFUSES),
+        Err(error) => return report.add(Severity::Corruption, Path::new(TOPICS_DIR), error.to_string(), REFUSES),
     };
     let in_wal: BTreeSet<_> = wal.partitions().map(|(partition, _)| partition).collect();
     for partition in partitions.union(&in_wal) {
@@ -58,7 +58,7 @@ fn write_ahead_log(data_dir: &DataDir, report: &mut Report) -> Option<Wal> {
             None
         }
         Err(error) => {
-            report.add(Severity::Damage, Path::new(WAL_DIR), error.to_string(), REFUSES);
+            report.add(Severity::Corruption, Path::new(WAL_DIR), error.to_string(), REFUSES);
             None
         }
     }
@@ -86,12 +86,12 @@ fn metadata(data_dir: &DataDir, config: &BrokerConfig, wal: Option<&Wal>, report
             let (journal, directory) = (image.cluster_id(), &data_dir.identity().cluster_id);
             if !journal.is_empty() && journal != directory {
                 let what = format!("the metadata are of cluster {journal}, the directory is of cluster {directory}");
-                report.add(Severity::Damage, dir, what, REFUSES);
+                report.add(Severity::Corruption, dir, what, REFUSES);
             }
             Some(image)
         }
         Err(error) => {
-            report.add(Severity::Damage, dir, error.to_string(), REFUSES);
+            report.add(Severity::Corruption, dir, error.to_string(), REFUSES);
             None
         }
     }
@@ -115,6 +115,6 @@ fn log(data_dir: &DataDir, wal: &Wal, partition: TopicPartition, config: &LogCon
     let dir = partition_dir(partition);
     match check_log(data_dir.disk(), &dir, partition, config, &known, Clock::start().now()) {
         Ok(found) => report.add_log(found),
-        Err(error) => report.add(Severity::Damage, &dir, error.to_string(), "leaves the partition offline"),
+        Err(error) => report.add(Severity::Corruption, &dir, error.to_string(), "leaves the partition offline"),
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn run(args: &CheckArgs) -> CliResult {
         Ok(data_dir) => directory::check(&data_dir, &config.broker, &mut report),
         Err(error @ (DataDirError::UnknownVersion { file, .. } | DataDirError::Malformed { file, .. })) => {
             report.findings.push(Finding {
-                severity: Severity::Damage,
+                severity: Severity::Corruption,
                 file: file.into(),
                 position: None,
                 offset: None,
@@ -60,6 +60,6 @@ pub(super) fn run(args: &CheckArgs) -> CliResult {
     match report.worst() {
         None => Ok(()),
         Some(Severity::Recovery) => Err(Box::new(CliError::with_code(1, "the next start recovers the directory"))),
-        Some(Severity::Damage) => Err(Box::new(CliError::with_code(2, "the directory is damaged"))),
+        Some(Severity::Corruption) => Err(Box::new(CliError::with_code(2, "the directory is damaged"))),
     }
 }

@@ -59,7 +59,7 @@ impl Report {
             JournalError::UnknownVersion { path, .. } | JournalError::Missing { path } => (path.clone(), None),
             _ => (PathBuf::from(dir), None),
         };
-        let (severity, what, next_start) = (Severity::Damage, error.to_string(), REFUSES.to_owned());
+        let (severity, what, next_start) = (Severity::Corruption, error.to_string(), REFUSES.to_owned());
         self.findings.push(Finding { severity, file, position, offset: None, what, next_start });
     }
 
@@ -72,7 +72,7 @@ impl Report {
         match self.worst() {
             None => "clean",
             Some(Severity::Recovery) => "recovery",
-            Some(Severity::Damage) => "damaged",
+            Some(Severity::Corruption) => "damaged",
         }
     }
 
@@ -123,6 +123,6 @@ impl Report {
 const fn severity(severity: Severity) -> &'static str {
     match severity {
         Severity::Recovery => "recovery",
-        Severity::Damage => "damage",
+        Severity::Corruption => "damage",
     }
 }

@@ -76,7 +76,7 @@ impl Fleet {
         let mut fleet = Self { cluster, sides, mail: VecDeque::new(), elected: Vec::new(), partition };
         for at in 0..3 {
             for of in (0..3).filter(|of| *of != at) {
-                fleet.step(at, LeadersEvent::Heard(peer(of)));
+                fleet.step(at, LeadersEvent::Reachable(peer(of)));
             }
         }
         fleet.run(500);
@@ -130,7 +130,7 @@ impl Fleet {
         self.cluster.crash(at, CrashKind::Process);
         self.sides[at].runs = false;
         for by in (0..3).filter(|by| *by != at) {
-            self.step(by, LeadersEvent::Silent(id(at)));
+            self.step(by, LeadersEvent::Unreachable(id(at)));
         }
     }
 

@@ -19,7 +19,7 @@ const _: () = assert!(MAX_BATCH + (1 << 20) < MAX_FRAME, "a response with the lo
 /// The maximum number of messages in a frame. Decoded messages take several times their wire size in memory.
 pub const MAX_MESSAGES: usize = 65_536;
 /// The maximum size of a connection's first frame. It is small because the sender is still unidentified.
-pub const MAX_GREETING: usize = 4 << 10;
+pub const MAX_FIRST_FRAME: usize = 4 << 10;
 
 /// Version of the layout of frames; hello and refusal keep version 1 for ever.
 const LAYOUT: u8 = 1;
@@ -134,7 +134,7 @@ pub enum PeerWireError {
 /// # Errors
 /// The length is out of range.
 pub fn frame_size(length: [u8; LENGTH_LEN], greeted: bool) -> Result<usize, PeerWireError> {
-    let max = if greeted { MAX_FRAME } else { MAX_GREETING };
+    let max = if greeted { MAX_FRAME } else { MAX_FIRST_FRAME };
     let length = u32::from_be_bytes(length);
     let size = usize::try_from(length).unwrap_or(usize::MAX);
     if (HEADER_LEN..=max).contains(&size) {

@@ -199,7 +199,7 @@ impl Refusal {
 
     /// Whether the refusal persists until an operator acts, and so deserves an alert.
     #[must_use]
-    pub const fn is_lasting(self) -> bool {
+    pub const fn needs_operator(self) -> bool {
         !matches!(self, Self::Stale { .. } | Self::Taken)
     }
 

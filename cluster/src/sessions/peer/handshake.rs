@@ -9,7 +9,7 @@ use super::shard::{CONTROL, MAX_SHARDS};
 use super::state::{Peer, Remote};
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, PROTOCOL, Refusal, hello_frame, refused_frame};
-use crate::sessions::event::{LinkId, PeersEffect, Remembered, SocketEffect};
+use crate::sessions::event::{LinkId, Remembered, SessionsEffect, SocketEffect};
 
 impl Peer {
     /// Sends the hello after a successful dial.
@@ -149,7 +149,7 @@ impl Peer {
     fn remember(&mut self, remote: Remote, out: &mut Output<'_>) {
         if let Some(token) = self.known_starts.note(remote.directory, remote.start) {
             let seen = Remembered { broker: self.broker, directory: remote.directory, start: remote.start };
-            out.push(PeersEffect::Remember { token, seen });
+            out.push(SessionsEffect::Remember { token, seen });
         }
     }
 
@@ -171,7 +171,7 @@ impl Peer {
     fn note_refusal(&mut self, by_remote: bool, reason: Refusal, out: &mut Output<'_>) {
         tracing::debug!(broker = %self.broker, by_remote, ?reason, "hello refused");
         self.counters.refused += 1;
-        out.push(PeersEffect::Refused { broker: self.broker, by_remote, reason });
+        out.push(SessionsEffect::Refused { broker: self.broker, by_remote, reason });
     }
 
     /// Sends the hello of a shard: the first frame of its connection, or the answer.

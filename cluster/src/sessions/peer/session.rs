@@ -12,7 +12,7 @@ use super::responses::Responses;
 use super::shard::{CONTROL, Lost};
 use super::state::Peer;
 use crate::sessions::codec::{PeerFrame, decode};
-use crate::sessions::event::{LinkId, PeersEffect, SocketEffect};
+use crate::sessions::event::{LinkId, SessionsEffect, SocketEffect};
 
 impl Peer {
     /// Starts the dials that are due, and continues the handshakes that no longer have to wait.
@@ -75,8 +75,8 @@ impl Peer {
     /// start.
     fn record_reported_start(&mut self, out: &mut Output<'_>) {
         let Some(start) = self.local.starts.last().copied() else { return };
-        if self.local.told.insert(self.broker, start) != Some(start) {
-            out.push(PeersEffect::Told { broker: self.broker, start });
+        if self.local.reported.insert(self.broker, start) != Some(start) {
+            out.push(SessionsEffect::Reported { broker: self.broker, start });
         }
     }
 
@@ -155,7 +155,7 @@ impl Peer {
 
     /// Records that bytes arrived at `at`. Partial frames count, because a large frame on a slow network can outlast
     /// the timeout.
-    #[mutation(HearWholeFrames)]
+    #[mutation(IgnorePartialFrames)]
     pub(super) fn progress(&mut self, connection: LinkId, at: Instant) {
         let Some(shard) = self.shard_of_connection(connection) else { return };
         if let Some(link) = self.link(shard).filter(|link| link.open().is_some()) {
@@ -202,8 +202,8 @@ impl Peer {
         let Some(from) = self.remote.map(|remote| self.replica(remote)) else { return };
         match frame {
             PeerFrame::Messages(messages) if messages.is_empty() => {}
-            PeerFrame::Messages(messages) => out.push(PeersEffect::Deliver { from, messages }),
-            PeerFrame::Plane(message) => out.push(PeersEffect::Plane { from, message }),
+            PeerFrame::Messages(messages) => out.push(SessionsEffect::Deliver { from, messages }),
+            PeerFrame::Plane(message) => out.push(SessionsEffect::Plane { from, message }),
             PeerFrame::Hello(_) | PeerFrame::HelloRefused(_) | PeerFrame::Keepalive { .. } => {}
         }
     }

@@ -312,6 +312,6 @@ fn uses_control(message: &Message) -> bool {
 /// contains that start after any number of restarts.
 fn prepend_reported_start(local: &mut LocalBroker, broker: BrokerId) {
     let oldest = local.starts.first().map_or(0, |start| start.incarnation);
-    let reported = local.told.get(&broker).filter(|reported| reported.incarnation < oldest);
+    let reported = local.reported.get(&broker).filter(|reported| reported.incarnation < oldest);
     local.starts.splice(..0, reported.copied());
 }

@@ -87,7 +87,7 @@ impl<'a> Page<'a> {
         let replicas = assignment.present_replicas();
         let in_sync = lookup::in_sync(self.cx.directory, &at, leader.as_ref(), &replicas);
         let leader = leader.filter(|leader| reachable(leader.broker));
-        let is_offline = |id: &&millrace_types::BrokerId| !reachable(**id) || !self.cx.directory.is_heard(**id);
+        let is_offline = |id: &&millrace_types::BrokerId| !reachable(**id) || !self.cx.directory.is_reachable(**id);
         let offline = replicas.iter().filter(is_offline).map(|id| BrokerId(id.0));
         // Unlike in Metadata, a partition without a leader is no error here. Millrace has no eligible leader replicas (KIP-966).
         // The lists are empty and not null, which clients up to Kafka 3.9 cannot decode.

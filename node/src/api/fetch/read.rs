@@ -148,7 +148,7 @@ fn serves(
     consumer: &Consumer,
 ) -> Result<(), ErrorCode> {
     lookup::known(view, known_epoch)?;
-    let follows = || view.leader().is_some_and(|(leader, _)| cx.directory.is_heard(leader));
+    let follows = || view.leader().is_some_and(|(leader, _)| cx.directory.is_reachable(leader));
     let serves = view.leader_epoch().is_some() || (consumer.any_replica && follows());
     if serves { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
@@ -177,7 +177,8 @@ fn nearer(
         return None;
     }
     let in_sync = view.in_sync_brokers();
-    let near: Vec<BrokerId> = in_sync.iter().copied().filter(|id| in_rack(*id) && cx.directory.is_heard(*id)).collect();
+    let near: Vec<BrokerId> =
+        in_sync.iter().copied().filter(|id| in_rack(*id) && cx.directory.is_reachable(*id)).collect();
     let turn = usize::try_from(target.key.partition).unwrap_or(0);
     near.get(turn.checked_rem(near.len())?).copied()
 }

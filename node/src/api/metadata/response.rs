@@ -206,7 +206,7 @@ fn partition(cx: &Context<'_>, told: &Told, at: TopicPartition, assignment: &Ass
         .with_replica_nodes(ids(&replicas))
         .with_isr_nodes(ids(&in_sync));
     if cx.version >= OFFLINE_FROM {
-        let offline: Vec<_> = replicas.iter().copied().filter(|id| !cx.directory.is_heard(*id)).collect();
+        let offline: Vec<_> = replicas.iter().copied().filter(|id| !cx.directory.is_reachable(*id)).collect();
         partition = partition.with_offline_replicas(ids(&offline));
     }
     let leaderless = |error: ErrorCode| {

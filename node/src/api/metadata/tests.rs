@@ -245,7 +245,7 @@ fn a_large_response_tells_each_change_at_once() {
     assert_eq!(world.request(client, 9, &asked).topics[0].topic_id, Uuid::nil(), "each version has its own");
     large_topic(&mut world, "b");
     assert_eq!(world.request(client, 12, &all).topics.len(), 2);
-    let unheard = |world: &World, is_heard| world.shared.directory.hints().set_heard(BrokerId(2), is_heard);
+    let unheard = |world: &World, is_reachable| world.shared.directory.hints().set_reachable(BrokerId(2), is_reachable);
     unheard(&world, true);
     let hint = Hint { leader: BrokerId(2), epoch: 9, in_sync: [BrokerId(2)].into() };
     world.shared.directory.hints().put(TopicPartition::new(id, 7), Some(hint));

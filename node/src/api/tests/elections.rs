@@ -220,7 +220,7 @@ fn a_leader_that_may_be_unreachable_is_not_named() {
     world.hint(at, 5, 2, &[2, 3]);
     let connection = world.connect();
     // Its connection has ended, and the sessions have not reported it as unreachable yet.
-    world.shared.directory.doubt(world.now.instant, millrace_types::BrokerId(2));
+    world.shared.directory.note_disconnect(world.now.instant, millrace_types::BrokerId(2));
     world.send(connection, 9, 1, &all());
     assert!(world.receive_bytes(connection).is_none());
     world.set_reachable(2, false);
@@ -230,7 +230,7 @@ fn a_leader_that_may_be_unreachable_is_not_named() {
     elect(&mut world, at, 3);
     assert_eq!(leaders(&world.receive::<MetadataRequest>(connection, 9).expect("an answer").1), [(0, 3)]);
     // A broker that is still reachable, because it has lost only one of several connections, is named after a moment.
-    world.shared.directory.doubt(world.now.instant, millrace_types::BrokerId(3));
+    world.shared.directory.note_disconnect(world.now.instant, millrace_types::BrokerId(3));
     world.send(connection, 9, 2, &all());
     world.advance(100);
     assert_eq!(leaders(&world.receive::<MetadataRequest>(connection, 9).expect("an answer").1), [(0, 3)]);

@@ -256,7 +256,7 @@ fn offset_requests_are_served_only_by_the_leader() {
         (1, 6, ErrorCode::FencedLeaderEpoch),
         (2, -1, ErrorCode::NotLeaderOrFollower),
     ];
-    world.view(at[1]).set_tells_latest(true);
+    world.view(at[1]).set_reports_latest(true);
     for (partition, epoch, error) in codes {
         let wanted = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(-1);
         let wanted = vec![wanted.with_current_leader_epoch(epoch)];
@@ -316,7 +316,7 @@ fn the_coordinator_of_a_group_is_the_leader_of_its_partition() {
 #[test]
 fn the_latest_offset_waits_for_the_start_of_the_epoch() {
     let (mut world, connection, at) = scene();
-    world.view(at[1]).set_tells_latest(false);
+    world.view(at[1]).set_reports_latest(false);
     for (version, error) in [(4, ErrorCode::LeaderNotAvailable), (5, ErrorCode::OffsetNotAvailable)] {
         for (timestamp, error) in [(-1, error), (0, error), (-2, ErrorCode::None)] {
             let wanted = ListOffsetsPartition::default().with_partition_index(1).with_timestamp(timestamp);

@@ -179,7 +179,7 @@ fn reset(log: &Log) -> FetchBody {
 
 /// Whether the follower's log reaches down to `end`. Only the log of a forced leader can lack records that others have
 /// deleted (rule R15).
-#[mutation(CutBelowStart => true)]
+#[mutation(TruncateBelowStart => true)]
 fn can_truncate(request: &FetchRequest, end: Offset) -> bool {
     end >= request.log_start
 }

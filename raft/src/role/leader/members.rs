@@ -112,7 +112,7 @@ impl Leader {
 /// Whether a majority of the voters that remain after a removal is reachable. Otherwise the removal would leave the
 /// partition without a leader, although enough voters are alive now. Earlier acknowledgements of an unreachable voter
 /// do not prove that it is alive.
-#[mutation(LeaveSilentMajority => true)]
+#[mutation(LeaveUnreachableMajority => true)]
 fn reaches_majority(next: &Configuration, state: &State) -> bool {
     let reachable = next.voters.iter().filter(|voter| state.is_reachable(voter.key)).count();
     reachable >= next.majority()

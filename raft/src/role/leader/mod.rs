@@ -103,7 +103,7 @@ impl Leader {
 
     /// Whether this incarnation of the replica took part in a unanimous election. Records that it had lost before are
     /// given up. Records that a later incarnation has lost may have been acknowledged in this epoch (rule R13).
-    #[mutation(UnanimousCuresLater => self.electors.contains_key(&voter.key))]
+    #[mutation(UnanimousRecoversLater => self.electors.contains_key(&voter.key))]
     fn was_elected_by(&self, voter: ReplicaInstance) -> bool {
         self.electors.get(&voter.key) == Some(&voter.incarnation)
     }

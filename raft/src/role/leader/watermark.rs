@@ -81,7 +81,7 @@ impl Leader {
 
     /// Whether the high watermark has reached the start of the epoch. Until then, it may be lower than an offset that
     /// another leader has reported (rule R19).
-    #[mutation(TellLatestEarly => true)]
+    #[mutation(ReportLatestEarly => true)]
     pub(crate) fn knows_latest(&self, state: &State) -> bool {
         state.log.high_watermark() >= self.start
     }

@@ -124,7 +124,7 @@ fn a_start_finishes_an_interrupted_truncation() {
 fn a_truncation_that_a_start_forgets_is_noticed() {
     assert_noticed(
         "a_truncation_that_a_start_forgets_is_noticed",
-        &[(Mutation::ForgetCut, a_start_finishes_an_interrupted_truncation)],
+        &[(Mutation::ForgetTruncation, a_start_finishes_an_interrupted_truncation)],
     );
 }
 

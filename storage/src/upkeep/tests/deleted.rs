@@ -58,7 +58,11 @@ fn repaired_from(deleted: Offset, by_start: bool, in_pieces: bool) {
         if sidecar {
             let shared: Arc<dyn Disk> = Arc::new(disk.clone());
             let check = check_log(&shared, Path::new(DIR), tp(), &config(), &known, now()).unwrap();
-            assert!(check.findings.iter().all(|finding| finding.severity != Severity::Damage), "{:?}", check.findings);
+            assert!(
+                check.findings.iter().all(|finding| finding.severity != Severity::Corruption),
+                "{:?}",
+                check.findings
+            );
         } else {
             disk.remove_file(&path(base).with_extension("index")).unwrap();
         }

@@ -6,7 +6,7 @@ use super::network::{Connection, name};
 use super::plan::Profile;
 use super::process::accepted;
 use super::world::{Action, FAULTS_END, World};
-use crate::sessions::PeersEvent;
+use crate::sessions::SessionsEvent;
 
 /// More restarts would not fit into the duration of a run.
 const RESTARTS_MAX: u64 = 30;
@@ -116,7 +116,7 @@ impl World {
         let Some(process) = self.living(side).first().copied() else { return };
         self.processes[process].ever_lagged = true;
         let lag = Duration::from_millis(self.dice.roll(300));
-        self.step(process, PeersEvent::Lag(lag));
+        self.step(process, SessionsEvent::Lag(lag));
     }
 
     /// A process ends, its disk is copied, and both copies start.

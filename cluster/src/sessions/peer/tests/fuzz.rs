@@ -8,14 +8,14 @@ use super::process::{accepted, io_event};
 use super::stories::{accepted_hello, local_core};
 use crate::sessions::codec::{Start, sealed};
 use crate::sessions::settings::PeerSettings;
-use crate::sessions::{PeerEvent, PeersEffect, PeersEvent, SocketEffect};
+use crate::sessions::{PeerEvent, SessionsEffect, SessionsEvent, SocketEffect};
 
 /// Builds an event from the fuzzer's input.
-fn event(side: usize, choice: u8, number: u8, bytes: &[u8]) -> PeersEvent {
+fn event(side: usize, choice: u8, number: u8, bytes: &[u8]) -> SessionsEvent {
     let connection = 10 + u64::from(number % 8);
     let mut hello = accepted_hello(number % 4);
     let event = match choice % 9 {
-        0 => return PeersEvent::Timer(Instant::from_micros(1_000_000 + 50_000 * bytes.len() as u64)),
+        0 => return SessionsEvent::Timer(Instant::from_micros(1_000_000 + 50_000 * bytes.len() as u64)),
         1 => PeerEvent::Closed { connection },
         2 => PeerEvent::Remembered { token: number.into() },
         3 => {
@@ -41,7 +41,7 @@ fn arbitrary_events_break_nothing() {
                 let instant = Instant::from_micros(1_000_000 + at * 50_000);
                 core.step(Now { instant, wall: 0 }, event(side, *choice, *number, bytes), &mut out);
                 let connected = out.drain(..).find_map(|effect| match effect {
-                    PeersEffect::Socket(SocketEffect::Dial { shard, attempt, .. }) => Some((shard, attempt)),
+                    SessionsEffect::Socket(SocketEffect::Dial { shard, attempt, .. }) => Some((shard, attempt)),
                     _ => None,
                 });
                 if let Some((shard, attempt)) = connected {

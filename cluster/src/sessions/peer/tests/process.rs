@@ -17,7 +17,7 @@ use crate::directory::Directory;
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, LENGTH_LEN, PeerMessage, Start, hello_frame};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
-use crate::sessions::{LinkId, PeerEvent, Peers, PeersEvent, Remembered, shard_of};
+use crate::sessions::{LinkId, PeerEvent, Remembered, Sessions, SessionsEvent, shard_of};
 
 pub(crate) const PARTITIONS: usize = 6;
 /// The message classes: control, fetch responses, and catch-up responses. A *slot* is one class of one partition.
@@ -36,30 +36,30 @@ pub(crate) fn partition(slot: usize) -> TopicPartition {
 }
 
 /// A core that hosts all partitions of the test. They have no views, so their notifications are never held back.
-pub(crate) fn new_core(local: &LocalBroker, seen: &[Remembered], settings: &PeerSettings, seed: u64) -> Peers {
+pub(crate) fn new_core(local: &LocalBroker, seen: &[Remembered], settings: &PeerSettings, seed: u64) -> Sessions {
     let image = Image::new(Local { broker: Some(local.broker), config: BrokerConfig::default() });
-    let mut core = Peers::new(local, [0, 1].map(broker), seen, settings, Arc::new(Directory::new(image)), seed);
+    let mut core = Sessions::new(local, [0, 1].map(broker), seen, settings, Arc::new(Directory::new(image)), seed);
     for slot in (0..SLOTS).step_by(CLASSES) {
-        core.step(at_ms(0), PeersEvent::Hosted(partition(slot)), &mut Vec::new());
+        core.step(at_ms(0), SessionsEvent::Hosted(partition(slot)), &mut Vec::new());
     }
     core
 }
 
 /// The event for an accepted connection that begins with `hello`.
-pub(crate) fn accepted(connection: LinkId, hello: &Hello) -> PeersEvent {
-    PeersEvent::Accepted { connection, frame: hello_frame(hello).slice(LENGTH_LEN..) }
+pub(crate) fn accepted(connection: LinkId, hello: &Hello) -> SessionsEvent {
+    SessionsEvent::Accepted { connection, frame: hello_frame(hello).slice(LENGTH_LEN..) }
 }
 
 /// The event that reports an I/O result to the core of `side`.
-pub(crate) fn io_event(side: usize, event: PeerEvent) -> PeersEvent {
-    PeersEvent::Peer { broker: broker(1 - side), event }
+pub(crate) fn io_event(side: usize, event: PeerEvent) -> SessionsEvent {
+    SessionsEvent::Peer { broker: broker(1 - side), event }
 }
 
 /// The event by which `side` sends a message to the other side.
-pub(crate) fn send_event(side: usize, message: PeerMessage, catch_up: bool) -> PeersEvent {
+pub(crate) fn send_event(side: usize, message: PeerMessage, catch_up: bool) -> SessionsEvent {
     let PeerMessage { partition, to, message, records } = message;
     let to = ReplicaKey { broker: broker(1 - side), directory: to };
-    PeersEvent::Send { partition, to, message, records: records.to_bytes(), catch_up }
+    SessionsEvent::Send { partition, to, message, records: records.to_bytes(), catch_up }
 }
 
 /// The shard that a slot's messages use.
@@ -91,7 +91,7 @@ pub(crate) struct Disk {
 pub(crate) struct Process {
     pub(crate) side: usize,
     pub(crate) disk: usize,
-    pub(crate) core: Peers,
+    pub(crate) core: Sessions,
     pub(crate) alive: bool,
     /// All starts of its disk up to its own.
     pub(crate) history: Vec<Start>,
@@ -130,7 +130,7 @@ impl Process {
             broker: broker(side),
             directory: store.directory,
             starts: history[history.len().saturating_sub(KEPT)..].to_vec(),
-            told: store.reported.map(|start| (broker(1 - side), start)).into_iter().collect(),
+            reported: store.reported.map(|start| (broker(1 - side), start)).into_iter().collect(),
             generation: 1,
         };
         let other = broker(1 - side);

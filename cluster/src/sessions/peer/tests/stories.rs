@@ -15,7 +15,7 @@ use crate::sessions::codec::{
     Hello, LENGTH_LEN, PROTOCOL, PeerFrame, Refusal, Start, decode, hello_frame, keepalive_frame,
 };
 use crate::sessions::settings::{LocalBroker, PeerSettings};
-use crate::sessions::{LinkId, News, PeerEvent, Peers, PeersEffect, PeersEvent, SocketEffect, shard_of};
+use crate::sessions::{LinkId, News, PeerEvent, Sessions, SessionsEffect, SessionsEvent, SocketEffect, shard_of};
 
 const KEY: u128 = 0xd0;
 
@@ -25,7 +25,7 @@ fn local(side: usize) -> LocalBroker {
         broker: broker(side),
         directory: DirectoryId::from_u128(KEY + side as u128),
         starts: vec![Start { incarnation: 4, nonce: 40 }],
-        told: BTreeMap::new(),
+        reported: BTreeMap::new(),
         generation: 1,
     }
 }
@@ -48,7 +48,7 @@ fn hello(side: usize, shard: u8) -> Hello {
 }
 
 /// A core of `side` that has done nothing yet.
-pub(super) fn local_core(side: usize, settings: PeerSettings) -> Peers {
+pub(super) fn local_core(side: usize, settings: PeerSettings) -> Sessions {
     new_core(&local(side), &[], &settings, 9)
 }
 
@@ -59,7 +59,7 @@ pub(super) fn accepted_hello(shard: u8) -> Hello {
 
 /// A core and the time.
 struct Story {
-    core: Peers,
+    core: Sessions,
     side: usize,
     now: u64,
 }
@@ -69,11 +69,11 @@ impl Story {
         Self { core: local_core(side, settings), side, now: 1_000_000 }
     }
 
-    fn io(&mut self, event: PeerEvent) -> Vec<PeersEffect> {
+    fn io(&mut self, event: PeerEvent) -> Vec<SessionsEffect> {
         self.step(io_event(self.side, event))
     }
 
-    fn step(&mut self, event: PeersEvent) -> Vec<PeersEffect> {
+    fn step(&mut self, event: SessionsEvent) -> Vec<SessionsEffect> {
         let mut out = Vec::new();
         let instant = Instant::from_micros(self.now);
         self.core.step(Now { instant, wall: 0 }, event, &mut out);
@@ -92,29 +92,29 @@ impl Story {
         story
     }
 
-    fn keepalive(&mut self, connection: LinkId) -> Vec<PeersEffect> {
+    fn keepalive(&mut self, connection: LinkId) -> Vec<SessionsEffect> {
         self.io(PeerEvent::Frame { connection, frame: keepalive_frame(0).slice(LENGTH_LEN..) })
     }
 
     /// Reports received bytes without a complete frame.
-    fn progress(&mut self, connection: LinkId) -> Vec<PeersEffect> {
+    fn progress(&mut self, connection: LinkId) -> Vec<SessionsEffect> {
         self.io(PeerEvent::Progress { connection, at: Instant::from_micros(self.now) })
     }
 
     /// Fires the timer, with all earlier input delivered.
-    fn timer(&mut self) -> Vec<PeersEffect> {
-        self.step(PeersEvent::Timer(Instant::from_micros(self.now)))
+    fn timer(&mut self) -> Vec<SessionsEffect> {
+        self.step(SessionsEvent::Timer(Instant::from_micros(self.now)))
     }
 
-    fn send(&mut self, slot: usize, serial: i64, records: usize) -> Vec<PeersEffect> {
+    fn send(&mut self, slot: usize, serial: i64, records: usize) -> Vec<SessionsEffect> {
         let records = Frame::from(Bytes::from(vec![0; records]));
         self.step(send_event(self.side, message(slot, 0, serial, records), false))
     }
 }
 
-fn frames(effects: &[PeersEffect]) -> Vec<(LinkId, PeerFrame)> {
+fn frames(effects: &[SessionsEffect]) -> Vec<(LinkId, PeerFrame)> {
     let written = effects.iter().filter_map(|effect| match effect {
-        PeersEffect::Socket(SocketEffect::Write { connection, frame }) => {
+        SessionsEffect::Socket(SocketEffect::Write { connection, frame }) => {
             Some((*connection, frame.to_bytes().slice(LENGTH_LEN..)))
         }
         _ => None,
@@ -122,22 +122,22 @@ fn frames(effects: &[PeersEffect]) -> Vec<(LinkId, PeerFrame)> {
     written.map(|(connection, frame)| (connection, decode(frame).expect("a frame"))).collect()
 }
 
-fn names(effects: &[PeersEffect]) -> Vec<&'static str> {
-    let name = |effect: &PeersEffect| match effect {
-        PeersEffect::Socket(SocketEffect::Dial { .. }) => "dial",
-        PeersEffect::Socket(SocketEffect::Write { .. }) => "write",
-        PeersEffect::Socket(SocketEffect::Keepalives { .. }) => "keepalives",
-        PeersEffect::Socket(SocketEffect::Close { .. }) => "close",
-        PeersEffect::Remember { .. } => "remember",
-        PeersEffect::Heard(_) => "up",
-        PeersEffect::Silent(_) => "down",
-        PeersEffect::Deliver { .. } => "deliver",
-        PeersEffect::Tell { news: News::Refetch, .. } => "refetch",
-        PeersEffect::Tell { .. } => "notify",
-        PeersEffect::Refused { .. } => "refused",
-        PeersEffect::Timer(_) => "timer",
-        PeersEffect::Plane { .. } => "plane",
-        PeersEffect::Told { .. } => "reported",
+fn names(effects: &[SessionsEffect]) -> Vec<&'static str> {
+    let name = |effect: &SessionsEffect| match effect {
+        SessionsEffect::Socket(SocketEffect::Dial { .. }) => "dial",
+        SessionsEffect::Socket(SocketEffect::Write { .. }) => "write",
+        SessionsEffect::Socket(SocketEffect::Keepalives { .. }) => "keepalives",
+        SessionsEffect::Socket(SocketEffect::Close { .. }) => "close",
+        SessionsEffect::Remember { .. } => "remember",
+        SessionsEffect::Reachable(_) => "up",
+        SessionsEffect::Unreachable(_) => "down",
+        SessionsEffect::Deliver { .. } => "deliver",
+        SessionsEffect::Notify { news: News::Refetch, .. } => "refetch",
+        SessionsEffect::Notify { .. } => "notify",
+        SessionsEffect::Refused { .. } => "refused",
+        SessionsEffect::Timer(_) => "timer",
+        SessionsEffect::Plane { .. } => "plane",
+        SessionsEffect::Reported { .. } => "reported",
     };
     effects.iter().map(name).filter(|name| !["timer", "notify"].contains(name)).collect()
 }
@@ -145,7 +145,7 @@ fn names(effects: &[PeersEffect]) -> Vec<&'static str> {
 #[test]
 fn the_dialer_begins_the_session_once_the_start_of_the_peer_is_durable() {
     let mut story = Story::new(0, PeerSettings::default());
-    assert_eq!(names(&story.step(PeersEvent::Start)), ["dial"]);
+    assert_eq!(names(&story.step(SessionsEvent::Start)), ["dial"]);
     let effects = story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
     assert!(matches!(frames(&effects)[..], [(7, PeerFrame::Hello(_))]));
     let frame = hello_frame(&hello(1, 0)).slice(LENGTH_LEN..);
@@ -191,7 +191,7 @@ fn hellos_that_are_not_meant_for_this_broker_are_refused_with_the_reason() {
 #[test]
 fn the_dialer_refuses_a_hello_from_another_broker_than_it_dialed() {
     let mut story = Story::new(0, PeerSettings::default());
-    story.step(PeersEvent::Start);
+    story.step(SessionsEvent::Start);
     story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
     let frame = hello_frame(&Hello { broker: broker(2), ..hello(1, 0) }).slice(LENGTH_LEN..);
     let effects = story.io(PeerEvent::Frame { connection: 7, frame });
@@ -205,7 +205,7 @@ fn a_thousand_votes_leave_in_few_frames() {
     for serial in 1..=1_000 {
         story.send(usize::try_from(serial).expect("small") % PARTITIONS * CLASSES, serial, 0);
     }
-    let sent = frames(&story.step(PeersEvent::TurnEnded));
+    let sent = frames(&story.step(SessionsEvent::TurnEnded));
     assert_eq!(sent.len(), 1, "control carries them");
     let count = |frame: &PeerFrame| if let PeerFrame::Messages(batch) = frame { batch.len() } else { 0 };
     assert_eq!(sent.iter().map(|(_, frame)| count(frame)).sum::<usize>(), 1_000);
@@ -216,11 +216,11 @@ fn a_vote_does_not_wait_for_fetch_responses() {
     let mut story = Story::accepted(PeerSettings { window: 100_000, frame_bytes: 50_000, ..PeerSettings::default() });
     (1..=40).for_each(|serial| drop(story.send(1, serial, 40_000)));
     let connection = 10 + LinkId::from(shard_of(super::process::partition(0), 2));
-    let begun = frames(&story.step(PeersEvent::TurnEnded));
+    let begun = frames(&story.step(SessionsEvent::TurnEnded));
     assert_eq!(begun.len(), 3, "no more than the window and a frame");
     assert!(begun.iter().all(|(by, _)| *by == connection && connection != 10));
     story.send(0, 1, 0);
-    let vote = frames(&story.step(PeersEvent::TurnEnded));
+    let vote = frames(&story.step(SessionsEvent::TurnEnded));
     assert!(matches!(&vote[..], [(10, PeerFrame::Messages(batch))] if batch.len() == 1), "by control, at once");
     let next = frames(&story.io(PeerEvent::Written { connection, bytes: 45_000 }));
     assert_eq!(story.core.peer().status().queued_messages, 40 - 3 - next.len());
@@ -241,7 +241,7 @@ fn a_long_frame_arrives_slowly() {
 #[test]
 fn a_slow_frame_does_not_time_out() {
     a_long_frame_arrives_slowly();
-    assert_noticed("a_slow_frame_does_not_time_out", &[(Mutation::HearWholeFrames, a_long_frame_arrives_slowly)]);
+    assert_noticed("a_slow_frame_does_not_time_out", &[(Mutation::IgnorePartialFrames, a_long_frame_arrives_slowly)]);
 }
 
 /// A follower repeats its fetch while the response is in flight, as it does after each reminder from its leader.
@@ -254,7 +254,7 @@ fn a_response_is_in_flight() {
         let Message::FetchResponse(response) = &mut message.message else { panic!("an answer") };
         response.position.offset = offset;
         story.step(send_event(story.side, message, false));
-        frames(&story.step(PeersEvent::TurnEnded)).len()
+        frames(&story.step(SessionsEvent::TurnEnded)).len()
     };
     assert_eq!(answer(&mut story, 7, 3_000_000), 1);
     for _ in 0..40 {
@@ -286,12 +286,12 @@ fn a_lost_response_is_sent_again() {
     let mut story = Story::accepted(PeerSettings::default());
     let shard = shard_of(super::process::partition(0), 2);
     story.send(1, 1, 3_000_000);
-    assert_eq!(frames(&story.step(PeersEvent::TurnEnded)).len(), 1);
+    assert_eq!(frames(&story.step(SessionsEvent::TurnEnded)).len(), 1);
     story.io(PeerEvent::Closed { connection: 10 + LinkId::from(shard) });
     story.step(accepted(20, &Hello { attempt: 2, ..hello(0, shard) }));
     assert_eq!(names(&story.keepalive(20)), ["keepalives", "refetch"]);
     story.send(1, 1, 3_000_000);
-    assert_eq!(frames(&story.step(PeersEvent::TurnEnded)).len(), 1);
+    assert_eq!(frames(&story.step(SessionsEvent::TurnEnded)).len(), 1);
 }
 
 /// The host reports received bytes late: with the next event, or when the timer fires.
@@ -312,7 +312,7 @@ fn the_timeout_counts_from_the_arrival_of_bytes_and_not_from_their_report() {
     story.now = last + timeout;
     let ended = story.timer();
     let last_received = ended.iter().find_map(|effect| match effect {
-        PeersEffect::Tell { news: News::Down { last_received, .. }, .. } => Some(last_received.as_micros()),
+        SessionsEffect::Notify { news: News::Down { last_received, .. }, .. } => Some(last_received.as_micros()),
         _ => None,
     });
     assert_eq!(last_received, Some(last));
@@ -323,7 +323,10 @@ fn a_timer_that_is_handled_late_does_not_end_the_session() {
     let mut story = Story::accepted(PeerSettings::default());
     let fired = Instant::from_micros(story.now + 100_000);
     story.now += 10_000_000;
-    assert!(!names(&story.step(PeersEvent::Timer(fired))).contains(&"down"), "the actor is busy, and keepalives wait");
+    assert!(
+        !names(&story.step(SessionsEvent::Timer(fired))).contains(&"down"),
+        "the actor is busy, and keepalives wait"
+    );
     assert!(names(&story.timer()).contains(&"down"));
 }
 
@@ -373,7 +376,7 @@ fn silence_ends_the_session() {
     let timeout_ms = |lag: u64| {
         let mut story = Story::accepted(PeerSettings::default());
         let start = story.now;
-        story.step(PeersEvent::Lag(Duration::from_millis(lag)));
+        story.step(SessionsEvent::Lag(Duration::from_millis(lag)));
         while story.core.peer().status().session.is_some() {
             story.now += 10_000;
             story.timer();
@@ -397,7 +400,7 @@ fn silence_ends_the_session_and_lag_of_our_own_delays_that() {
 #[test]
 fn a_refused_dial_of_any_shard_ends_the_session() {
     let mut story = Story::new(0, PeerSettings::default());
-    story.step(PeersEvent::Start);
+    story.step(SessionsEvent::Start);
     story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
     let frame = hello_frame(&hello(1, 0)).slice(LENGTH_LEN..);
     story.io(PeerEvent::Frame { connection: 7, frame });
@@ -423,10 +426,10 @@ fn a_later_start_ends_the_session_of_the_earlier_one() {
 fn starts_in_hello(kept: std::ops::Range<u64>, reported: Option<u64>) -> Vec<u64> {
     let start = |incarnation| Start { incarnation, nonce: incarnation * 10 };
     let reported = reported.map(|reported| (broker(1), start(reported))).into_iter().collect();
-    let local = LocalBroker { starts: kept.map(start).collect(), told: reported, ..local(0) };
+    let local = LocalBroker { starts: kept.map(start).collect(), reported, ..local(0) };
     let core = new_core(&local, &[], &PeerSettings::default(), 7);
     let mut story = Story { core, side: 0, now: 1_000_000 };
-    story.step(PeersEvent::Start);
+    story.step(SessionsEvent::Start);
     let effects = story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
     let [(7, PeerFrame::Hello(hello))] = &frames(&effects)[..] else { panic!("{effects:?}") };
     assert!(hello.is_well_formed() && hello.starts.iter().all(|start| start.nonce == start.incarnation * 10));

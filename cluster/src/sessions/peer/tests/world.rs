@@ -15,7 +15,7 @@ use super::process::{
 };
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, LENGTH_LEN, PeerFrame, decode, keepalive_frame};
-use crate::sessions::{LinkId, News, PeerEvent, PeersEffect, PeersEvent, Remembered, SocketEffect};
+use crate::sessions::{LinkId, News, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect};
 
 /// When faults end.
 pub(crate) const FAULTS_END: u64 = 1_800_000;
@@ -115,7 +115,7 @@ impl World {
         process.born = self.now;
         self.processes.push(process);
         let process = self.processes.len() - 1;
-        self.step(process, PeersEvent::Start);
+        self.step(process, SessionsEvent::Start);
         self.after(TURN, Action::Turn { process });
         process
     }
@@ -173,7 +173,7 @@ impl World {
                 }
             }
             Action::Timer { process, number } if self.processes[process].timer == number => {
-                self.step(process, PeersEvent::Timer(Instant::from_micros(self.now)));
+                self.step(process, SessionsEvent::Timer(Instant::from_micros(self.now)));
             }
             Action::Timer { .. } => {}
             Action::Written { process, link, bytes } => {
@@ -193,7 +193,7 @@ impl World {
             Action::Probe => {
                 for process in 0..self.processes.len() {
                     (0..SLOTS).for_each(|slot| self.send(process, slot));
-                    self.step(process, PeersEvent::TurnEnded);
+                    self.step(process, SessionsEvent::TurnEnded);
                 }
             }
             Action::Check => {
@@ -271,7 +271,7 @@ impl World {
                 let slot = usize::try_from(self.dice.roll(SLOTS as u64)).expect("small");
                 self.send(process, slot);
             }
-            self.step(process, PeersEvent::TurnEnded);
+            self.step(process, SessionsEvent::TurnEnded);
             self.after(TURN, Action::Turn { process });
         }
     }
@@ -295,7 +295,7 @@ impl World {
     }
 
     /// Delivers an event to a process, and carries out the effects.
-    pub(crate) fn step(&mut self, process: usize, event: PeersEvent) {
+    pub(crate) fn step(&mut self, process: usize, event: SessionsEvent) {
         if !self.processes[process].alive || self.violation.is_some() {
             return;
         }
@@ -317,24 +317,24 @@ impl World {
         process.notify(|slot| shard(slot, shards) == opened && partitions.contains(&partition(slot)));
     }
 
-    fn carry_out(&mut self, process: usize, effect: PeersEffect) {
+    fn carry_out(&mut self, process: usize, effect: SessionsEffect) {
         match effect {
-            PeersEffect::Socket(SocketEffect::Dial { shard, attempt, .. }) => {
+            SessionsEffect::Socket(SocketEffect::Dial { shard, attempt, .. }) => {
                 let delay = 1 + self.dice.roll(self.plan.delay);
                 self.after(delay, Action::Dial { process, shard, attempt });
             }
-            PeersEffect::Socket(SocketEffect::Write { connection: link, frame }) => {
+            SessionsEffect::Socket(SocketEffect::Write { connection: link, frame }) => {
                 let (connection, end) = of_name(link);
                 let (delay, bytes) = (self.dice.roll(2_000), frame.len());
                 self.after(delay, Action::Written { process, link, bytes });
                 self.transmit(connection, end, frame.to_bytes());
             }
-            PeersEffect::Socket(SocketEffect::Keepalives { connection: link, every }) => {
+            SessionsEffect::Socket(SocketEffect::Keepalives { connection: link, every }) => {
                 let ((connection, end), every) = (of_name(link), u64::try_from(every.as_micros()).expect("small"));
                 self.processes[process].opened = self.connections[connection].shard;
                 self.after(0, Action::Keepalive { connection, end, every });
             }
-            PeersEffect::Socket(SocketEffect::Close { connection: link, .. }) => {
+            SessionsEffect::Socket(SocketEffect::Close { connection: link, .. }) => {
                 let (connection, end) = of_name(link);
                 self.connections[connection].closed[end] = true;
                 let at = self.arrival(connection, 1 - end);
@@ -342,29 +342,29 @@ impl World {
                     self.after(at - self.now, Action::Reset { connection, end: 1 - end });
                 }
             }
-            PeersEffect::Remember { token, seen } => {
+            SessionsEffect::Remember { token, seen } => {
                 let at = (self.now + 1 + self.dice.roll(self.plan.wal_write)).max(self.processes[process].wal_write);
                 self.processes[process].wal_write = at;
                 self.after(at - self.now, Action::Store { process, token, seen });
             }
-            PeersEffect::Told { start, .. } => {
+            SessionsEffect::Reported { start, .. } => {
                 let disk = self.processes[process].disk;
                 self.disks[disk].reported = Some(start);
             }
-            PeersEffect::Heard(_) => {
+            SessionsEffect::Reachable(_) => {
                 let process = &mut self.processes[process];
                 process.up = true;
                 process.sessions += 1;
                 process.notify(|_| true);
             }
-            PeersEffect::Silent(_) => {
+            SessionsEffect::Unreachable(_) => {
                 let process = &mut self.processes[process];
                 process.up = false;
                 process.notify(|_| true);
             }
-            PeersEffect::Deliver { messages, .. } => self.delivered += messages.len() as u64,
-            PeersEffect::Tell { partitions, news: News::Refetch } => self.refetch(process, &partitions),
-            PeersEffect::Refused { reason, .. } => {
+            SessionsEffect::Deliver { messages, .. } => self.delivered += messages.len() as u64,
+            SessionsEffect::Notify { partitions, news: News::Refetch } => self.refetch(process, &partitions),
+            SessionsEffect::Refused { reason, .. } => {
                 let name = match reason {
                     crate::sessions::codec::Refusal::Stale { .. } => "stale",
                     crate::sessions::codec::Refusal::History { .. } => "history",
@@ -374,8 +374,8 @@ impl World {
                 };
                 *self.seen.entry(name).or_default() += 1;
             }
-            PeersEffect::Plane { .. } | PeersEffect::Tell { .. } => {}
-            PeersEffect::Timer(at) => {
+            SessionsEffect::Plane { .. } | SessionsEffect::Notify { .. } => {}
+            SessionsEffect::Timer(at) => {
                 self.number += 1;
                 let (number, at) = (self.number, at.as_micros().max(self.now + 1_000));
                 self.processes[process].timer = number;

@@ -9,27 +9,27 @@ mod losses;
 mod urgent;
 
 use super::world::World;
-use crate::sessions::{News, PeersEffect, SocketEffect};
+use crate::sessions::{News, SessionsEffect, SocketEffect};
 
 /// Runs before an effect is carried out.
-pub(crate) fn at_effect(world: &mut World, process: usize, effect: &PeersEffect) {
+pub(crate) fn at_effect(world: &mut World, process: usize, effect: &SessionsEffect) {
     match effect {
-        PeersEffect::Heard(from) => {
+        SessionsEffect::Reachable(from) => {
             durable::check(world, process, *from);
             fenced::session(world, process, *from);
             liveness::alternates(world, process, true);
         }
-        PeersEffect::Tell { news: News::Down { last_received, .. }, .. } => {
+        SessionsEffect::Notify { news: News::Down { last_received, .. }, .. } => {
             liveness::alternates(world, process, false);
             liveness::is_past(world, process, *last_received);
         }
-        PeersEffect::Deliver { from, messages } => {
+        SessionsEffect::Deliver { from, messages } => {
             for message in messages {
                 fenced::message(world, process, *from, message);
                 losses::check(world, process, message);
             }
         }
-        PeersEffect::Socket(SocketEffect::Write { connection, frame }) => {
+        SessionsEffect::Socket(SocketEffect::Write { connection, frame }) => {
             urgent::check(world, *connection, frame);
             bounded::frame(world, process, *connection, frame);
         }
