@@ -44,7 +44,7 @@ pub(crate) struct RunResult {
     pub(crate) records_per_s: f64,
     /// Megabytes (10^6) per second.
     pub(crate) mb_per_s: f64,
-    /// Latencies by what they measure.
+    /// Latencies by the name of the measurement.
     pub(crate) latencies: BTreeMap<&'static str, LatencySummary>,
     /// Number of faults by name. The figures of a run with faults do not count.
     pub(crate) errors: BTreeMap<String, u64>,

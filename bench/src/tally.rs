@@ -60,7 +60,7 @@ impl Tally {
 /// The results of one worker.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    /// Latencies by what they measure.
+    /// Latencies by the name of the measurement.
     pub(crate) latencies: BTreeMap<&'static str, Latencies>,
     /// Faults by their name.
     pub(crate) errors: BTreeMap<String, u64>,

@@ -1,4 +1,4 @@
-//! Tests of the HTTP interface in a cluster: any broker answers for all of them, or reports what it does not know.
+//! Tests of the HTTP interface in a cluster: any broker answers for all of them, or reports which parts are unknown.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 

@@ -109,7 +109,7 @@ fn wrong_headers() -> Vec<Case> {
         ("2^31-1 records", "plain", counted(i32::MAX, i32::MAX - 1), &[INVALID_RECORD]),
         ("2^31-1 records, compressed again", "gzip", counted(i32::MAX, i32::MAX - 1), &[INVALID_RECORD]),
         ("bytes behind the records", "plain", sealed(&[&good[..], b"tail"].concat()), &[INVALID_RECORD]),
-        ("records cut short", "plain", sealed(&good[..good.len() - 3]), &[INVALID_RECORD]),
+        ("truncated records", "plain", sealed(&good[..good.len() - 3]), &[INVALID_RECORD]),
         ("no bytes of records", "plain", sealed(&good[..HEADER]), &[INVALID_RECORD]),
         ("a producer id without a sequence", "plain", stamped(7, -1), &[INVALID_RECORD]),
         ("a control batch", "plain", attributes(0x20), &[INVALID_RECORD]),

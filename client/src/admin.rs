@@ -39,7 +39,7 @@ impl Front for AdminFront {
     }
 
     fn deliver(&mut self, event: AdminEvent) {
-        // An error means that the caller has dropped its future, so nobody needs the result.
+        // An error means that the caller has dropped its future, so the result is not needed.
         match event {
             AdminEvent::Call(id, result) => {
                 if let Some(waiting) = self.calls.remove(&id) {

@@ -56,7 +56,7 @@ impl Front for ConsumerFront {
     }
 
     fn deliver(&mut self, event: ConsumerEvent) {
-        // An error means that the caller has dropped its future, so nobody needs the result.
+        // An error means that the caller has dropped its future, so the result is not needed.
         match event {
             ConsumerEvent::Changed => self.changed.notify_waiters(),
             ConsumerEvent::Committed(id, result) => {

@@ -65,7 +65,7 @@ impl Front for ProducerFront {
     }
 
     fn deliver(&mut self, event: ProducerEvent) {
-        // An error means that the caller has dropped its future, so nobody needs the result.
+        // An error means that the caller has dropped its future, so the result is not needed.
         match event {
             ProducerEvent::Batch(id, result) => {
                 if let Some((waiting, _)) = self.batches.remove(&id) {

@@ -1,4 +1,5 @@
-//! Large responses that many clients ask for at the same time: each is built once, beside the arbiters, and shared.
+//! Caches large responses that many clients request at the same time. Each is built once, on a worker thread, and
+//! shared.
 //!
 //! Many clients that start or reconnect together ask for the same thousands of partitions within a second. One such response
 //! takes tens of milliseconds to build, and a copy for each client would take gigabytes. So one thread at a time builds the

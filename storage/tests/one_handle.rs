@@ -57,7 +57,7 @@ fn a_file_is_not_opened_again_while_space_is_allocated_for_it() {
 
     log.prepared(ahead.run());
     (0..3).for_each(|_| append(&mut other, 10));
-    assert_eq!(handles(&file), 0, "it is closed when nobody holds it");
+    assert_eq!(handles(&file), 0, "the file is closed with its last handle");
     let view = log.view();
     assert!(view.read(2, 3, 1 << 20, true).unwrap().bytes.len() > 40_000);
 }

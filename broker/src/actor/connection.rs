@@ -130,7 +130,7 @@ impl Client {
         let waits_for_broker = !core.is_idle() && self.socket.is_drained();
         self.silent_for = if moved > 0 || waits_for_broker { 0 } else { self.silent_for + 1 };
         if self.end == End::Open && self.local.connections.is_too_silent(self.silent_for) {
-            tracing::debug!(connection = self.id.0, "silent for connections.max.idle.ms: closed");
+            tracing::debug!(connection = self.id.0, "closed a connection that was idle for connections.max.idle.ms");
             self.local.shared.meters.connections_idle.increment(1);
             self.end = End::Lost;
         }
@@ -202,7 +202,7 @@ impl Client {
             End::Open if has_more || uncongested => After::Again,
             End::Open | End::Ended => After::Wait,
             End::Lost => After::Again,
-            // A client that reads nothing between two sweeps is not waited for.
+            // The connection is dropped if its client reads nothing between two sweeps.
             End::Closing { drain: true } if !drained && !self.socket.is_broken() && self.silent_for == 0 => After::Wait,
             End::Closing { .. } => After::Stop,
         }

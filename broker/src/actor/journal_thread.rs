@@ -41,7 +41,7 @@ impl JournalThread {
     pub(super) fn write(&self, batch: Vec<JournalWrite>) {
         let Some(batches) = &self.batches else { return };
         let refused = batches.try_send(batch).is_err();
-        debug_assert!(!refused, "the batch before is not done");
+        debug_assert!(!refused, "the previous batch is not done");
     }
 }
 

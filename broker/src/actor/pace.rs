@@ -36,7 +36,8 @@ impl Pace {
         took >= LONG
     }
 
-    /// Whether a connection may have its turn; `long` says that its last one was long. Otherwise [`Self::postpone`] is to be called.
+    /// Whether a connection may have its turn; `long` is set if its last turn was long. If it may not, the caller must
+    /// call [`Self::postpone`].
     pub(crate) fn admits(&self, long: bool) -> bool {
         if long { !self.resting.get() } else { self.spent.get() < SHARE }
     }

@@ -1,4 +1,4 @@
-//! The arbiters: one thread each, with a router and whatever is hosted there.
+//! The arbiters: one thread each, with a router and the actors placed on it.
 
 use std::io;
 use std::sync::Arc;

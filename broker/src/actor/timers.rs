@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use crate::clock::Clock;
 
-/// Something with a timer.
+/// The owner of a timer.
 pub(crate) trait Fire {
     /// Its timer.
     fn slot(&self) -> &TimerSlot;

@@ -1,4 +1,4 @@
-//! What the commands that talk to a cluster have in common: where it is, how to print, and how to fail.
+//! Common code of the commands that connect to a cluster: bootstrap flags, output, errors and exit codes.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -17,20 +17,20 @@ use crate::signals::{Ending, Signals};
 pub(super) const EXIT_UNREACHABLE: u8 = 3;
 /// Exit code for a topic, partition or group that does not exist.
 pub(super) const EXIT_MISSING: u8 = 4;
-/// Exit code for what the cluster refused for any other reason.
+/// Exit code for a request that the cluster refused for any other reason.
 pub(super) const EXIT_REFUSED: u8 = 5;
 
 /// The advice for a partition without a leader.
 pub(super) const NO_LEADER: &str =
     "A majority of its replicas has to run: start their brokers. `millrace topic describe TOPIC` shows where they are.";
 
-/// How long a command may take that is told nothing else.
+/// The default of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Where a broker listens that is told nothing.
+/// The default address of a broker's listener.
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 
-/// Where the cluster is, and how to print.
+/// Flags for the cluster's address, the output format and the timeout.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Connect {
     /// Addresses of the cluster, separated by commas.
@@ -39,7 +39,7 @@ pub(super) struct Connect {
     /// Print JSON, one document per line.
     #[arg(long, global = true)]
     pub(super) json: bool,
-    /// Seconds until a command gives up, 15 when left out. Then a cluster that cannot be reached is given up within 3 seconds.
+    /// Seconds until a command gives up [default: 15, or at most 3 if the cluster is unreachable].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400), global = true)]
     timeout: Option<u64>,
 }
@@ -48,7 +48,7 @@ impl Connect {
     /// The settings of a client.
     #[must_use]
     pub(super) fn client(&self) -> ClientConfig {
-        // Compose writes an empty variable where nobody has set it.
+        // Docker Compose sets an empty variable for an unset value.
         let bootstrap = if self.bootstrap.trim().is_empty() { DEFAULT_BOOTSTRAP } else { &self.bootstrap };
         let mut config = ClientConfig::new(bootstrap);
         config.client_id = "millrace-cli".to_owned();
@@ -60,7 +60,7 @@ impl Connect {
     /// An administrative client.
     ///
     /// # Errors
-    /// The addresses are none, or the cluster cannot be reached.
+    /// The bootstrap addresses are invalid, or the cluster cannot be reached.
     pub(super) async fn admin(&self) -> Result<Admin, CliError> {
         Ok(match self.patience() {
             Some(patience) => Admin::connect_within(self.client(), patience).await?,
@@ -73,12 +73,12 @@ impl Connect {
         self.patience().unwrap_or(TIMEOUT)
     }
 
-    /// How long a cluster that cannot be reached is waited for, where the command line says so.
+    /// How long to wait for an unreachable cluster; `None` without `--timeout`.
     pub(super) fn patience(&self) -> Option<Duration> {
         self.timeout.map(Duration::from_secs)
     }
 
-    /// Prints one document as JSON, or what `text` makes of it.
+    /// Prints `json` with `--json`, otherwise the result of `text`.
     ///
     /// # Errors
     /// The output is closed.
@@ -87,7 +87,7 @@ impl Connect {
     }
 }
 
-/// Prints one document as JSON where that is wanted, else what `text` makes of it.
+/// Prints `json` if `as_json` is set, otherwise the result of `text`.
 ///
 /// # Errors
 /// The output is closed.
@@ -101,15 +101,14 @@ pub(super) fn print(as_json: bool, json: &serde_json::Value, text: impl FnOnce()
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub(super) struct CliError {
-    /// The exit code: 1 for a failure of this side, 3 to 5 for what the cluster or the way to it is the reason of, above 128 for a
-    /// signal.
-    /// `millrace check` has codes of its own.
+    /// The exit code: 1 for a local failure, 3 to 5 for a failure of the cluster or the network, above 128 for a
+    /// signal. `millrace check` has codes of its own.
     pub(super) code: u8,
     message: String,
 }
 
 impl CliError {
-    /// A failure of this side.
+    /// A local failure, with exit code 1.
     #[must_use]
     pub(super) fn new(message: impl Into<String>) -> Self {
         Self { code: 1, message: message.into() }
@@ -121,19 +120,19 @@ impl CliError {
         Self { code, message: message.into() }
     }
 
-    /// Something that does not exist.
+    /// The error for a topic, partition or group that does not exist.
     #[must_use]
     pub(super) fn missing(message: impl Into<String>) -> Self {
         Self { code: EXIT_MISSING, message: message.into() }
     }
 
-    /// The end by a signal, which says enough by itself.
+    /// The error for a command that a signal has ended. It needs no message.
     #[must_use]
     pub(super) fn ended_by(signal: Ending) -> Self {
         Self { code: signal.exit_code(), message: String::new() }
     }
 
-    /// What went wrong with one of several things.
+    /// The failure of one of several items; `what` names the item.
     #[must_use]
     pub(super) fn about(what: &str, error: &ClientError) -> Self {
         let (code, hint) = advice(error);
@@ -152,13 +151,13 @@ impl From<ClientError> for CliError {
 
 impl From<std::io::Error> for CliError {
     fn from(error: std::io::Error) -> Self {
-        // A reader that has seen enough, such as `head`, is no failure.
+        // It is no failure if a reader such as `head` closes the pipe early.
         let code = u8::from(error.kind() != std::io::ErrorKind::BrokenPipe);
         Self { code, message: error.to_string() }
     }
 }
 
-/// The exit code of an error and what to do about it.
+/// Returns the exit code of an error, and advice for the user.
 fn advice(error: &ClientError) -> (u8, &'static str) {
     match error {
         ClientError::NoBroker { .. } | ClientError::Disconnected { .. } => (
@@ -170,7 +169,7 @@ fn advice(error: &ClientError) -> (u8, &'static str) {
             "--bootstrap names the port for Kafka clients, 9092 by default; the web console and the admin interface have another.",
         ),
         ClientError::NotKafka { protocol: OtherProtocol::Tls, .. } => {
-            (EXIT_UNREACHABLE, "Name a listener without TLS with --bootstrap: these commands speak to no other.")
+            (EXIT_UNREACHABLE, "Name a listener without TLS with --bootstrap: these commands do not support TLS.")
         }
         ClientError::NotKafka { .. } => (EXIT_UNREACHABLE, "Name a broker's address with --bootstrap."),
         ClientError::AdvertisedUnreachable { .. } | ClientError::OtherCluster { .. } => (
@@ -181,22 +180,22 @@ fn advice(error: &ClientError) -> (u8, &'static str) {
         ClientError::Timeout { cause: Some(cause), .. } | ClientError::NotDelivered { cause, .. } => advice(cause),
         ClientError::Timeout { cause: None, .. } => (
             EXIT_UNREACHABLE,
-            "A broker answers, but the cluster has not done it: a majority of its brokers has to run. `millrace broker list` shows \
+            "A broker answers, but the cluster has not completed the request: a majority of its brokers has to run. `millrace broker list` shows \
              which do; --timeout waits longer.",
         ),
         ClientError::Config { .. } => (1, ""),
         ClientError::UnknownPartition { .. } => (EXIT_MISSING, "`millrace topic describe TOPIC` lists the partitions."),
         ClientError::Broker { code, .. } => match code {
             ErrorCode::UnknownTopicOrPartition => {
-                (EXIT_MISSING, "`millrace topic list` shows what there is, `millrace topic create TOPIC` makes it.")
+                (EXIT_MISSING, "`millrace topic list` lists the topics, `millrace topic create TOPIC` creates one.")
             }
-            ErrorCode::TopicAlreadyExists => (EXIT_REFUSED, "Use --if-not-exists to accept a topic that is there."),
+            ErrorCode::TopicAlreadyExists => (EXIT_REFUSED, "Use --if-not-exists to accept an existing topic."),
             ErrorCode::InvalidReplicationFactor => (EXIT_REFUSED, "There must be as many brokers as replicas."),
             ErrorCode::InvalidConfig => (EXIT_REFUSED, "`millrace topic describe TOPIC` lists the keys."),
             ErrorCode::NonEmptyGroup => {
                 (EXIT_REFUSED, "Stop its members first; `millrace group describe GROUP` lists them.")
             }
-            ErrorCode::GroupIdNotFound => (EXIT_MISSING, "`millrace group list` shows what there is."),
+            ErrorCode::GroupIdNotFound => (EXIT_MISSING, "`millrace group list` lists the groups."),
             ErrorCode::CoordinatorNotAvailable => (
                 EXIT_UNREACHABLE,
                 "The partition of __consumer_offsets that keeps the group has no leader; `millrace topic describe \
@@ -209,7 +208,7 @@ fn advice(error: &ClientError) -> (u8, &'static str) {
     }
 }
 
-/// Runs a command to its end, or to a signal.
+/// Runs a command until it finishes or a signal arrives.
 ///
 /// # Errors
 /// The error that ends the command.
@@ -223,14 +222,14 @@ pub(super) fn block_on(command: impl Future<Output = Result<(), CliError>>) -> C
     })
 }
 
-/// Runs a command that ends in order by itself when a signal comes.
+/// Runs a command that handles signals itself, so that it can stop cleanly.
 ///
 /// # Errors
 /// The error that ends the command.
 pub(super) fn run_to_end(command: impl Future<Output = Result<(), CliError>>) -> CliResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(command);
-    // A thread that waits for standard input or output must not hold the process.
+    // A thread that is blocked on standard input or output must not delay the exit.
     runtime.shutdown_background();
     match result {
         Err(error) if error.code == 0 => Ok(()),
@@ -256,7 +255,7 @@ impl Failures {
         None
     }
 
-    /// The end of the command.
+    /// Returns the result of the whole command.
     ///
     /// # Errors
     /// The first failure.
@@ -325,7 +324,7 @@ pub(super) async fn describe_partitions(
     only.iter().map(find).collect()
 }
 
-/// Rows as columns of even width, the first row being the heads.
+/// Formats rows as aligned columns. The first row is the header.
 #[must_use]
 pub(super) fn table(rows: &[Vec<String>]) -> String {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);

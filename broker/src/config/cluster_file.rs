@@ -84,7 +84,7 @@ impl ClusterFile {
             },
         };
         if let Some((_, place)) = self.brokers.get(&id) {
-            return Err(refused(file, &span, format!("broker {id} stands here and at {place}")));
+            return Err(refused(file, &span, format!("broker {id} is listed here and at {place}")));
         }
         if let Some((other, (_, place))) = self.brokers.iter().find(|(_, (member, _))| member.peer == peer) {
             return Err(bad(format!("`peer` is {peer}, which is broker {other} at {place}")));
@@ -240,7 +240,7 @@ mod tests {
         let broker =
             |fields: &str| format!("cluster_id = \"c\"\n[[brokers]]\nid = 1\npeer = \"a:1\"\n[[brokers]]\n{fields}");
         for (text, expected) in [
-            (broker("id = 1\npeer = \"b:1\""), "c.toml:6:6: broker 1 stands here and at c.toml:3:6"),
+            (broker("id = 1\npeer = \"b:1\""), "c.toml:6:6: broker 1 is listed here and at c.toml:3:6"),
             (broker("id = 2\npeer = \"a:1\""), "c.toml:7:8: `peer` is a:1, which is broker 1 at c.toml:3:6"),
             (broker("id = 2\npeer = \"b\""), "c.toml:7:8: `peer`: `b` has no port"),
             (broker("id = 2\npeer = \"b:0\""), "c.toml:7:8: `peer` is b:0, which no broker can connect to"),

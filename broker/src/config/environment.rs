@@ -6,13 +6,13 @@ use millrace_metadata::config::{broker_keys, why_no_effect};
 
 use super::layers::{Origin, Values, similar};
 
-/// What variables of this program begin with.
+/// The prefix of this program's environment variables.
 const PREFIX: &str = "MILLRACE_";
 
-/// Variables that are no keys: they belong to flags of the commands.
+/// Variables that set command-line flags, not configuration keys.
 const OTHERS: [&str; 3] = ["MILLRACE_CONFIG", "MILLRACE_BOOTSTRAP", "MILLRACE_BOOTSTRAP_SERVER"];
 
-/// Variables named after the flags of `serve`, with the keys that these set. A key's own variable stands over them.
+/// Variables named after the flags of `serve`, with the keys that they set. A key's own variable takes precedence.
 const FLAGS: [(&str, &str); 4] = [
     ("MILLRACE_ADMIN", "admin.listener"),
     ("MILLRACE_ADVERTISE", "advertised.listeners"),
@@ -20,18 +20,19 @@ const FLAGS: [(&str, &str); 4] = [
     ("MILLRACE_LISTEN", "listeners"),
 ];
 
-/// The environment of this process, without what is no text: none of that is ours.
+/// The environment of this process. Variables that are not valid UTF-8 are skipped, since they belong to other
+/// programs.
 pub fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
-/// Sets every key that has a variable. One that is no key's is told and passed over: who runs a process does not choose
-/// everything in its environment.
+/// Sets every key that has a variable. An unknown variable is reported and ignored, since the operator does not control
+/// the whole environment.
 pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: &mut Values) {
     let flags = FLAGS.map(|(name, key)| (name.to_owned(), key));
     let keys: BTreeMap<String, &'static str> =
         broker_keys().map(|key| (variable(key.name), key.name)).chain(flags).collect();
-    // In the order of the names, so that the same environment gives the same messages, and a key's variable comes after its flag's.
+    // Sorted by name, so that the messages are deterministic and a key's variable comes after that of its flag.
     let mine: BTreeMap<String, String> =
         environment.filter(|(name, _)| name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str())).collect();
     for (name, value) in mine {
@@ -48,7 +49,7 @@ pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: 
             values.set(&guess, &value, place, Origin::Environment);
         } else {
             let hint = similar(&guess).map(|key| format!("; did you mean {}?", variable(&key))).unwrap_or_default();
-            values.notices.push(format!("{place}: no key has this variable{hint}"));
+            values.notices.push(format!("{place}: this variable matches no configuration key{hint}"));
         }
     }
 }
@@ -58,7 +59,7 @@ fn variable(key: &str) -> String {
     format!("{PREFIX}{}", key.to_ascii_uppercase().replace(['.', '-'], "_"))
 }
 
-/// Whether Kubernetes makes such a variable, in every pod, of a Service whose name begins with `millrace`.
+/// Whether Kubernetes sets this variable in every pod for a Service whose name begins with `millrace`.
 fn is_of_service(name: &str, value: &str) -> bool {
     let is_port = |text: &str| text.parse::<u16>().is_ok();
     if name.ends_with("_SERVICE_HOST") || name.contains("_SERVICE_PORT_") || name.ends_with("_SERVICE_PORT") {

@@ -60,11 +60,11 @@ fn read_properties(name: &str, text: &str, values: &mut Values) {
             return;
         }
         if let Some(line) = last.get(&property.key).filter(|line| **line != property.line) {
-            values.notice(place, &property.key, &format!("line {line} sets it again, and the last one counts"));
+            values.notice(place, &property.key, &format!("line {line} sets it again, and the last value applies"));
             continue;
         }
         if property.value.contains(" #") {
-            let reason = "the value goes on to the end of its line, ` #` included: a comment has a line of its own";
+            let reason = "the value goes on to the end of its line, ` #` included: put a comment on a line of its own";
             values.notice(place.clone(), &property.key, reason);
         }
         values.set(&property.key, &property.value, place, Origin::Properties);

@@ -6,8 +6,8 @@ use super::layers::{Setting, Values};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 
-/// Tells of the keys without effect once all are known, takes the controller's listeners out, and refuses what a broker
-/// that passed over it would do wrong: serve without the security asked for, or alone instead of with others.
+/// Runs after all keys are read: reports those without effect, and removes the controller's listeners. Refuses a key if
+/// ignoring it would make the broker serve without the requested security, or alone instead of in a cluster.
 pub(super) fn settle(values: &mut Values) {
     let all = values.known.get("listeners").map(|setting| setting.value.clone());
     leave_out_controller(values);
@@ -29,15 +29,15 @@ pub(super) fn settle(values: &mut Values) {
                 if !value(key).is_empty() && !value("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true") =>
             {
                 Some(
-                    "there is no access control yet, and every client could do everything: take the key out if the \
-                     network keeps strangers away"
+                    "there is no access control yet, and every client could do everything: remove the key if the \
+                     network admits only trusted clients"
                         .to_owned(),
                 )
             }
             "security.inter.broker.protocol"
                 if !matches!(value(key).to_ascii_uppercase().as_str(), "" | "PLAINTEXT") =>
             {
-                Some("brokers talk in plain text: take the key out if their network is closed to others".to_owned())
+                Some("traffic between brokers is not encrypted: remove the key if their network is private".to_owned())
             }
             "controller.quorum.voters" | "controller.quorum.bootstrap.servers" => others(values, value(key)),
             _ => None,
@@ -55,12 +55,13 @@ pub(super) fn settle(values: &mut Values) {
         && values.place("listeners").is_none()
     {
         let reason =
-            "it is not set: only this machine reaches the broker, at 127.0.0.1:9092; Kafka opens every interface";
+            "it is not set: only this machine reaches the broker, at 127.0.0.1:9092; Kafka listens on every interface";
         values.notice(file, "listeners", reason);
     }
 }
 
-/// Why a broker of a cluster may not start alone: clients would spread their records over brokers that do not know each other.
+/// Returns an error text if a cluster member would start alone. Clients would then spread their records over
+/// unconnected brokers.
 fn others(values: &Values, controllers: &str) -> Option<String> {
     let controllers: Vec<&str> = controllers.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
     if controllers.len() < 2 || values.known.contains_key("cluster.file") {
@@ -73,12 +74,12 @@ fn others(values: &Values, controllers: &str) -> Option<String> {
     let brokers: Vec<String> = controllers.iter().enumerate().map(broker).collect();
     Some(format!(
         "this broker would start alone. Write a file with `cluster_id = \"NAME\"` and `brokers = [{}]`, with the ids and addresses of \
-         all brokers, and name it in `cluster.file` on each of them; or take the key out if this broker is alone",
+         all brokers, and name it in `cluster.file` on each of them; or remove the key if this broker is alone",
         brokers.join(", ")
     ))
 }
 
-/// Takes the listeners out that the file gives to the controller.
+/// Removes the listeners named in `controller.listener.names`.
 fn leave_out_controller(values: &mut Values) {
     let Some(names) = values.foreign.get("controller.listener.names") else { return };
     let names: Vec<String> = names.value.split(',').map(|name| name.trim().to_ascii_uppercase()).collect();

@@ -1,4 +1,4 @@
-//! Values with the places they come from, and everything that is wrong with them.
+//! Collects configuration values with their sources, and the errors in them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use millrace_metadata::config::{
 use super::path;
 use crate::error::{StartError, chain};
 
-/// The kind of place a value comes from: each has its own way of spelling one, and its own slips.
+/// The kind of source of a value. Each kind has its own syntax and its own typical mistakes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
     Toml,
@@ -18,18 +18,18 @@ pub(super) enum Origin {
     Flag,
 }
 
-/// A value and where it stands.
+/// A value and the place where it is set.
 #[derive(Debug, Clone)]
 pub(super) struct Setting {
     pub(super) value: String,
     pub(super) place: String,
 }
 
-/// The values set so far; a later one takes the place of an earlier one.
+/// The values set so far; a later value overrides an earlier one.
 #[derive(Debug, Default)]
 pub(super) struct Values {
     pub(super) known: BTreeMap<&'static str, Setting>,
-    /// Keys of Kafka's that the table does not have.
+    /// Kafka's keys that Millrace does not have.
     pub(super) foreign: BTreeMap<String, Setting>,
     /// The file with the configuration of a Kafka broker, if there is one.
     pub(super) kafkas: Option<String>,
@@ -41,16 +41,16 @@ pub(super) struct Values {
 const PATHS: [&str; 2] = ["cluster.file", "log.dir"];
 
 impl Values {
-    /// Sets a key, or notes why it cannot be.
+    /// Sets a key, or records why it cannot be set.
     pub(super) fn set(&mut self, key: &str, value: &str, place: String, origin: Origin) {
         let value = match origin {
-            // Compose and the shell's `env` pass the quotation marks of a file of variables on.
+            // Docker Compose and `env` keep the quotation marks of values from an environment file.
             Origin::Environment | Origin::Properties => unquoted(value.trim()),
             Origin::Toml | Origin::Flag => value,
         };
         let has_effect = key == "log.dirs" || broker_key(key).is_some();
         if has_effect && value.contains("${") {
-            let reason = format!("`{key}` holds `{value}`: nothing fills in ${{...}} here; write the value itself");
+            let reason = format!("`{key}` holds `{value}`: ${{...}} is not expanded; write the value itself");
             return self.fault(StartError::ConfigSyntax { place, reason });
         }
         if key == "log.dirs" {
@@ -101,7 +101,7 @@ impl Values {
         if why_no_effect(key).is_some() {
             self.foreign.insert(key.to_owned(), Setting { value: value.to_owned(), place });
         } else if origin == Origin::Properties {
-            // Kafka hands unknown keys to its plugins, and so do its files.
+            // Kafka passes unknown keys to its plugins, so its configuration files may contain any key.
             let hint = similar(key).map(|similar| format!(" (did you mean `{similar}`?)")).unwrap_or_default();
             self.notice(place, key, &format!("there is no such key{hint}"));
         } else {
@@ -109,12 +109,12 @@ impl Values {
         }
     }
 
-    /// Notes what keeps the broker from starting.
+    /// Records an error that prevents the start.
     pub(super) fn fault(&mut self, fault: StartError) {
         self.faults.push(fault);
     }
 
-    /// The value; an error is noted, with the place of `key` where that is set.
+    /// Returns the value, or records the error with the place where `key` is set, if any.
     pub(super) fn noted<T>(&mut self, key: &str, result: Result<T, StartError>) -> Option<T> {
         let error = match result {
             Ok(value) => return Some(value),
@@ -128,12 +128,12 @@ impl Values {
         None
     }
 
-    /// Notes what has no effect.
+    /// Records a setting that has no effect.
     pub(super) fn notice(&mut self, place: String, what: &str, reason: &str) {
         self.notices.push(format!("{place}: {what}: {reason}"));
     }
 
-    /// The file `name` is the configuration of a Kafka broker.
+    /// Records that the file `name` is the configuration of a Kafka broker.
     pub(super) fn is_kafkas(&mut self, name: &str) {
         self.kafkas = Some(name.to_owned());
     }
@@ -143,7 +143,7 @@ impl Values {
         self.known.get(key).map(|setting| setting.place.as_str())
     }
 
-    /// The values as a configuration. Those that contradict each other are noted, with the place of one of them.
+    /// Builds the configuration. Contradicting values are recorded as an error, with the place of one of them.
     pub(super) fn together(&mut self) -> BrokerConfig {
         let (config, errors) = BrokerConfig::gather(self.known.iter().map(|(key, setting)| (*key, &setting.value)));
         for error in errors {
@@ -155,7 +155,7 @@ impl Values {
     }
 }
 
-/// The value, which for a path is the whole path.
+/// Returns the value, with `~` expanded if it is a path.
 fn spelled(key: &str, value: &str) -> Result<String, String> {
     if PATHS.contains(&key) {
         path::expand(value).map_err(|reason| format!("`{key}`: {reason}"))
@@ -164,8 +164,8 @@ fn spelled(key: &str, value: &str) -> Result<String, String> {
     }
 }
 
-/// Whether an empty value stands for none. A variable is written so where nobody has set it; no admin interface is one of
-/// the few things that an empty value says.
+/// Whether an empty value means that the key is not set. Tools often pass unset variables as empty ones. One of the few
+/// exceptions is an empty `admin.listener`, which turns the admin interface off.
 fn is_left_out(key: &str, origin: Origin) -> bool {
     match origin {
         Origin::Toml | Origin::Flag => false,
@@ -174,13 +174,13 @@ fn is_left_out(key: &str, origin: Origin) -> bool {
     }
 }
 
-/// The text between quotation marks, if it stands between two.
+/// Removes the quotation marks around a text.
 fn unquoted(text: &str) -> &str {
     let between = |mark: char| text.strip_prefix(mark)?.strip_suffix(mark);
     between('"').or_else(|| between('\'')).unwrap_or(text)
 }
 
-/// The key that is most like a text, if one is so like it that a slip is likely.
+/// Returns the most similar key, if it is similar enough for a spelling mistake.
 pub(super) fn similar(text: &str) -> Option<String> {
     let limit = text.len() / 4 + 1;
     broker_keys()

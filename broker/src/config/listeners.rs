@@ -47,7 +47,7 @@ pub(super) fn check_protocols(broker: &BrokerConfig, listeners: &[ListenerAddres
         None => Ok(()),
         Some(listener) => Err(StartError::Contradiction(format!(
             "`listeners` holds `{listener}`, whose protocol is {}, but PLAINTEXT is the only protocol this release speaks: \
-             take the listener out, or say with {}:PLAINTEXT in `listener.security.protocol.map` that it has neither \
+             remove the listener, or declare with {}:PLAINTEXT in `listener.security.protocol.map` that it has neither \
              encryption nor authentication",
             protocol(listener),
             listener.name

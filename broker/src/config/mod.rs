@@ -1,8 +1,8 @@
-//! The configuration a process starts with: file, environment, flags, in this order, each over the one before. The file is
-//! TOML, or the `server.properties` of a Kafka broker.
+//! The start configuration of a broker. Flags override the environment, which overrides the file. The file is TOML, or
+//! the `server.properties` of a Kafka broker.
 //!
-//! Which keys there are, their types and defaults is one table, in the metadata crate. Everything that is wrong is told at
-//! once, with the place where it stands.
+//! One table in the metadata crate defines the keys, their types and their defaults. All errors are reported together,
+//! each with its place.
 
 mod cluster_file;
 mod environment;
@@ -34,8 +34,8 @@ pub use members::{Member, MemberRole, Members, PeerAddress};
 pub use path::expand;
 pub use report::{InForce, Report};
 
-/// Arbiters that are started when the configuration leaves it to the broker. More cores than two are shared with
-/// storage threads, the admin interface and the kernel's network work.
+/// The default number of arbiters. With more than two CPU cores, some are left for the storage threads, the admin
+/// interface and the kernel's network work.
 const fn default_arbiters(cores: usize) -> usize {
     match cores {
         0..=2 => cores,
@@ -45,7 +45,7 @@ const fn default_arbiters(cores: usize) -> usize {
     }
 }
 
-/// What flags say; everything else comes from the file and the environment.
+/// The settings from command-line flags; all others come from the file and the environment.
 #[derive(Debug, Clone, Default)]
 pub struct Flags {
     /// `--config`: the file.
@@ -61,7 +61,7 @@ pub struct Config {
     pub broker: BrokerConfig,
     /// The addresses to bind.
     pub listeners: Vec<ListenerAddress>,
-    /// What clients are told to connect to.
+    /// The addresses advertised to clients.
     pub advertised: Advertised,
     /// Address of the HTTP interface; `None` for none.
     pub admin: Option<SocketAddr>,
@@ -85,7 +85,7 @@ impl Config {
         config.ok_or_else(|| StartError::all(faults))
     }
 
-    /// Checks the values together. What is wrong is noted among the faults, and then there is no configuration.
+    /// Validates the values together. On errors, records them in `values` and returns `None`.
     fn new(values: &mut Values) -> Option<Self> {
         let broker = values.together();
         let members = values.noted("cluster.file", members::of(&broker));
@@ -117,12 +117,12 @@ impl Config {
     }
 }
 
-/// The number of the broker that is configured so.
+/// Returns the configured broker id.
 pub(crate) fn own_id(broker: &BrokerConfig) -> BrokerId {
     BrokerId(i32::try_from(broker.number("node.id")).unwrap_or(i32::MAX))
 }
 
-/// The configuration with the rack that the cluster file gives the broker, where nothing else says it: tools ask for it.
+/// Adds the broker's rack from the cluster file, unless a rack is already set. Tools read it from the configuration.
 fn with_rack(broker: BrokerConfig, members: Option<&Members>) -> Result<BrokerConfig, StartError> {
     const KEY: &str = "broker.rack";
     let told = members.and_then(|members| members.brokers.get(&own_id(&broker))?.rack.as_deref());
@@ -138,7 +138,7 @@ fn admin(broker: &BrokerConfig) -> Result<Option<SocketAddr>, StartError> {
         return Ok(None);
     }
     let text = text.strip_prefix("http://").unwrap_or(&text).trim_end_matches('/');
-    // The interface listens on this machine only, so a port alone says enough.
+    // The interface listens on loopback only, so a port without a host is enough.
     let address = if text.starts_with(':') { format!("127.0.0.1{text}") } else { text.to_owned() };
     let addresses = address.to_socket_addrs().map_err(|source| StartError::Bind { address, source })?;
     let addresses: Vec<_> = addresses.collect();

@@ -134,7 +134,7 @@ fn clients_are_not_told_an_address_that_stands_for_every_interface() {
         assert!(text.contains("`advertised.listeners`") && text.contains("every interface"), "{text}");
     }
     let config = load(None, &[], &[("listeners", "0.0.0.0:9092"), ("advertised.listeners", "127.0.0.1:9092")]);
-    assert!(config.is_ok(), "what is bound may stand for every interface");
+    assert!(config.is_ok(), "a listener may bind every interface");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn arbiters_leave_room_on_larger_machines() {
     assert_eq!([1, 2, 4, 8, 16, 64].map(default_arbiters), [1, 2, 3, 7, 14, 60]);
 }
 
-/// A file of this name with this text, without anything else.
+/// Loads only a file with this name and text, without environment or flags.
 fn report(name: &str, text: impl AsRef<[u8]>) -> Report {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join(name);
@@ -321,5 +321,5 @@ fn what_looks_like_something_else_is_named() {
     let odd = faults(&report("m.toml", "num.partitions =\u{a0}4\n"));
     assert!(odd[0].contains("U+00A0"), "{odd:?}");
     let report = report("server.properties", "log.dirs=/d  # note\n");
-    assert!(report.notices.iter().any(|notice| notice.contains("a comment has a line of its own")));
+    assert!(report.notices.iter().any(|notice| notice.contains("put a comment on a line of its own")));
 }

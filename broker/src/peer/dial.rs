@@ -112,7 +112,7 @@ mod tests {
 
     async fn answer(asked: &Asked, found: io::Result<Vec<SocketAddr>>) {
         let question = asked.borrow_mut().pop().expect("a look-up is under way");
-        question.send(found).expect("somebody waits, however long it took");
+        question.send(found).expect("the look-up is still awaited, however long it took");
         yield_now().await;
     }
 
@@ -137,7 +137,7 @@ mod tests {
             let dialed = reach(names.look_up(&two)).await.expect("connected while the name is looked up again");
             assert_eq!(dialed.peer_addr().expect("connected"), here);
             answer(&asked, Err(io::ErrorKind::TimedOut.into())).await;
-            reach(names.look_up(&two)).await.expect("a failure takes back nothing");
+            reach(names.look_up(&two)).await.expect("a failure keeps the previous addresses");
         });
     }
 

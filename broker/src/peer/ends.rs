@@ -82,7 +82,7 @@ mod tests {
         ends.remove(2);
         drop(second);
         assert_eq!(ends.take_closed(), [BrokerId(7)], "the second is watched no longer");
-        assert!(ends.take_closed().is_empty(), "each is told once");
+        assert!(ends.take_closed().is_empty(), "each close is reported once");
         assert_eq!(ends.links.lock().len(), 1);
         drop(served);
     }

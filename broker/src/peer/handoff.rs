@@ -91,7 +91,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// Waits until there is room. A frame is taken whatever its length when no other is there.
+    /// Waits until the budget has room. A frame of any length is accepted when no other frame is queued.
     pub(crate) async fn room(&self) {
         while self.used.load(Ordering::Acquire) >= READ_BOUND {
             self.freed.notified().await;
@@ -158,7 +158,7 @@ impl Arrivals {
         Arc::new(Self { waiting: Mutex::default(), inbox })
     }
 
-    /// Takes an arrival.
+    /// Queues an arrival.
     pub(crate) fn push(&self, arrival: impl Into<Arrival>) {
         self.waiting.lock().arrivals.push_back(arrival.into());
         self.inbox.wake();

@@ -102,7 +102,7 @@ impl Link {
         self.finish(End::Drain);
     }
 
-    /// Resets, and tells the sessions.
+    /// Resets the connection, and notifies the sessions.
     pub(super) fn give_up(&self) {
         self.finish(End::GiveUp);
     }
@@ -118,7 +118,7 @@ impl Link {
     /// Serves the connection until it ends.
     pub(super) async fn run(self: Rc<Self>, io: Rc<Io>, mut stream: TcpStream, reader: FrameReader) {
         if let Err(error) = io.ends.add(self.id, self.broker, &stream) {
-            tracing::debug!(broker = %self.broker, %error, "no other thread sees the end of a connection");
+            tracing::debug!(broker = %self.broker, %error, "cannot watch a peer connection for its close from other threads");
         }
         let (read, write) = stream.split();
         let ended = {
@@ -158,8 +158,9 @@ impl Link {
         io.arrivals.push(SessionsEvent::Peer { broker: self.broker, event });
     }
 
-    /// Delivers frames as they come, those that `reader` holds already first. Only the first keepalive is delivered.
-    /// After that, the time of the last bytes shows that the broker is alive, even in the middle of a long frame.
+    /// Delivers frames as they arrive, beginning with those buffered in `reader`. Only the first keepalive is
+    /// delivered. After that, the time of the last bytes shows that the broker is alive, even in the middle of a long
+    /// frame.
     async fn reading(&self, io: &Io, mut read: ReadHalf<'_>, mut reader: FrameReader) -> io::Result<()> {
         reader.limit(MAX_FRAME);
         reader.trust();

@@ -52,7 +52,7 @@ pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
     }
 }
 
-/// Reads the first frame and hands it over; then the connection is served as any other.
+/// Reads the first frame and passes it to the sessions. Then serves the connection like any other.
 async fn greet(io: Rc<Io>, mut stream: TcpStream) {
     let mut reader = FrameReader::new(MAX_FIRST_FRAME);
     let first = timeout(GREETING, first_frame(&io, &mut stream, &mut reader)).await;
@@ -61,11 +61,11 @@ async fn greet(io: Rc<Io>, mut stream: TcpStream) {
         Ok(Ok(frame)) => frame,
         Ok(Err(error)) => {
             io.meters.refused.increment(1);
-            return tracing::debug!(%error, "a connection has brought no hello");
+            return tracing::debug!(%error, "a peer connection has sent no hello");
         }
         Err(_late) => {
             io.meters.refused.increment(1);
-            return tracing::debug!("a connection has brought no hello in time");
+            return tracing::debug!("a peer connection has sent no hello in time");
         }
     };
     // Events for the sessions name the broker, so the sender is read from the hello here.

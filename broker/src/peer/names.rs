@@ -1,8 +1,8 @@
-//! The addresses behind the names of other brokers.
+//! Resolves the host names of other brokers.
 //!
-//! Where the first name server is dead, a look-up takes longer than a dial may. So it is not part of the dial that begins it:
-//! its answer is kept, and serves the dials that follow. A name has one look-up under way at most, and threads are enough
-//! for all names, so that a name which is slow delays no other broker.
+//! If the first name server is down, a look-up takes longer than the connect timeout. So a look-up outlives the dial
+//! that starts it, and its result is cached for later dials. Each name has at most one look-up in progress. There are
+//! enough threads for all names, so a slow name delays no other broker.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use tokio::task::spawn_local;
 
 use crate::config::PeerAddress;
 
-/// The answer of a look-up, once it is there.
+/// The future result of a look-up.
 type Answer = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>>>>;
 
 /// The results of the look-ups of a name.
@@ -24,7 +24,7 @@ type Answer = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>>>>;
 pub(super) struct Known {
     /// The addresses that were found last.
     pub(super) addresses: Vec<SocketAddr>,
-    /// Why the last look-up has found none.
+    /// The error of the last look-up, if it found no address.
     pub(super) failure: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! With every kind of wrong address, the client reports in time what is there.
+//! For every kind of wrong address, the client reports the cause in time.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -139,7 +139,7 @@ impl Group {
         self.count_protocols(&member);
         match member.join.replace(token) {
             None => self.awaiting_join += 1,
-            // The client has given up its earlier request, so it does not matter what the response is.
+            // The client has given up its earlier request, so any response will do.
             Some(earlier) => work.reply(earlier, refuse_join(member.id.clone(), ErrorCode::RebalanceInProgress)),
         }
         self.members.insert(member.id.clone(), member);

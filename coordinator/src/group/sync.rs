@@ -28,7 +28,7 @@ impl Group {
         if let Some(member) = self.members.get_mut(&request.member_id)
             && let Some(earlier) = member.sync.replace(token)
         {
-            // The client has given up its earlier request, so it does not matter what the response is.
+            // The client has given up its earlier request, so any response will do.
             work.reply(earlier, refuse_sync(ErrorCode::RebalanceInProgress));
         }
         if self.is_leader(&request.member_id) {

@@ -5,16 +5,16 @@ use super::broker_key;
 const CONTROLLER: &str = "there is no controller: the brokers decide together";
 const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `peer.listener`";
 const REPLICATION: &str =
-    "replicas fetch by sessions of their own; replica.fetch.max.bytes and replica.lag.time.max.ms hold";
+    "replication uses its own protocol; replica.fetch.max.bytes and replica.lag.time.max.ms apply";
 const TRANSACTIONS: &str = "transactions are not served";
 const GROUPS: &str = "only classic consumer groups are served";
 const QUOTAS: &str = "there are no quotas";
 const CLASSES: &str = "there is no Java here to load a class";
 const METRICS: &str = "metrics are at /metrics of `admin.listener`";
-const THREADS: &str = "the threads are those of num.network.threads and storage.flush.threads";
+const THREADS: &str = "num.network.threads and storage.flush.threads set the numbers of threads";
 const SECURITY: &str = "no listener speaks SSL or SASL";
 const COMPACTION: &str = "topics are not compacted";
-const CHECKPOINTS: &str = "what a checkpoint says is in the write-ahead store at any time";
+const CHECKPOINTS: &str = "the write-ahead log always has the offsets of Kafka's checkpoint files";
 const SOCKETS: &str = "the operating system chooses the sizes of sockets' buffers";
 const TIERED: &str = "there is no tiered storage";
 const REMOVED: &str = "Kafka has removed it";
@@ -22,7 +22,7 @@ const ZOOKEEPER: &str = "there is no ZooKeeper";
 const THROTTLE: &str = "replica.catch.up.bytes.per.second limits the traffic to replicas that are far behind";
 const ONE_DIRECTORY: &str = "a broker has one data directory";
 
-/// Keys, or what keys begin with where a dot is last, and why they have no effect. The first that fits holds.
+/// Keys with the reason why they have no effect. An entry that ends in a dot is a prefix. The first match applies.
 const REASONS: &[(&str, &str)] = &[
     ("add.partitions.to.txn.", TRANSACTIONS),
     ("advertised.host.name", REMOVED),
@@ -36,11 +36,11 @@ const REASONS: &[(&str, &str)] = &[
     ("broker.id.generation.enable", ZOOKEEPER),
     ("broker.session.timeout.ms", "peer.session.timeout.ms says how long another broker may be silent"),
     ("client.quota.callback.class", CLASSES),
-    ("config.providers", "nothing fills in ${...} in a value"),
+    ("config.providers", "${...} in a value is not expanded"),
     ("connection.failed.authentication.delay.ms", SECURITY),
     ("connections.max.reauth.ms", SECURITY),
     ("control.plane.listener.name", CONTROLLER),
-    ("controlled.shutdown.", "a broker that stops always hands over what it leads"),
+    ("controlled.shutdown.", "a broker that stops always hands over its leaderships"),
     ("controller.", CONTROLLER),
     ("cordoned.log.dirs", ONE_DIRECTORY),
     ("create.topic.policy.class.name", CLASSES),
@@ -59,33 +59,33 @@ const REASONS: &[(&str, &str)] = &[
     ("inter.broker.listener.name", CLUSTER),
     ("inter.broker.protocol.version", REMOVED),
     ("kafka.metrics.", METRICS),
-    ("leader.imbalance.per.broker.percentage", "a preferred leader asks for each of its partitions"),
+    ("leader.imbalance.per.broker.percentage", "a preferred leader requests the leadership of each of its partitions"),
     ("leader.replication.throttled.rate", THROTTLE),
     ("listener.name.", SECURITY),
     ("log.cleaner.", COMPACTION),
     ("log.dir.failure.timeout.ms", ONE_DIRECTORY),
     ("log.flush.offset.checkpoint.interval.ms", CHECKPOINTS),
-    ("log.flush.scheduler.interval.ms", "log.flush.interval.ms is kept to without it"),
+    ("log.flush.scheduler.interval.ms", "log.flush.interval.ms is honoured without this key"),
     ("log.flush.start.offset.checkpoint.interval.ms", CHECKPOINTS),
     ("log.message.downconversion.enable", REMOVED),
     ("log.message.format.version", REMOVED),
     ("log.message.timestamp.difference.max.ms", REMOVED),
     ("max.connection.creation.rate", QUOTAS),
-    ("max.connections.per.ip.overrides", "max.connections.per.ip holds for every address"),
-    ("metadata.", "the metadata are in the data directory and look after themselves"),
+    ("max.connections.per.ip.overrides", "max.connections.per.ip applies to every address"),
+    ("metadata.", "the metadata are in the data directory and are maintained automatically"),
     ("metric.reporters", METRICS),
     ("metrics.", METRICS),
     ("num.io.threads", THREADS),
-    ("num.recovery.threads.per.data.dir", "a start takes the threads it needs"),
+    ("num.recovery.threads.per.data.dir", "the broker chooses the number of recovery threads"),
     ("num.replica.alter.log.dirs.threads", ONE_DIRECTORY),
     ("offsets.commit.required.acks", REMOVED),
-    ("offsets.load.buffer.size", "a coordinator reads by offsets.topic.segment.bytes"),
+    ("offsets.load.buffer.size", "a coordinator loads its log in slices of a fixed size"),
     ("offsets.topic.compression.codec", "__consumer_offsets is not compressed"),
     ("port", REMOVED),
     ("principal.builder.class", CLASSES),
     ("process.roles", CONTROLLER),
     ("producer.purgatory.purge.interval.requests", "waiting requests need no purge"),
-    ("queued.max.", "connection.max.in.flight.requests bounds what waits"),
+    ("queued.max.", "connection.max.in.flight.requests limits the waiting requests"),
     ("quota.", QUOTAS),
     ("remote.", TIERED),
     ("replica.alter.log.dirs.io.max.bytes.per.second", ONE_DIRECTORY),
@@ -100,7 +100,7 @@ const REASONS: &[(&str, &str)] = &[
     ("security.providers", SECURITY),
     ("share.", GROUPS),
     ("socket.connection.setup.", CLUSTER),
-    ("socket.listen.backlog.size", "the operating system's limit holds (net.core.somaxconn)"),
+    ("socket.listen.backlog.size", "the operating system's limit applies (net.core.somaxconn)"),
     ("socket.receive.buffer.bytes", SOCKETS),
     ("socket.send.buffer.bytes", SOCKETS),
     ("ssl.", SECURITY),
@@ -111,7 +111,7 @@ const REASONS: &[(&str, &str)] = &[
     ("zookeeper.", ZOOKEEPER),
 ];
 
-/// Why a key of Kafka's has no effect; `None` for a key that is none of Kafka's, or that works.
+/// Returns why a Kafka key has no effect; `None` if the key is supported, or unknown to Kafka.
 #[must_use]
 pub fn why_no_effect(key: &str) -> Option<&'static str> {
     if broker_key(key).is_some() {

@@ -144,7 +144,7 @@ pub enum ConfigError {
         key: String,
         /// The value.
         value: String,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         reason: String,
     },
     /// The value asks for a feature that is not supported.

@@ -124,12 +124,12 @@ impl Host {
                 self.starting.insert(partition);
             }
             MetadataEffect::DeleteReplica { partition } => {
-                assert!(self.replicas.remove(&partition), "deleted what is not there");
+                assert!(self.replicas.remove(&partition), "deleted a replica that does not exist");
                 self.starting.remove(&partition);
             }
             MetadataEffect::ForgetTopics(_) => self.order.push("forget"),
             MetadataEffect::ConfigureReplica { partition, config } => {
-                assert!(self.replicas.contains(&partition), "configured what is not there");
+                assert!(self.replicas.contains(&partition), "configured a replica that does not exist");
                 self.configured.push((partition, config.retention_ms));
             }
             MetadataEffect::Registered { start } => self.registered.push(start),

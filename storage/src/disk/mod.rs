@@ -1,7 +1,7 @@
 //! The interface to the disk: a few operations with defined durability, with a real, an overlay and a simulated
 //! implementation.
 //!
-//! # What is durable when
+//! # Durability guarantees
 //!
 //! | operation | is in the page cache and survives `kill -9` | survives a power loss after |
 //! |---|---|---|

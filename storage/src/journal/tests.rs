@@ -321,7 +321,7 @@ fn rounds() -> impl Strategy<Value = Vec<(Vec<Step>, u64)>> {
     prop::collection::vec((prop::collection::vec(step(), 1..30), 0..80_u64), 1..5)
 }
 
-/// Each round runs some steps, loses power in their midst, and checks what comes back.
+/// Each round runs some steps, loses power during them, and checks the recovered records.
 fn survives(seed: u64, rounds: &[(Vec<Step>, u64)]) -> Result<(), TestCaseError> {
     let mut disk = new_disk(seed, FaultPlan::default());
     let mut model = Model::default();
@@ -333,7 +333,7 @@ fn survives(seed: u64, rounds: &[(Vec<Step>, u64)]) -> Result<(), TestCaseError>
         disk = disk.crash(CrashKind::Power);
         let (_, found, _) = open(&disk).map_err(|error| TestCaseError::fail(error.to_string()))?;
         prop_assert!(found.len() >= model.durable, "{} of {} durable records", found.len(), model.durable);
-        prop_assert!(model.records.starts_with(&found), "what comes back is a prefix");
+        prop_assert!(model.records.starts_with(&found), "the recovered records are a prefix");
         model = Model { durable: found.len(), records: found };
     }
     Ok(())

@@ -20,7 +20,7 @@ use crate::clock::Clock;
 pub(super) fn check(data_dir: &DataDir, config: &BrokerConfig, report: &mut Report) {
     if !data_dir.was_clean() && !data_dir.is_fresh() {
         let what = "the last process did not stop cleanly";
-        report.add(Severity::Recovery, Path::new("clean"), what, "checks what is not known to be flushed");
+        report.add(Severity::Recovery, Path::new("clean"), what, "checks the records that may not have been flushed");
     }
     let wal = write_ahead_log(data_dir, report);
     let image = metadata(data_dir, config, wal.as_ref(), report);

@@ -20,7 +20,7 @@ const EXIT_UNCHECKED: u8 = 3;
 /// Flags of `millrace check`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit code 0: in order. 1: the next start recovers it. 2: damaged. 3: it could not be checked, as \
+    after_help = "Exit code 0: in order. 1: the next start recovers it. 2: corrupt. 3: it could not be checked, as \
                         when a broker uses it."
 )]
 pub struct CheckArgs {
@@ -31,7 +31,7 @@ pub struct CheckArgs {
     json: bool,
 }
 
-/// Checks the directory and prints what was found.
+/// Checks the directory and prints the findings.
 ///
 /// # Errors
 /// The directory is not in order. The exit code gives the kind of problem.
@@ -60,6 +60,6 @@ pub(super) fn run(args: &CheckArgs) -> CliResult {
     match report.worst() {
         None => Ok(()),
         Some(Severity::Recovery) => Err(Box::new(CliError::with_code(1, "the next start recovers the directory"))),
-        Some(Severity::Corruption) => Err(Box::new(CliError::with_code(2, "the directory is damaged"))),
+        Some(Severity::Corruption) => Err(Box::new(CliError::with_code(2, "the directory is corrupt"))),
     }
 }

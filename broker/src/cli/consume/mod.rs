@@ -21,7 +21,7 @@ pub struct ConsumeArgs {
     connect: Connect,
     /// Name of the topic.
     topic: String,
-    /// Begin at the first record; with --group where the group has not committed.
+    /// Begin at the first record; with --group, only in partitions without a committed offset.
     #[arg(short = 'b', long, conflicts_with = "offset")]
     from_beginning: bool,
     /// Begin at an offset, `beginning`, `end`, the last N records of each partition (`-N`), or a time: `@` and a date such as
@@ -31,14 +31,14 @@ pub struct ConsumeArgs {
     /// Read these partitions only.
     #[arg(short, long, conflicts_with = "group")]
     partition: Vec<i32>,
-    /// Read as a member of this group, and commit what is printed.
+    /// Read as a member of this group, and commit the offsets of printed records.
     #[arg(short, long)]
     group: Option<String>,
-    /// End after so many records.
+    /// Exit after this number of records.
     #[arg(short = 'n', long)]
     max: Option<u64>,
-    /// End when everything that was there at the start is printed; without --offset from the first record on, or from where the
-    /// group is.
+    /// Exit when all records that existed at the start are printed. Without --offset, begin at the first record or at
+    /// the group's committed offsets.
     #[arg(short = 'e', long)]
     exit_at_end: bool,
     /// Format of a printed record: %t topic, %p partition, %o offset, %k key, %v or %s value, %K and %S their lengths,
@@ -56,12 +56,12 @@ pub struct ConsumeArgs {
 /// Runs the command.
 ///
 /// # Errors
-/// The topic does not exist, the cluster cannot be reached, or the output takes no more.
+/// The topic does not exist, the cluster cannot be reached, or the output cannot be written.
 pub(super) fn run(args: &ConsumeArgs) -> CliResult {
     run_to_end(consume(args))
 }
 
-/// Prints until the end that was asked for, or a signal; then commits what was printed, and leaves the group.
+/// Prints until the requested end or a signal. Then commits the offsets of the printed records, and leaves the group.
 async fn consume(args: &ConsumeArgs) -> Result<(), CliError> {
     let mut signals = Signals::listen()?;
     let mut run = tokio::select! {

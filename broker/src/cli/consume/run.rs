@@ -1,4 +1,5 @@
-//! One run of `millrace consume`: polls, prints, and at its end commits exactly what was printed.
+//! One run of `millrace consume`: polls and prints records. At its end it commits the offsets of exactly the printed
+//! ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
@@ -25,25 +26,27 @@ use crate::clock::Clock;
 /// How long a poll waits for records.
 const POLL: Duration = Duration::from_millis(250);
 
-/// How long the output gets to take what is being written when the command is to end.
+/// How long a pending write to the output may take when the command is ending.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 
-/// How long a new member may wait for partitions before a person is told why: the group first gives up members that are gone.
+/// How long a new member waits for partitions before the command prints the reason: the sessions of dead members must
+/// expire first.
 const JOIN_NOTICE: Duration = Duration::from_secs(5);
 
-/// How long it may wait in all where the command is to end by itself: longer than the session of a member that is gone.
+/// How long a new member waits for partitions with `--exit-at-end`: longer than the session timeout of a dead member.
 const JOIN_MAX: Duration = Duration::from_secs(60);
 
-/// Polls between two looks whether this member's partitions are done while others' are not.
+/// The number of polls between two checks whether this member has read all its own partitions to their ends.
 const POLLS: u64 = 64;
 
-/// The greatest age of the metadata, which shows new partitions.
+/// The maximum age of the metadata. Each refresh may find new partitions.
 const METADATA_AGE: Duration = Duration::from_secs(2);
 
 /// How long `--exit-at-end` waits for the first leader of a partition without `--timeout`: as long as for an unreachable cluster.
 const LEADER_WAIT: Duration = Duration::from_millis(2500);
 
-const NOT_COMMITTED: &str = "what was printed is not committed, and the group will read it again";
+const NOT_COMMITTED: &str =
+    "the offsets of the printed records are not committed, and the group will read these records again";
 
 /// A run of the command: its consumer and its output.
 pub(super) struct Run<'a> {
@@ -53,21 +56,21 @@ pub(super) struct Run<'a> {
     joined: Arc<Joined>,
     /// Records still to be printed.
     left: u64,
-    /// The partitions that are not read to their end, with this; nothing where the command does not end there.
+    /// The end offsets of the partitions that are not fully read yet; `None` without `--exit-at-end`.
     unread: Option<BTreeMap<i32, i64>>,
     printer: Printer,
-    /// The records of the last poll, and up to which place of the output each is printed.
+    /// The records of the last poll, each with the output position at which its text ends.
     given: Vec<(ConsumerRecord, u64)>,
     progress: Progress,
     polls: u64,
     silence: Duration,
     partitions: Partitions,
     clock: Clock,
-    /// The time of the next look at the metadata, counted from the start of `clock`.
+    /// The time of the next metadata check, counted from the start of `clock`.
     next_look: Duration,
 }
 
-/// Remembers the first assignment, which may be none.
+/// Records that the first assignment has arrived, even an empty one.
 #[derive(Default)]
 struct Joined {
     is_assigned: AtomicBool,
@@ -107,7 +110,7 @@ impl<'a> Run<'a> {
             unread: None,
             printer: Printer::default(),
             given: Vec::new(),
-            // On the same terminal the records say enough.
+            // No progress line is needed when the records are printed to the terminal.
             progress: Progress::new(std::io::stderr().is_terminal() && !std::io::stdout().is_terminal(), None),
             polls: 0,
             silence: Duration::ZERO,
@@ -128,7 +131,7 @@ impl<'a> Run<'a> {
         Ok(run)
     }
 
-    /// Begins to read partitions that have a leader. `are_all` tells that there are no others.
+    /// Begins to read partitions that have a leader. `are_all` is set if the command reads no other partitions.
     async fn begin(&mut self, partitions: Vec<TopicPartition>, are_all: bool) -> Result<(), CliError> {
         if partitions.is_empty() {
             return Ok(());
@@ -213,7 +216,8 @@ impl<'a> Run<'a> {
         Err(CliError::with_code(EXIT_UNREACHABLE, text))
     }
 
-    /// Prints until one of the ends that were asked for. What was polled and not printed is known when this is given up.
+    /// Prints until `--max` or `--exit-at-end` is reached. If the future is cancelled, `given` still shows which polled
+    /// records were not printed.
     pub(super) async fn print_all(&mut self) -> Result<(), CliError> {
         while self.left > 0 && !self.unread.as_ref().is_some_and(BTreeMap::is_empty) {
             let records = self.consumer.poll(POLL).await?;
@@ -261,26 +265,26 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Whether to print the record, which may end its partition.
+    /// Whether to print the record. Marks its partition as fully read if the record is the last one.
     fn is_wanted(&mut self, record: &ConsumerRecord) -> bool {
         let Some(unread) = &mut self.unread else { return true };
         let end = unread.get(&record.partition).copied();
         if end.is_some_and(|end| record.offset + 1 >= end) {
             unread.remove(&record.partition);
         }
-        // A member prints all that it takes from its group.
+        // A group member prints every record that it polls, even beyond the end offset.
         self.args.group.is_some() || end.is_some_and(|end| record.offset < end)
     }
 
-    /// Nothing has come: whether it is worth to wait on.
+    /// Handles an empty poll. Fails if the output is closed, or if `--exit-at-end` has waited too long for records.
     fn look_around(&mut self) -> Result<(), CliError> {
         if printer::is_closed() {
-            return Err(CliError::with_code(0, "nobody reads any more"));
+            return Err(CliError::with_code(0, "standard output is closed"));
         }
         let waits = self.args.group.is_some() && !self.joined.is_assigned.load(Ordering::Relaxed);
         if waits && self.silence == JOIN_NOTICE {
             crate::cli::complain(
-                "waiting for partitions: the group gives up members that are gone only when their session ends",
+                "waiting for partitions: the group removes dead members only when their sessions expire",
             );
         }
         let Some(unread) = &mut self.unread else { return Ok(()) };
@@ -300,13 +304,13 @@ impl<'a> Run<'a> {
             .map(|(number, end)| format!("{}-{number} at {} of {end}", self.args.topic, at(*number)))
             .collect();
         let text = format!(
-            "no record came any more: {}\n  The broker's log says whether the partition has no leader, or its records are damaged.",
+            "timed out waiting for records: {}\n  The broker's log says whether the partition has no leader, or its records are corrupt.",
             some(&missing)
         );
         Err(CliError::with_code(EXIT_REFUSED, text))
     }
 
-    /// The partitions of other members are theirs to read to the end.
+    /// Ends the run when this member's partitions are fully read. The other members read the remaining partitions.
     fn leave_to_others(&mut self) {
         let Some(unread) = self.unread.as_mut().filter(|_| self.args.group.is_some()) else { return };
         let own = self.consumer.assignment();
@@ -315,7 +319,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Commits what was printed, leaves the group, and says how the command ends.
+    /// Commits the offsets of the printed records, leaves the group, and returns the command's result.
     pub(super) async fn close(mut self, result: Result<(), CliError>) -> Result<(), CliError> {
         if result.is_err() {
             let _as_far_as_it_went = tokio::time::timeout(LAST_WRITE, self.printer.flush()).await;
@@ -328,7 +332,7 @@ impl<'a> Run<'a> {
             }
         }
         for (number, offset) in unprinted {
-            // A partition that is another member's by now is not ours to commit.
+            // The seek fails if the partition has moved to another member. Then this member does not commit its offset.
             let _gone = self.consumer.seek(&TopicPartition::new(self.args.topic.as_str(), number), offset);
         }
         self.progress.finish();
@@ -354,7 +358,8 @@ fn config(args: &ConsumeArgs) -> ConsumerConfig {
     config.group_id.clone_from(&args.group);
     config.assignors = vec![Assignor::Range, Assignor::CooperativeSticky];
     config.allow_auto_create_topics = false;
-    // Also for a position that retention has overtaken: who has asked for old records wants those that are left.
+    // This also applies when retention has deleted the current position: a user who asked for old records wants the
+    // remaining ones.
     let early = args.from_beginning || args.exit_at_end || args.offset.is_some_and(|start| start != Start::End);
     config.offset_reset = if early { OffsetReset::Earliest } else { OffsetReset::Latest };
     config.isolation = if args.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };

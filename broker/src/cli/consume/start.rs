@@ -18,9 +18,9 @@ pub(super) enum Start {
     At(i64),
     /// At the first record.
     Beginning,
-    /// Behind the last record.
+    /// After the last record.
     End,
-    /// At the last so many records of each partition.
+    /// At the last N records of each partition.
     Last(i64),
     /// At the first record of this time, in milliseconds since 1970, or later.
     Time(i64),
@@ -36,7 +36,7 @@ impl FromStr for Start {
             return time::parse(time).map(Self::Time);
         }
         match text {
-            // The words of Kafka's tools stand beside those of kcat.
+            // Accepts the keywords of both Kafka's tools and kcat.
             "beginning" | "earliest" => return Ok(Self::Beginning),
             "end" | "latest" => return Ok(Self::End),
             _ => {}
@@ -53,19 +53,19 @@ impl FromStr for Start {
     }
 }
 
-/// The offsets that the partitions hold, and where among them to begin.
+/// The start and end offsets for reading the partitions.
 pub(super) struct Range {
-    /// Where to begin.
+    /// The offsets at which reading begins.
     pub(super) from: Offsets,
-    /// The ends of the moment.
+    /// The end offsets at the time of the lookup.
     pub(super) ends: Offsets,
 }
 
 impl Range {
-    /// Asks the leaders. `are_all` tells that the command reads no other partitions.
+    /// Requests the offsets from the leaders. `are_all` is set if the command reads no other partitions.
     ///
     /// # Errors
-    /// They did not answer, or no partition has come to the offset that was asked for.
+    /// The leaders did not answer, or no partition has reached the requested offset.
     pub(super) async fn find(
         consumer: &Consumer,
         start: Start,
@@ -82,7 +82,7 @@ impl Range {
             Start::Time(time) => {
                 let mut found = offsets(consumer, partitions, OffsetSpec::Timestamp(time)).await?;
                 for (partition, offset) in found.iter_mut().filter(|(_, offset)| **offset < 0) {
-                    // No record has that time or a later one: the next will.
+                    // If no record has that timestamp or a later one, reading begins with the next new record.
                     *offset = ends.get(partition).copied().unwrap_or(0);
                 }
                 found
@@ -98,7 +98,7 @@ async fn offsets(consumer: &Consumer, partitions: &[TopicPartition], spec: Offse
     Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
 }
 
-/// The ends of the partitions at this moment.
+/// Returns the current end offsets of the partitions.
 ///
 /// # Errors
 /// The leaders did not answer.
@@ -111,7 +111,7 @@ fn last(count: i64, firsts: &Offsets, ends: &Offsets) -> Offsets {
     ends.iter().map(|(p, end)| (p.clone(), end.saturating_sub(count).max(first(p)))).collect()
 }
 
-/// The offset in each partition. Where records before it were deleted, or it is not reached yet, a person is told.
+/// Limits `offset` to the range of each partition. Prints a warning if it is below a log's start or beyond its end.
 fn at(offset: i64, firsts: &Offsets, ends: &Offsets, are_all: bool) -> Result<Offsets, CliError> {
     let first = |partition| firsts.get(partition).copied().unwrap_or(0);
     let outside: Vec<String> = ends
@@ -123,12 +123,15 @@ fn at(offset: i64, firsts: &Offsets, ends: &Offsets, are_all: bool) -> Result<Of
         return Err(CliError::new(format!("offset {offset} is beyond the end: {}", some(&outside))));
     }
     if !outside.is_empty() {
-        crate::cli::complain(&format!("offset {offset} is not everywhere, the nearest is taken: {}", some(&outside)));
+        crate::cli::complain(&format!(
+            "offset {offset} is out of range in some partitions, using the nearest offset: {}",
+            some(&outside)
+        ));
     }
     Ok(ends.iter().map(|(p, end)| (p.clone(), offset.clamp(first(p), first(p).max(*end)))).collect())
 }
 
-/// The first few of many texts.
+/// Joins the first few items of a list, for a message.
 pub(super) fn some(texts: &[String]) -> String {
     const SHOWN: usize = 5;
     let more = texts.len().saturating_sub(SHOWN);

@@ -15,9 +15,9 @@ pub(super) struct Form {
     timestamp: Option<i64>,
     headers: Vec<Header>,
     is_json: bool,
-    /// Between key and value, if lines have keys.
+    /// The separator between key and value, if lines have keys.
     separator: Option<Vec<u8>>,
-    /// The key or value that stands for none.
+    /// The key or value that is sent as null.
     null: Option<Vec<u8>>,
     empty_lines: bool,
 }
@@ -40,13 +40,13 @@ impl Form {
         }
     }
 
-    /// The record of a line with its end; none where the line is empty and empty lines are not wanted.
+    /// Converts a line, including its line ending, to a record. `None` for an empty line that is skipped.
     ///
     /// # Errors
     /// The line has no key, or is not the JSON of a record.
     pub(super) fn record(&self, line: &Bytes) -> Result<Option<ProducerRecord>, String> {
         let text = line.strip_suffix(b"\n").unwrap_or(line);
-        // As Windows ends its lines.
+        // Windows ends lines with CR LF.
         let text = text.strip_suffix(b"\r").filter(|_| text.len() < line.len()).unwrap_or(text);
         if text.is_empty() && !self.empty_lines {
             return Ok(None);

@@ -18,7 +18,7 @@ use crate::signals::{Ending, Signals};
 /// How many replicas must have a record.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum AcksArg {
-    /// No answer at all.
+    /// No acknowledgement.
     #[value(name = "0")]
     None,
     /// The leader alone.
@@ -35,7 +35,7 @@ pub struct ProduceArgs {
     connect: Connect,
     /// Name of the topic.
     topic: String,
-    /// Partition; by the key, or spread, without it.
+    /// Partition for all records; by default, the key selects it, and records without a key are spread.
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     /// Separator of key and value in a line, such as : or \t; without it lines are values.
@@ -57,7 +57,7 @@ pub struct ProduceArgs {
     /// none, gzip, snappy, lz4 or zstd.
     #[arg(short, long, default_value = "none", value_parser = Codec::from_str)]
     codec: Codec,
-    /// How many replicas must have a record before it counts.
+    /// How many replicas must have a record before it is acknowledged.
     #[arg(short, long, value_enum, default_value = "all")]
     acks: AcksArg,
     /// Send an empty line as a record too.
@@ -73,7 +73,7 @@ pub(super) fn run(args: &ProduceArgs) -> CliResult {
     run_to_end(produce(args))
 }
 
-/// Sends until the end of the input, or a signal; then waits for the acknowledgements of what was read.
+/// Sends until the end of the input or a signal. Then waits until all lines read so far are acknowledged.
 async fn produce(args: &ProduceArgs) -> Result<(), CliError> {
     let mut signals = Signals::listen()?;
     let producer = match args.connect.patience() {
@@ -90,7 +90,7 @@ async fn produce(args: &ProduceArgs) -> Result<(), CliError> {
         result = run.send_all() => result,
         () = signals.insisted() => Err(CliError::with_code(Ending::Interrupt.exit_code(), run.summary())),
     };
-    // With a fault the end is its, not the signal's.
+    // An error takes precedence over the signal for the exit code.
     result.and_then(|()| Err(CliError::with_code(signal.exit_code(), format!("ended by {signal}. {}", run.summary()))))
 }
 
@@ -106,8 +106,9 @@ fn config(args: &ProduceArgs) -> ProducerConfig {
     config.idempotence = config.acks == Acks::All;
     config.max_block = config.client.api_timeout;
     config.delivery_timeout = config.client.api_timeout + config.linger;
-    // The topic's max.message.bytes is the limit. `Run` bounds what is on the way. Without acknowledgements a refusal would not be heard,
-    // and the connection that it closes takes good records with it: the client's own limit stays.
+    // The topic's max.message.bytes limits the record size, and `Run` bounds the bytes in flight. With acks=0 the
+    // client keeps its own limit: the broker would reject a record by closing the connection, which silently loses
+    // valid records too.
     if config.acks != Acks::None {
         config.max_request_size = input::REQUEST_MAX;
         config.buffer_memory = 2 * config.max_request_size;

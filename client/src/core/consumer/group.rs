@@ -1,6 +1,6 @@
 //! Membership in a classic group: join, sync, heartbeat, leave, eager or cooperative (KIP-429), static or not (KIP-345).
 //!
-//! Phases, and what moves from one to the next:
+//! Phases and their transitions:
 //!
 //! ```text
 //! Out -- subscribe --> Unjoined -- sent --> Joining -- leader --> Planning -- metadata known --> Syncing

@@ -17,35 +17,35 @@ use crate::api::answer::{Answered, LARGE, Source};
 use crate::api::{Context, authorized, lookup};
 use crate::wire::WireError;
 
-/// From this version on a listener that the leader does not have has a code of its own.
+/// From this version on, a specific error code reports that the leader lacks the client's listener.
 const LISTENER_NOT_FOUND: i16 = 6;
-/// From this version on replicas are named whose broker is not heard (KIP-112).
+/// From this version on, the response lists offline replicas: those on unreachable brokers (KIP-112).
 const OFFLINE_FROM: i16 = 5;
 
-/// What the client wants to know beside the topics (KIP-430).
+/// Which authorized operations the client requests (KIP-430).
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Options {
     pub(super) topic_operations: bool,
     pub(super) cluster_operations: bool,
 }
 
-/// One topic of the answer.
+/// One topic of the response.
 #[derive(Debug)]
 pub(super) enum Item {
-    /// The topic of this name, or the error that there is none.
+    /// A topic requested by name; it gets an error if it does not exist.
     Name(StrBytes),
-    /// The topic of this identity, or the error that there is none.
+    /// A topic requested by id; it gets an error if it does not exist.
     Id(TopicId),
-    /// An error that is known already.
+    /// A topic whose error is already known.
     Error { name: StrBytes, error: ErrorCode },
-    /// A topic of a request that cannot be understood.
+    /// A topic of an invalid request.
     Refused { name: Option<StrBytes>, id: TopicId },
 }
 
-/// What one answer is made from, so that every leader that it names is among its brokers.
+/// The state from which one response is built, so that every leader in the response is also in its list of brokers.
 struct Told {
     image: Arc<Image>,
-    /// The brokers that are not named.
+    /// The brokers that the response omits.
     silent: BTreeSet<millrace_types::BrokerId>,
 }
 
@@ -58,7 +58,7 @@ impl Told {
 }
 
 impl Item {
-    /// A key that no other item has, in the order of a large response.
+    /// A unique key, by which the items of a large response are sorted.
     fn key(&self) -> (u8, &str, u128, i16) {
         match self {
             Self::Name(name) => (0, name, 0, 0),
@@ -80,7 +80,7 @@ impl Item {
     }
 }
 
-/// The answer with these topics, or with every topic.
+/// Answers with these topics, or with all topics.
 pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Options) -> Result<Answered, WireError> {
     let image = cx.directory.image();
     let Some(mut items) = items else {
@@ -107,7 +107,7 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
     cx.answer((ApiKey::Metadata, size, Source::Directory), || request, move |cx| of(cx, items, options))
 }
 
-/// All that a response depends on beside version, listener and the directory.
+/// The inputs of a response other than version, listener and directory.
 fn question(items: Option<&[Item]>, options: Options) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.extend([options.topic_operations, options.cluster_operations, items.is_some()].map(u8::from));
@@ -121,14 +121,14 @@ fn question(items: Option<&[Item]>, options: Options) -> Bytes {
     bytes.freeze()
 }
 
-/// The answer with every topic.
+/// Builds the response with all topics.
 fn all(cx: &Context<'_>, options: Options) -> MetadataResponse {
     let told = Told::now(cx);
     let topics = told.image.topics().map(|topic| found(cx, &told, topic, options)).collect();
     response(cx, &told, topics, options)
 }
 
-/// The answer with these topics.
+/// Builds the response with these topics.
 fn of(cx: &Context<'_>, items: Vec<Item>, options: Options) -> MetadataResponse {
     let told = Told::now(cx);
     let topic = |item: Item| match item {
@@ -165,7 +165,7 @@ fn response(cx: &Context<'_>, told: &Told, topics: Vec<MetadataResponseTopic>, o
     };
     let operations = if options.cluster_operations { authorized::CLUSTER } else { authorized::UNKNOWN };
     let named = told.image.brokers().values().filter(|broker| !told.silent.contains(&broker.id));
-    // There is no controller; clients send admin requests to whom this field names, and any broker answers them.
+    // There is no controller. Clients send admin requests to the broker in this field, and any broker can serve them.
     MetadataResponse::default()
         .with_brokers(named.filter_map(broker).collect())
         .with_cluster_id(Some(StrBytes::from_string(told.image.cluster_id().to_owned())))

@@ -140,7 +140,7 @@ fn an_unknown_topic_is_created_if_it_may() {
     assert!(response.topics[0].partitions.iter().all(|one| one.error_code == no_leader && one.leader_id.0 == -1));
     assert_eq!(admin.commands, 1);
     admin.request(4, &request(&["n"]));
-    assert_eq!(admin.commands, 1, "what exists is not asked for again");
+    assert_eq!(admin.commands, 1, "an existing topic is not created again");
     let old = admin.request(0, &request(&["old"]));
     assert_eq!(shown(&old), [(Some("old"), 0)], "old versions cannot forbid it");
     let mut closed = Admin::new(&[("auto.create.topics.enable", "false")]);
@@ -214,7 +214,7 @@ fn a_crowd_that_asks_for_thousands_of_partitions_does_not_hold_up_the_arbiter() 
         world.send(*client, 12, 7, &request(&names));
         assert!(world.receive::<MetadataRequest>(*client, 12).is_none(), "the response is built elsewhere");
     }
-    // The change comes after the questions and before the answers, which may tell of it.
+    // The change happens between the requests and their responses, so the responses may include it.
     leads(&world, TopicPartition::new(topics[1], 3), 9);
     world.hold = false;
     world.run();
