@@ -18,11 +18,11 @@ pub use self::leaderless::{ELECTION_WAIT, LeaderQuery, Leaderless};
 /// The leader of a partition, as far as this broker knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leader {
-    /// The leader, which is reachable.
+    /// The broker that leads the partition. It is reachable from this broker.
     pub broker: BrokerId,
-    /// Its epoch.
+    /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// The in-sync replicas, the leader at least.
+    /// The in-sync replicas, which always include the leader.
     pub in_sync: Arc<[BrokerId]>,
 }
 
@@ -37,7 +37,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// A directory with no partition.
+    /// Creates a directory with `image` and no partition views.
     #[must_use]
     pub fn new(image: Image) -> Self {
         let generation = Generation::default();
@@ -69,15 +69,15 @@ impl Directory {
         &self.leaderless
     }
 
-    /// Makes requests wait for the first leaders of new partitions. It skips partitions whose leader is already known,
-    /// because nothing would end that wait.
+    /// Marks new partitions as leaderless, so that requests wait for their first election. Skips partitions that
+    /// already have a known leader, because nothing would end that wait.
     pub fn expect_leaders(&self, now: Instant, partitions: Vec<TopicPartition>) {
         let without = partitions.into_iter().filter(|partition| self.leader(partition).is_none());
         without.for_each(|partition| self.leaderless.begin(now, partition));
     }
 
-    /// Notes that a connection to `broker` has ended. If the broker still counts as reachable, requests for leaders
-    /// wait until the sessions report its state.
+    /// Notes that a connection to `broker` has ended. If the broker still counts as reachable, leader lookups wait
+    /// until the sessions report whether it really is.
     pub fn note_disconnect(&self, now: Instant, broker: BrokerId) {
         if self.hints.is_reachable(broker) {
             self.leaderless.note_disconnect(now, broker);
@@ -104,8 +104,8 @@ impl Directory {
         self.image.load().local().broker == Some(broker) || self.hints.is_reachable(broker)
     }
 
-    /// The leader of a partition, by the replica here or by the hints of other brokers, whichever has the greater
-    /// epoch. `None` when no leader is known, or it is unreachable.
+    /// Returns the partition's leader according to the local replica or the hints of other brokers, whichever has the
+    /// greater epoch. `None` if the leader is unknown or unreachable.
     #[must_use]
     pub fn leader(&self, partition: &TopicPartition) -> Option<Leader> {
         let (view, hint) = (self.partition(partition), self.hints.get(partition));

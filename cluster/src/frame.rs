@@ -1,9 +1,10 @@
-//! A response as the chunks that are sent one after another.
+//! An outgoing frame, stored as a list of byte chunks that are sent in order.
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-/// Bytes to send, in chunks, so that record batches stay where they are: in the mapping of their segment.
+/// The bytes to send, kept as separate chunks so that record batches need not be copied out of their memory-mapped
+/// segment.
 #[derive(Debug, Clone, Default)]
 pub struct Frame {
     chunks: SmallVec<[Bytes; 4]>,
@@ -31,7 +32,7 @@ impl Frame {
         self.chunks.insert(0, chunk);
     }
 
-    /// Bytes in all chunks.
+    /// The total length of all chunks in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
@@ -49,12 +50,13 @@ impl Frame {
         &self.chunks
     }
 
-    /// The chunks by value, in the order of sending.
+    /// Consumes the frame and returns its chunks in send order.
     pub fn into_chunks(self) -> impl Iterator<Item = Bytes> {
         self.chunks.into_iter()
     }
 
-    /// One contiguous copy; for local callers and tests, not for the serving path.
+    /// Returns the frame as one contiguous buffer. This may copy, so it is for local callers and tests, not for the
+    /// serving path.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         match self.chunks.as_slice() {

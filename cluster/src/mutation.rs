@@ -4,11 +4,11 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// A peer's process start is accepted although a later one is known.
+    /// A hello from an old process of a peer is accepted, although a newer process is known.
     AcceptStale,
-    /// A hello is accepted although it lacks the stored start of its directory.
+    /// A hello is accepted although it does not list the process start that is stored for the sender's data directory.
     IgnoreHistory,
-    /// A session begins before the peer's start is stored durably.
+    /// A session begins before the peer's process start is stored durably.
     UpBeforeDurable,
     /// A connection that was dialed earlier replaces a later one.
     AcceptOldConnection,
@@ -18,7 +18,7 @@ pub enum Mutation {
     ShareControl,
     /// A repeated fetch gets a second response while the first is in flight.
     AnswerTwice,
-    /// A silent connection is kept.
+    /// A connection stays open although it has received nothing for the session timeout.
     KeepSilent,
     /// Only complete frames reset the session timeout, however slowly a frame arrives.
     IgnorePartialFrames,
@@ -28,7 +28,7 @@ pub enum Mutation {
     CampaignAtOnce,
     /// Send queues are unbounded.
     QueueWithoutBound,
-    /// Send queues are bounded by the number of messages.
+    /// Send queues are bounded by the number of messages instead of their memory.
     BoundByNumber,
     /// The catch-up shard has no rate limit.
     IgnoreQuota,

@@ -1,4 +1,4 @@
-//! The state transition: one function for each kind of change.
+//! Applies metadata log entries to an image, with one function for each kind of change.
 //!
 //! `apply` succeeds for every entry that [`crate::plan`] has made on the same state. An error means that the log or
 //! this code is defective, and the broker stops.
@@ -17,11 +17,11 @@ use crate::name::is_internal;
 use crate::reassignment::{TargetReached, TopicTargets};
 use crate::topic::{Assignment, Topic};
 
-/// Why an entry cannot be applied to a state.
+/// Why an entry cannot be applied to an image.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ApplyError {
-    /// The cluster is already founded.
+    /// The entry founds a cluster, but the cluster already exists.
     #[error("the metadata log has a second Genesis entry")]
     Genesis,
     /// The list of acceptors is empty or names a broker twice.
@@ -33,19 +33,19 @@ pub enum ApplyError {
     /// A topic with this name or id exists.
     #[error("topic {name} ({id}) exists already")]
     TopicExists {
-        /// The name.
+        /// The topic name.
         name: String,
         /// The topic id.
         id: TopicId,
     },
-    /// A partition has no replicas, one twice, or one on a broker that is not registered.
+    /// A partition has no replicas, a duplicate replica, or a replica on an unregistered broker.
     #[error("partition {number} of topic {topic} has the invalid replicas {replicas:?}")]
     Replicas {
         /// The topic.
         topic: TopicId,
         /// The position of the partition in the change.
         number: usize,
-        /// Its replicas.
+        /// The partition's replicas.
         replicas: Vec<BrokerId>,
     },
     /// The partition does not exist, or has no reassignment to this target.
@@ -65,8 +65,8 @@ pub fn apply(image: &mut Image, entry: &Entry) -> Result<(), ApplyError> {
     advance(image, entry, &encoded)
 }
 
-/// Applies an entry in the encoding of its proposer. The hash chain covers these bytes: an entry of a later release may
-/// have fields that this release ignores.
+/// Applies an entry given as the bytes that its proposer encoded. The hash chain covers these original bytes, because
+/// an entry from a later release may have fields that this release ignores.
 ///
 /// # Errors
 /// As [`apply`], and when this release cannot read the entry.
@@ -77,7 +77,7 @@ pub fn apply_encoded(image: &mut Image, encoded: &[u8]) -> Result<Entry, ApplyEr
 }
 
 fn advance(image: &mut Image, entry: &Entry, encoded: &[u8]) -> Result<(), ApplyError> {
-    // An entry without a proposal was decided by its broker alone. The slot after it has no owner.
+    // Only a `Proposed` change gives the next slot an owner. An entry that a sole acceptor decided has no such change.
     image.proposal = None;
     for change in &entry.changes {
         apply_change(image, change)?;
@@ -177,7 +177,8 @@ fn create_topic(image: &mut Image, record: &TopicRecord) -> Result<(), ApplyErro
     Ok(())
 }
 
-/// The assignment with the registered directories of its brokers, unless it has directories or only one replica.
+/// Returns the assignment with its brokers' registered directory ids filled in. An assignment that already has
+/// directory ids, or has only one voter, is returned unchanged.
 fn with_directories(image: &Image, assignment: &Assignment) -> Assignment {
     let mut assignment = assignment.clone();
     if assignment.hosts().count() > 1 && assignment.directories.is_empty() {
@@ -227,7 +228,7 @@ fn delete_topic(image: &mut Image, id: TopicId) -> Result<(), ApplyError> {
     image.remove(id).map(drop).ok_or(ApplyError::NoTopic(id))
 }
 
-/// Sets the configuration of a resource that exists only while it has one.
+/// Sets the configuration of the resource `name`, or removes the resource if `overrides` is empty.
 fn set_named(
     resources: &mut BTreeMap<String, BTreeMap<String, String>>,
     name: &str,

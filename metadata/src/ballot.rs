@@ -1,4 +1,4 @@
-//! Ballots, and the state of an acceptor in the open slot.
+//! Paxos ballots, and an acceptor's state for the next undecided slot.
 
 use std::sync::Arc;
 
@@ -9,10 +9,11 @@ use crate::identity::Proposer;
 /// The bytes of an entry, as its proposer has encoded them.
 pub type Value = Arc<[u8]>;
 
-/// A ballot of one slot. Number 0 is reserved for the slot's owner, which needs no promises for it.
+/// A Paxos ballot in one slot. Ballot 0 is reserved for the slot's owner, the proposer of the previous entry, which may
+/// skip the prepare phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ballot {
-    /// Its number, which is compared first.
+    /// The ballot number. Ballots are ordered by this number first.
     pub n: u64,
     /// The process that uses the ballot.
     #[serde(flatten)]
@@ -26,6 +27,6 @@ pub struct Cell {
     pub slot: u64,
     /// The lowest ballot that the acceptor still accepts; `None` for any.
     pub promised: Option<Ballot>,
-    /// The entry that it has accepted last, with its ballot.
+    /// The last entry that the acceptor accepted, with its ballot.
     pub accepted: Option<(Ballot, Value)>,
 }

@@ -3,14 +3,14 @@
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use serde::{Deserialize, Serialize};
 
-/// The role of a broker: the kind of partition members that may be placed on it.
+/// The role of a broker, which decides whether it may host replicas or only witnesses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum BrokerRole {
-    /// Replicas of partitions.
+    /// The broker hosts partition replicas with their records.
     #[default]
     Data,
-    /// Witnesses only: voters of partitions that hold no records.
+    /// The broker hosts only witnesses, which vote but store no records.
     Witness,
 }
 
@@ -18,17 +18,18 @@ pub enum BrokerRole {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Broker {
-    /// Its id.
+    /// The broker id.
     pub id: BrokerId,
     /// Its rack (`broker.rack`), which the placement of replicas considers.
     pub rack: Option<String>,
     /// Advertised addresses, one per listener name.
     pub endpoints: Vec<Endpoint>,
-    /// Its data directory.
+    /// The id of the broker's data directory.
     pub directory: DirectoryId,
-    /// Number of its process start, counted for each data directory.
+    /// Counts the process starts on this data directory.
     pub incarnation: Incarnation,
-    /// Its role. A broker that registers with another role keeps the replicas and witnesses that it has.
+    /// Whether the broker hosts replicas or only witnesses. A broker that registers with another role keeps the
+    /// replicas and witnesses that it has.
     #[serde(default, skip_serializing_if = "is_data")]
     pub role: BrokerRole,
 }
@@ -38,7 +39,7 @@ fn is_data(role: &BrokerRole) -> bool {
 }
 
 impl Broker {
-    /// Whether replicas with records are placed on it.
+    /// Whether this broker may host replicas, and not only witnesses.
     #[must_use]
     pub fn holds_data(&self) -> bool {
         is_data(&self.role)

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 pub struct ChainHash([u8; 32]);
 
 impl ChainHash {
-    /// The hash after `entry`, given in its encoded form.
+    /// Returns the next hash of the chain, which also covers the encoded `entry`.
     #[must_use]
     pub fn extend(self, entry: &[u8]) -> Self {
         let mut hasher = Sha256::new();

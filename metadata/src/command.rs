@@ -18,16 +18,17 @@ pub enum Command {
     /// Change the configuration of topics, brokers, client metrics subscriptions and groups. Each resource is accepted
     /// or refused on its own.
     SetConfigs(SetConfigs),
-    /// Register a broker, which asks for it at its start.
+    /// Register a broker. Each broker sends this command at startup.
     RegisterBroker(Broker),
     /// Create an internal topic, unless it exists.
     EnsureInternalTopic {
-        /// Its name. The command creates only topics in which the cluster keeps its own state.
+        /// The topic name. The command creates only topics in which the cluster keeps its own state.
         name: String,
     },
     /// Begin or cancel reassignments of partitions (KIP-455). Each partition is accepted or refused on its own.
     AlterReassignments(AlterReassignments),
-    /// Complete a reassignment. The broker that leads the partition asks for it when the target's brokers vote.
+    /// Complete a reassignment. The broker that leads the partition sends this command once the target brokers have
+    /// become the voters.
     FinishReassignment(FinishReassignment),
     /// Replace the acceptors of the metadata log.
     SetAcceptors {
@@ -48,7 +49,7 @@ pub struct CreateTopics {
 /// One topic to create.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTopic {
-    /// Its name, unchecked.
+    /// The topic name, not validated yet.
     pub name: String,
     /// Number of partitions; `-1` for the broker's `num.partitions`, and if `assignments` is given.
     pub partitions: i32,
@@ -133,7 +134,7 @@ pub struct FinishReassignment {
     pub topic: TopicId,
     /// The partition.
     pub partition: i32,
-    /// The metadata epoch that has set the target.
+    /// The metadata epoch at which the reassignment's target was set.
     pub epoch: u64,
     /// The voters of the partition, with their data directories.
     pub voters: Vec<(BrokerId, DirectoryId)>,
@@ -148,7 +149,7 @@ pub struct SetConfigs {
     pub validate_only: bool,
 }
 
-/// The change of one resource.
+/// The configuration change for one resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceChange {
     /// The resource.
@@ -184,7 +185,7 @@ pub enum ConfigOperation {
 pub enum ConfigOperationKind {
     /// Set the value.
     Set,
-    /// Remove the value, so that the next layer applies.
+    /// Remove the value, so that the key falls back to the next configuration layer.
     Delete,
     /// Add elements to a list.
     Append,

@@ -3,8 +3,8 @@
 //! A change is encoded as an envelope `{kind, version, minReader, required, body}` with a JSON body, so that releases
 //! can read each other's entries:
 //!
-//! - A reader that does not know the kind, or is older than `minReader`, refuses a required change and ignores another
-//!   one.
+//! - A reader that does not know the kind, or is older than `minReader`, refuses a required change and ignores an
+//!   optional one.
 //! - A reader ignores unknown fields of a body. A release that adds a field which must not be ignored has to raise
 //!   `minReader`.
 
@@ -37,7 +37,8 @@ pub enum Change {
         /// The acceptors from the next entry on. If there are none, the first registered broker becomes the acceptor.
         acceptors: Vec<Acceptor>,
     },
-    /// Identifies the entry as a proposal. Its proposer owns the next slot.
+    /// Records which proposal this entry came from. Its proposer owns the next slot, and so may skip the prepare phase
+    /// there.
     Proposed(Proposal),
     /// Replaces the acceptors from the next entry on.
     SetAcceptors {
@@ -46,7 +47,8 @@ pub enum Change {
     },
     /// Registers a broker, or replaces its registration.
     RegisterBroker(Broker),
-    /// The number of each broker's last start. A snapshot has it if the numbers do not follow from the registrations.
+    /// Sets the number of each broker's last process start. A snapshot includes this change if the numbers cannot be
+    /// derived from the registrations.
     BrokerStarts(BTreeMap<BrokerId, u64>),
     /// Creates a topic.
     CreateTopic(TopicRecord),
@@ -65,47 +67,47 @@ pub enum Change {
     SetTopicConfig {
         /// The topic.
         id: TopicId,
-        /// Every key that is set.
+        /// The topic's complete set of configuration overrides.
         overrides: BTreeMap<String, String>,
     },
     /// Replaces the dynamic configuration of a broker, or the default of all brokers.
     SetBrokerConfig {
         /// The broker; `None` for the default of all brokers.
         broker: Option<BrokerId>,
-        /// Every key that is set.
+        /// The complete set of dynamic configuration overrides.
         overrides: BTreeMap<String, String>,
     },
     /// Replaces the configuration of a client metrics subscription (KIP-714).
     SetClientMetrics {
         /// The subscription.
         name: String,
-        /// Every key that is set. Without any, the subscription is removed.
+        /// The subscription's complete configuration. An empty map removes the subscription.
         overrides: BTreeMap<String, String>,
     },
     /// Replaces the configuration of a group (KIP-848).
     SetGroupConfig {
         /// The group.
         group: String,
-        /// Every key that is set.
+        /// The group's complete set of configuration overrides.
         overrides: BTreeMap<String, String>,
     },
 }
 
-/// A new topic, as an entry has it.
+/// A new topic, as stored in a metadata log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicRecord {
-    /// Its id.
+    /// The topic id.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: String,
     /// The assignment of each partition, in order of their numbers.
     pub partitions: Vec<Assignment>,
-    /// Its configuration.
+    /// The topic's configuration overrides.
     #[serde(default)]
     pub overrides: BTreeMap<String, String>,
 }
 
-/// New partitions of a topic, as an entry has them.
+/// New partitions of a topic, as stored in a metadata log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAssignments {
     /// The topic.
@@ -124,9 +126,9 @@ pub enum EntryError {
     /// This release does not know the kind of a required change.
     #[error("a required metadata change has the unknown kind {kind:?} (version {version}); upgrade this broker")]
     UnknownKind {
-        /// The kind.
+        /// The unknown kind of change.
         kind: String,
-        /// Its version.
+        /// The format version of the change.
         version: u16,
     },
     /// A required change needs a later release.
@@ -134,11 +136,11 @@ pub enum EntryError {
         "metadata change {kind:?} needs a reader of version {min_reader}, this broker has {supported}; upgrade this broker"
     )]
     TooNew {
-        /// The kind.
+        /// The kind of change.
         kind: String,
-        /// The required version.
+        /// The minimum reader version that the change requires.
         min_reader: u16,
-        /// The version of this release.
+        /// The newest version that this release can read.
         supported: u16,
     },
 }
@@ -204,15 +206,16 @@ struct GroupConfigBody {
 /// The version of changes that every release can read.
 const VERSION: u16 = 1;
 
-/// The version of a `Genesis` that names acceptors. A reader that ignored them would decide alone.
+/// The version of a `Genesis` that names acceptors. A reader that ignored the acceptors would decide entries without a
+/// quorum.
 const GENESIS_WITH_ACCEPTORS: u16 = 2;
 
-/// The version of a change that mentions a witness. A reader that ignored it would count the voters of a partition
-/// wrong, or place records on a witness.
+/// The version of a change that mentions a witness. A reader that ignored the witness would miscount the partition's
+/// voters, or place records on a witness.
 const WITH_WITNESS: u16 = 3;
 
-/// The version of a change that mentions a reassignment in progress. A reader that ignored it would delete replicas
-/// that still count.
+/// The version of a change that mentions a reassignment in progress. A reader that ignored the reassignment would
+/// delete replicas that are still needed.
 const WITH_REASSIGNMENT: u16 = 4;
 
 /// The latest version that this release can read.
@@ -234,7 +237,7 @@ impl Entry {
         Ok(serde_json::to_vec(&envelopes)?)
     }
 
-    /// The identity of the entry's proposal; `None` if its broker has decided it alone.
+    /// The identity of the entry's proposal; `None` if a sole acceptor decided the entry without a proposal.
     #[must_use]
     pub fn proposal(&self) -> Option<Proposal> {
         self.changes.iter().find_map(|change| match change {

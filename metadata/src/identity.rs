@@ -5,8 +5,8 @@ use std::fmt;
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use serde::{Deserialize, Serialize};
 
-/// An acceptor: a broker with the directory that holds its promises. With another directory, the broker is not this
-/// acceptor.
+/// A Paxos acceptor: a broker together with the data directory that stores its promises. The same broker with a
+/// different directory does not count as this acceptor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Acceptor {
     /// The broker.
@@ -27,18 +27,18 @@ pub struct Proposer {
     pub incarnation: Incarnation,
 }
 
-/// Identity of a proposed entry. Two proposals with equal changes are different.
+/// Identifies a proposed entry, so that two proposals with the same changes can be told apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Proposal {
     /// The process that has proposed the entry.
     #[serde(flatten)]
     pub by: Proposer,
-    /// Number among the proposals of this process.
+    /// The sequence number of the proposal within the proposing process.
     pub number: u64,
 }
 
 impl Proposer {
-    /// The acceptor that this process can be.
+    /// Returns this process's identity as an acceptor: its broker id and data directory.
     #[must_use]
     pub const fn acceptor(self) -> Acceptor {
         Acceptor { broker: self.broker, directory: self.directory }

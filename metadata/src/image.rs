@@ -1,4 +1,4 @@
-//! The replicated state at one metadata epoch.
+//! The replicated cluster metadata at one metadata epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,12 +13,13 @@ use crate::named::{Colliding, Identified, Named};
 use crate::shards::Shards;
 use crate::topic::Topic;
 
-/// The part of an image that is not replicated: it resolves the settings for one broker.
+/// The part of an image that is not replicated: the local broker's id and startup configuration, from which its
+/// effective settings are computed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Local {
     /// The broker that holds the image.
     pub broker: Option<BrokerId>,
-    /// The configuration with which its process was started.
+    /// The configuration with which the broker was started.
     pub config: BrokerConfig,
 }
 
@@ -42,17 +43,17 @@ pub struct Image {
     pub(crate) acceptors: Arc<[Acceptor]>,
     pub(crate) proposal: Option<Proposal>,
     pub(crate) brokers: Arc<BTreeMap<BrokerId, Broker>>,
-    /// Number of each broker's last registered start, counted over all its directories.
+    /// The number of each broker's last registered process start, counted across all data directories that it has had.
     pub(crate) starts: Arc<BTreeMap<BrokerId, u64>>,
     by_name: Shards<Named>,
     by_id: Shards<Identified>,
-    /// The names that could collide with another one.
+    /// The topic names that contain `.` or `_`, and so could collide with another topic in metric names.
     collisions: Shards<Colliding>,
     pub(crate) configs: Arc<DynamicConfigs>,
     pub(crate) client_metrics: Arc<ClientMetrics>,
     pub(crate) group_configs: Arc<GroupConfigs>,
     local: Arc<Local>,
-    /// Brokers that are unreachable from the broker that plans a command. They are not part of the state.
+    /// Brokers that are unreachable from the broker that plans a command. They are not part of the replicated state.
     unreachable: Arc<BTreeSet<BrokerId>>,
     defaults: Arc<Defaults>,
 }
@@ -83,7 +84,8 @@ impl Image {
         }
     }
 
-    /// The same state with the brokers marked that are unreachable: new replicas go to others while there are enough.
+    /// Returns a copy of the image with these brokers marked as unreachable. Replica placement avoids them as long as
+    /// enough other brokers exist.
     #[must_use]
     pub fn with_unreachable(&self, unreachable: BTreeSet<BrokerId>) -> Self {
         Self { unreachable: Arc::new(unreachable), ..self.clone() }
@@ -119,7 +121,7 @@ impl Image {
         &self.acceptors
     }
 
-    /// The identity of the last entry's proposal; `None` for an entry that its broker has decided alone.
+    /// The identity of the last entry's proposal; `None` if a sole acceptor decided that entry without a proposal.
     #[must_use]
     pub const fn proposal(&self) -> Option<Proposal> {
         self.proposal
@@ -137,8 +139,8 @@ impl Image {
         self.brokers.get(&id)
     }
 
-    /// Number of the registered start of broker `id`. It grows with each start, also with another data directory, and
-    /// is never used twice. An incarnation, in contrast, counts the starts of one directory.
+    /// The number of the last registered process start of broker `id`. It grows with each start, even on a new data
+    /// directory, and is never used twice. An incarnation, in contrast, counts the starts of one directory.
     #[must_use]
     pub fn start_of(&self, id: BrokerId) -> Option<u64> {
         self.starts.get(&id).copied()
@@ -198,19 +200,19 @@ impl Image {
         &self.group_configs
     }
 
-    /// The layers of configuration of the broker that holds the image.
+    /// The configuration layers that apply to the local broker.
     #[must_use]
     pub fn layers(&self) -> Layers<'_> {
         layers(&self.configs, &self.local)
     }
 
-    /// The settings of the broker that holds the image.
+    /// The effective settings of the local broker.
     #[must_use]
     pub fn defaults(&self) -> &Defaults {
         &self.defaults
     }
 
-    /// The broker that holds the image, with the configuration of its process.
+    /// The local broker's id and startup configuration.
     #[must_use]
     pub fn local(&self) -> &Local {
         &self.local
@@ -249,7 +251,7 @@ impl Image {
         self.by_id.replace(Identified::hash(topic.id), Identified(topic));
     }
 
-    /// Resolves all settings again, after the dynamic configuration of brokers has changed.
+    /// Recomputes all effective settings after the dynamic configuration of brokers has changed.
     pub(crate) fn resolve(&mut self) {
         let layers = layers(&self.configs, &self.local);
         let defaults = Defaults::resolve(&layers);

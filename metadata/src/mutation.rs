@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// M2: a slot is decided by the acceptors of the state before the previous one.
+    /// M2: a slot is decided by an outdated set of acceptors, the one from before the previous entry.
     AcceptorsOfEarlierState,
     /// M3: a promise is sent before it is durable.
     PromiseBeforeDurable,
@@ -20,11 +20,11 @@ pub enum Mutation {
     OwnerWithoutIncarnation,
     /// M5: a process with a wiped disk still owns the slot that its predecessor owned.
     OwnerWithoutDirectory,
-    /// M6: a cell is cleared before the chosen entry is durable.
+    /// M6: an acceptor's promised and accepted ballots are cleared before the chosen entry is durable.
     ForgetCellEarly,
     /// M7: a broker with a wiped disk counts as the acceptor that it was before.
     CountWipedAcceptor,
-    /// M8: a majority of the acceptors founds a cluster.
+    /// M8: a majority of the acceptors, rather than all of them, is enough to found a cluster.
     FoundByMajority,
     /// M9: a command that changes nothing is answered without a barrier.
     AnswerWithoutBarrier,
@@ -44,7 +44,7 @@ pub enum Mutation {
     ShareBeforeDurable,
     /// M13: a broker registers a new directory while the process with the old one is reachable.
     RegisterOverLiving,
-    /// Placement: a broker that holds witnesses only gets replicas.
+    /// Placement: a witness-only broker gets replicas.
     ReplicaOnWitness,
     /// Placement: an unreachable broker gets replicas although there are enough others.
     ReplicaOnUnreachable,
@@ -56,13 +56,13 @@ pub enum Mutation {
     WitnessOnReplica,
     /// Placement: a broker with data holds witnesses, whatever `witness.placement` is.
     WitnessOnAnyBroker,
-    /// Placement: brokers that hold witnesses only are not preferred.
+    /// Placement: witness-only brokers are not preferred for witnesses.
     PassOverDedicated,
     /// Placement: the witness is in the rack of a replica although there is another rack.
     WitnessInAnyRack,
     /// Placement: all witnesses are on the first broker that can hold them.
     WitnessOnFirst,
-    /// Reassignment: a report about an earlier target completes the current one.
+    /// Reassignment: a late completion report for an earlier target completes the current reassignment.
     BelieveLateTarget,
 }
 

@@ -1,4 +1,4 @@
-//! Wrappers that order topics by id or by name, and names so that colliding ones are equal.
+//! Wrappers that compare topics by id or by name, and a wrapper under which colliding topic names compare equal.
 //!
 //! The wrappers hold a reference to the topic and no copy of its name, since an image is cloned for every change.
 
@@ -11,7 +11,7 @@ use millrace_types::TopicId;
 use crate::shards;
 use crate::topic::Topic;
 
-/// A topic that equals another one if their ids are equal.
+/// Wraps a topic so that it is compared by id only.
 #[derive(Debug, Clone)]
 pub(crate) struct Identified(pub(crate) Arc<Topic>);
 
@@ -48,7 +48,7 @@ impl PartialEq for Identified {
 
 impl Eq for Identified {}
 
-/// A topic that equals another one if their names are equal.
+/// Wraps a topic so that it is compared by name only.
 #[derive(Debug, Clone)]
 pub(crate) struct Named(pub(crate) Arc<Topic>);
 
@@ -85,13 +85,13 @@ impl PartialEq for Named {
 
 impl Eq for Named {}
 
-/// A name that equals another one if the two collide: metric names replace `.` by `_`, so `a.b` and `a_b` are the same
-/// there.
+/// Wraps a topic name so that colliding names compare equal. Metric names replace `.` by `_`, so `a.b` and `a_b`
+/// collide.
 #[derive(Debug, Clone)]
 pub(crate) struct Colliding(pub(crate) Arc<str>);
 
 impl Colliding {
-    /// Whether `name` can collide with another one.
+    /// Whether the topic name contains `.` or `_`, and so can collide with another topic name.
     pub(crate) fn is_possible(name: &str) -> bool {
         name.contains(['.', '_'])
     }

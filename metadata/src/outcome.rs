@@ -20,7 +20,7 @@ pub enum CommandResult {
     SetConfigs(Vec<(ConfigResource, Outcome<()>)>),
     /// The result of `AlterReassignments`: one outcome for each partition, in the order of the request.
     AlteredReassignments(Vec<Outcome<()>>),
-    /// The result of `FinishReassignment`: the target is the assignment.
+    /// The result of `FinishReassignment`: the target has become the partition's assignment.
     FinishedReassignment,
     /// The result of `RegisterBroker`.
     Registered,
@@ -62,7 +62,7 @@ impl ItemError {
 /// A topic that was created, or with `validate_only` would be.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedTopic {
-    /// Its id; the nil UUID with `validate_only`.
+    /// The topic id; the nil UUID with `validate_only`.
     pub id: TopicId,
     /// The number of partitions.
     pub partitions: i32,
@@ -75,9 +75,9 @@ pub struct CreatedTopic {
 /// A topic that was deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedTopic {
-    /// Its id.
+    /// The topic id.
     pub id: TopicId,
-    /// Its name.
+    /// The topic name.
     pub name: String,
 }
 

@@ -61,7 +61,7 @@ fn may_hold_replicas(broker: &Broker) -> bool {
     broker.holds_data()
 }
 
-/// Whether new replicas go to other brokers while there are enough.
+/// Whether placement avoids this broker as long as enough other brokers are available.
 #[mutation(ReplicaOnUnreachable => false)]
 fn is_avoided(image: &Image, broker: BrokerId) -> bool {
     image.is_unreachable(broker)
@@ -74,9 +74,9 @@ type Racked<'a> = (BrokerId, Option<&'a str>);
 #[derive(Debug)]
 pub(crate) struct Witnesses<'a> {
     image: &'a Image,
-    /// Brokers that hold witnesses only. They are preferred.
+    /// The witness-only brokers, which are the first choice for witnesses.
     dedicated: Vec<Racked<'a>>,
-    /// Brokers with data, if `witness.placement` allows them.
+    /// The data brokers, if `witness.placement` allows witnesses on them.
     others: Vec<Racked<'a>>,
 }
 
@@ -96,7 +96,7 @@ impl<'a> Witnesses<'a> {
         Assignment { witness, ..Assignment::new(replicas) }
     }
 
-    /// The witness beside these replicas, if they need one, on none of the brokers in `taken`.
+    /// Chooses a broker for the witness if these replicas need one. The brokers in `taken` are excluded.
     pub(crate) fn choose(&self, replicas: &[BrokerId], taken: &[BrokerId], turn: usize) -> Option<BrokerId> {
         let racks: Vec<Option<&str>> =
             replicas.iter().filter_map(|id| self.image.broker(*id)).map(|broker| broker.rack.as_deref()).collect();
@@ -121,7 +121,7 @@ fn may_share_data_brokers(image: &Image) -> bool {
     image.defaults().witness_placement == WitnessPlacement::Any
 }
 
-/// Whether so many replicas need a witness: an even number does.
+/// Whether a partition with this many replicas needs a witness, which it does if the number is even.
 #[mutation(WitnessBesideOdd => true)]
 #[mutation(NoWitness => false)]
 fn needs_witness(replicas: usize) -> bool {
@@ -140,14 +140,14 @@ fn is_apart(rack: Option<&str>, racks: &[Option<&str>]) -> bool {
     rack.is_none() || !racks.contains(&rack)
 }
 
-/// The broker whose turn it is.
+/// Picks one of `brokers` round-robin, by the counter `turn`.
 #[mutation(WitnessOnFirst => brokers.first().map(|(id, _)| *id))]
 fn in_turn(brokers: &[Racked<'_>], turn: usize) -> Option<BrokerId> {
     brokers.get(turn % brokers.len().max(1)).map(|(id, _)| *id)
 }
 
-/// The broker of the next replica: the first one after the leader, shifted, that is not chosen yet. A broker on a rack
-/// without a replica is preferred.
+/// Picks the broker for the next follower: the first one not chosen yet, after skipping `shift` brokers that follow the
+/// leader. A broker on a rack without a replica is preferred.
 fn follower(order: &[Racked<'_>], leader: usize, shift: usize, chosen: &[BrokerId]) -> BrokerId {
     let brokers = order.len();
     // The ring of followers does not contain the leader, so that every shift gives another broker.

@@ -1,7 +1,7 @@
 //! Reassignments (KIP-455): the brokers that a partition has, the target, and the brokers that may hold data meanwhile.
 //!
-//! The metadata log only names the target. The partition's leader adds and removes voters until the target's brokers
-//! vote. Then its broker reports it, and only then the target becomes the assignment (rule R15).
+//! The metadata log only names the target. The partition's leader adds and removes voters until they match the target.
+//! The leader's broker then reports completion, and only then does the target become the assignment (rule R15).
 
 use millrace_types::{BrokerId, DirectoryId, TopicId};
 use serde::{Deserialize, Serialize};
@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Reassignment {
-    /// The metadata epoch that has set the target. It distinguishes a report about this target from one about an
-    /// earlier target.
+    /// The metadata epoch at which the target was set. It distinguishes a completion report for this target from one
+    /// for an earlier target.
     pub epoch: u64,
-    /// The target brokers of the replicas, the preferred leader first. There is at least one, and none twice.
+    /// The target brokers of the replicas, the preferred leader first. The list is not empty and has no duplicates.
     pub replicas: Vec<BrokerId>,
     /// The target broker of the witness.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -28,7 +28,7 @@ pub struct Reassignment {
     pub leaving_witnesses: Vec<BrokerId>,
 }
 
-/// Targets for partitions of one topic, as an entry has them.
+/// Reassignment targets for partitions of one topic, as stored in a metadata log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicTargets {
     /// The topic.
@@ -37,7 +37,7 @@ pub struct TopicTargets {
     pub targets: Vec<PartitionTarget>,
 }
 
-/// The target of one partition, as an entry has it.
+/// The reassignment target of one partition, as stored in a metadata log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionTarget {
     /// The partition.
@@ -49,15 +49,15 @@ pub struct PartitionTarget {
     pub witness: Option<BrokerId>,
 }
 
-/// A completed reassignment, as an entry has it.
+/// A completed reassignment, as stored in a metadata log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetReached {
     /// The topic.
     pub id: TopicId,
     /// The partition.
     pub partition: i32,
-    /// The metadata epoch that has set the target.
+    /// The metadata epoch at which the reassignment's target was set.
     pub epoch: u64,
-    /// The data directories under which the target's brokers vote: those of the replicas, then that of the witness.
+    /// The directory ids of the new voters: first the replicas, then the witness.
     pub directories: Vec<DirectoryId>,
 }

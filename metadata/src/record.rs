@@ -22,7 +22,7 @@ use crate::chain::ChainHash;
 use crate::entry::{Change, Entry, EntryError, TopicRecord};
 use crate::image::{Image, Local};
 
-/// The format of snapshots. A reader refuses any other.
+/// The snapshot format version. A reader refuses any other version.
 const FORMAT: u16 = 1;
 
 /// Approximate size of a snapshot's part in bytes.
@@ -70,7 +70,7 @@ pub enum ReplayError {
     OtherCluster {
         /// The cluster id in the journal.
         journal: String,
-        /// The cluster id in the directory's description.
+        /// The cluster id that the data directory belongs to.
         directory: String,
     },
     /// The data directory belongs to a broker with another id. Under the configured id its replicas would not be found.
@@ -78,7 +78,7 @@ pub enum ReplayError {
     OtherBroker {
         /// The broker that has registered with the directory.
         registered: BrokerId,
-        /// The configured id.
+        /// The configured broker id.
         configured: BrokerId,
     },
     /// An entry cannot be read.
@@ -99,16 +99,16 @@ pub enum ReplayError {
     },
 }
 
-/// The content of a journal.
+/// The state restored by replaying a metadata journal.
 #[derive(Debug, Clone)]
 pub struct Restored {
-    /// The state after the last entry.
+    /// The image after the last entry.
     pub image: Image,
     /// The entries after the snapshot, as they were written, each with the hash chain after it.
     pub tail: Vec<(Value, ChainHash)>,
     /// The ballots that this acceptor has promised and accepted for the open slot.
     pub cell: Option<Cell>,
-    /// Number and bytes of the records after the snapshot.
+    /// The count and total size in bytes of the records since the last snapshot.
     pub unsnapshotted: (usize, usize),
 }
 
@@ -162,7 +162,7 @@ struct PartBody<'a> {
     changes: &'a RawValue,
 }
 
-/// The record of `entry`, which has led to the state `after`.
+/// Encodes `entry` as a journal record. `after` is the image with the entry applied.
 ///
 /// # Errors
 /// Never for an entry made by [`crate::plan`], although the signature of serialization allows errors.
@@ -170,14 +170,14 @@ pub fn entry_record(entry: &Entry, after: &Image) -> Result<Vec<u8>, EntryError>
     encoded_entry_record(&entry.encode()?, after)
 }
 
-/// The record of an encoded entry, which has led to the state `after`.
+/// Wraps an encoded entry in a journal record. `after` is the image with the entry applied.
 pub(crate) fn encoded_entry_record(encoded: &[u8], after: &Image) -> Result<Vec<u8>, EntryError> {
     let changes: &RawValue = serde_json::from_slice(encoded)?;
     let body = EntryBody { epoch: after.epoch, hash: after.hash.to_string(), changes };
     Ok(serde_json::to_vec(&Record::Entry(body))?)
 }
 
-/// The record of an acceptor's cell.
+/// Encodes an acceptor's promised and accepted ballots as a journal record.
 pub(crate) fn cell_record(cell: &Cell) -> Result<Vec<u8>, EntryError> {
     let accepted = match &cell.accepted {
         Some((ballot, value)) => Some(AcceptedBody { ballot: *ballot, changes: serde_json::from_slice(value)? }),
@@ -280,11 +280,11 @@ pub struct Replay {
     cell: Option<Cell>,
     /// The entries after the snapshot, as they were written.
     tail: Vec<(Value, ChainHash)>,
-    /// Number and bytes of the records after the snapshot.
+    /// The count and total size in bytes of the records since the last snapshot.
     unsnapshotted: (usize, usize),
 }
 
-/// A snapshot with missing parts.
+/// A snapshot whose parts have not all been read yet.
 #[derive(Debug)]
 struct Pending {
     epoch: u64,
@@ -310,8 +310,8 @@ impl Replay {
     /// Reads one record.
     ///
     /// # Errors
-    /// When the record cannot be read or applied, does not follow the previous one, or has another hash than the
-    /// result.
+    /// When the record cannot be read or applied, does not follow the previous one, or stores a hash that differs from
+    /// that of the resulting image.
     pub fn feed(&mut self, record: &[u8]) -> Result<(), ReplayError> {
         let number = self.number;
         self.number += 1;
@@ -347,19 +347,20 @@ impl Replay {
         }
     }
 
-    /// The state with which the log continues after the last record.
+    /// Finishes the replay, and returns the state from which the metadata log resumes.
     ///
     /// # Errors
     /// As [`Replay::finish`].
     pub fn restore(mut self) -> Result<Restored, ReplayError> {
         let (cell, tail, unsnapshotted) = (self.cell.take(), std::mem::take(&mut self.tail), self.unsnapshotted);
         let image = self.finish()?;
-        // A durable entry makes the cell of its slot void.
+        // Discard the promised and accepted ballots of a slot whose entry is already durable.
         let cell = cell.filter(|cell| cell.slot == image.epoch + 1);
         Ok(Restored { image, tail, cell, unsnapshotted })
     }
 
-    /// The state with which the log of `broker` in the cluster `cluster_id` continues after the last record.
+    /// Finishes the replay, checks that the journal belongs to `broker` and `cluster_id`, and returns the state from
+    /// which the metadata log resumes.
     ///
     /// # Errors
     /// As [`Replay::finish`], and when the journal belongs to another cluster, or the broker's directory to another

@@ -1,4 +1,4 @@
-//! A set split into shards, which clones share until one of them changes a shard.
+//! A copy-on-write set split into shards. Clones share each shard until one of them changes it.
 //!
 //! Every change of the metadata makes a new image while readers continue with the old one. With a single tree, creating
 //! the n-th topic would copy n elements. With shards it copies `n / SHARDS` elements, and references the other shards.
@@ -7,7 +7,7 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Number of shards. Cloning a set costs as many reference counts.
+/// The number of shards. Cloning a set increments one reference count per shard.
 const SHARDS: usize = 64;
 
 /// A set whose elements are distributed over shards by their hashes. The caller passes the hash, which must be the same

@@ -164,7 +164,7 @@ proptest! {
                 | Command::FinishReassignment(_)
                 | Command::SetAcceptors { .. } => 1,
             };
-            // With every second command, a reassignment in progress is completed instead.
+            // Replace every second command with the completion of a reassignment, if one is in progress.
             let command = reached(&image).filter(|_| number % 2 == 1).unwrap_or(command);
             let items = if matches!(command, Command::FinishReassignment(_)) { 1 } else { items };
             let planned = plan(&image, &mut ids, command.clone());

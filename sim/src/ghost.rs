@@ -104,7 +104,7 @@ pub struct Ghost {
     pub starts: BTreeMap<LeaderEpoch, Offset>,
     /// The committed batches, each with the epoch that first committed it.
     pub committed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
-    /// How far each epoch's leader has committed.
+    /// The highest offset that the leader of each epoch has committed.
     pub commits: BTreeMap<LeaderEpoch, Offset>,
     /// The batches below a high watermark, each with the first epoch whose high watermark passed it.
     pub passed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
@@ -121,8 +121,8 @@ pub struct Ghost {
 }
 
 impl Ghost {
-    /// Records the position that replica `key` acknowledges. It counts for the current epoch only if the position is in
-    /// that epoch (rule R4) and the replica is not recovering.
+    /// Records the log position that replica `key` acknowledges. It counts for the current epoch only if the position
+    /// is in that epoch (rule R4) and the replica is not recovering.
     pub fn record_acknowledged(&mut self, key: ReplicaKey, mirror: &mut Mirror, status: &Status) {
         let Status { epoch, acknowledged: held, .. } = status;
         // A replica that must delete all its records acknowledges its log start offset, even if they were never

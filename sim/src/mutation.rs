@@ -7,9 +7,9 @@ use crate::options::Profile;
 /// The test that detects a mutation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Catcher {
-    /// The simulator's invariant checkers detect it within a few seeds.
+    /// The simulator's invariant checkers detect the mutation within a few seeds.
     Simulator,
-    /// A dedicated test detects it, because the simulator rarely or never reaches the necessary state.
+    /// A dedicated test detects the mutation, because the simulator rarely or never reaches the necessary state.
     Test(&'static str),
 }
 
@@ -331,7 +331,7 @@ mod tests {
         include_str!("../../raft/src/mutation.rs"),
     ];
 
-    /// The variants of the file's `Mutation`.
+    /// Extracts the variant names of the `Mutation` enum from the source `text`.
     fn listed(text: &str) -> Vec<&str> {
         let variants =
             text.split_once("pub enum Mutation {").and_then(|(_, rest)| rest.split_once("\n}")).map(|(list, _)| list);

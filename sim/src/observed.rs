@@ -20,7 +20,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// A partition as clients name it.
+/// A partition, identified by topic name as clients do, rather than by topic id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Part {
     /// Name of the topic.
@@ -46,7 +46,7 @@ impl fmt::Display for Part {
 /// The value of a record, unique in a run.
 pub type Value = u64;
 
-/// A position in the order of the run's events.
+/// A logical timestamp that orders the events of a run.
 pub type Tick = u64;
 
 /// The outcome of a send.
@@ -63,20 +63,20 @@ pub enum Outcome {
 /// One record that a producer sent.
 #[derive(Debug, Clone, Copy)]
 pub struct Sent {
-    /// When it was sent.
+    /// When the record was sent.
     pub invoked: Tick,
     /// Whether its producer is idempotent.
     pub idempotent: bool,
-    /// Its outcome.
+    /// Whether the record was acknowledged, was refused, or has no response.
     pub outcome: Outcome,
 }
 
 /// An acknowledged record.
 #[derive(Debug, Clone, Copy)]
 pub struct Ack {
-    /// Its value.
+    /// The record's value.
     pub value: Value,
-    /// When it was sent.
+    /// When the record was sent.
     pub invoked: Tick,
     /// When the producer received the acknowledgement.
     pub acked: Tick,
@@ -89,11 +89,11 @@ pub struct Partition {
     pub durable: bool,
     /// All sends, by value.
     pub sent: BTreeMap<Value, Sent>,
-    /// Acknowledged records by offset, without those of reported losses.
+    /// Acknowledged records by offset, excluding records that a broker has reported as lost.
     pub acked: BTreeMap<Offset, Ack>,
-    /// The value that clients have seen at each offset, without those of reported losses.
+    /// The value that clients have seen at each offset, excluding records that a broker has reported as lost.
     pub seen: BTreeMap<Offset, Value>,
-    /// Acknowledged values that a reported loss has removed.
+    /// Values that were acknowledged, but that a broker later reported as lost.
     pub lost: BTreeSet<Value>,
     /// The highest high watermark of each leader epoch, for partitions with several replicas.
     pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
@@ -125,11 +125,11 @@ impl Partition {
 pub struct Commit {
     /// The offset.
     pub offset: Offset,
-    /// When it was requested.
+    /// When the commit was requested.
     pub invoked: Tick,
-    /// When it was acknowledged.
+    /// When the commit was acknowledged, if it was.
     pub acked: Option<Tick>,
-    /// The epoch of the coordinator that has acknowledged it, or a later epoch of the same broker.
+    /// The epoch of the coordinator that acknowledged the commit, or a later epoch of the same broker.
     pub epoch: LeaderEpoch,
 }
 

@@ -42,11 +42,11 @@ pub enum Kinds {
 /// The settings of a permanent topic, which exists for the whole run.
 #[derive(Debug, Clone)]
 pub struct TopicOptions {
-    /// Its name.
+    /// The topic name.
     pub name: &'static str,
     /// Number of partitions.
     pub partitions: i32,
-    /// `flush.messages`: 1 acknowledges after the flush.
+    /// `flush.messages`. With 1, records are flushed before they are acknowledged.
     pub flush_messages: u64,
     /// `flush.ms`.
     pub flush_ms: u64,
@@ -77,39 +77,39 @@ impl TopicOptions {
 /// The rate of each fault. A field ending in `_ms` is the mean time between two such faults, and 0 disables the fault.
 #[derive(Debug, Clone, Copy)]
 pub struct FaultOptions {
-    /// The process is killed.
+    /// Mean time between process kills.
     pub kill_ms: u64,
-    /// The machine loses power.
+    /// Mean time between power losses of a machine.
     pub power_ms: u64,
-    /// The process is stopped cleanly.
+    /// Mean time between clean stops of a process.
     pub stop_ms: u64,
-    /// A flush fails.
+    /// Mean time between failed flushes.
     pub flush_ms: u64,
-    /// The disk is full for a while.
+    /// Mean time between periods in which a disk is full.
     pub full_ms: u64,
     /// Percentage of full disks that stay full for seconds, long enough for the broker to react.
     pub full_long_percent: u64,
-    /// A client connection is reset.
+    /// Mean time between resets of a client connection.
     pub reset_ms: u64,
-    /// The wall clock jumps.
+    /// Mean time between wall-clock jumps.
     pub clock_ms: u64,
     /// Percentage of restarts that corrupt a log file, either after its last batch or in flushed records.
     pub corruption_percent: u64,
     /// Percentage of starts that are interrupted by a power loss.
     pub start_power_percent: u64,
-    /// A connection between brokers is reset.
+    /// Mean time between resets of a connection between brokers.
     pub wire_ms: u64,
-    /// Network routes between machines are blocked.
+    /// Mean time between network outages, which block routes between machines.
     pub outage_ms: u64,
-    /// A process is paused.
+    /// Mean time between process pauses.
     pub pause_ms: u64,
-    /// Several or all machines lose power at once.
+    /// Mean time between blackouts, in which several or all machines lose power at once.
     pub blackout_ms: u64,
-    /// Leadership is handed over.
+    /// Mean time between leadership transfers.
     pub transfer_ms: u64,
-    /// A disk replacement begins, or advances to its next step.
+    /// Mean time between the steps of a disk replacement.
     pub replace_ms: u64,
-    /// The disk of a machine hangs for a while.
+    /// Mean time between temporary disk hangs.
     pub hang_ms: u64,
 }
 
@@ -158,7 +158,7 @@ pub struct Options {
     pub max_in_flight: u64,
     /// `max.incremental.fetch.session.cache.slots`.
     pub fetch_sessions: u64,
-    /// The faults.
+    /// The rate of each kind of fault.
     pub faults: FaultOptions,
     /// The settings that apply only to clusters.
     pub cluster: ClusterOptions,

@@ -10,9 +10,9 @@ use parking_lot::RwLock;
 /// A broker's announcement that it leads a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hint {
-    /// The broker.
+    /// The broker that leads the partition.
     pub leader: BrokerId,
-    /// The epoch that it leads.
+    /// The leader epoch.
     pub epoch: LeaderEpoch,
     /// The in-sync replicas, including the leader.
     pub in_sync: Arc<[BrokerId]>,
@@ -53,13 +53,13 @@ impl Hints {
         self.lost.read().contains(&broker)
     }
 
-    /// Number of entries.
+    /// The number of partitions that have a hint.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.read().len()
     }
 
-    /// Whether there are no entries.
+    /// Whether no partition has a hint.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

@@ -41,8 +41,8 @@ const MAX_GIVEN_UP: usize = 1_000_000;
 /// The partitions without a leader. Any thread may query them; the leader table and the hosts update them.
 #[derive(Debug, Default)]
 pub struct Leaderless {
-    /// The latest deadline of any wait, in microseconds. It lets readers skip the lock while no election is in
-    /// progress.
+    /// The latest time until which any request may wait for a leader, in microseconds. It lets readers skip the lock
+    /// while no election is in progress.
     until: AtomicU64,
     state: Mutex<State>,
 }
@@ -110,7 +110,7 @@ impl Leaderless {
         waiting
     }
 
-    /// The partitions whose elections are under way.
+    /// Returns the partitions that are electing a leader.
     #[must_use]
     pub fn open(&self) -> Vec<TopicPartition> {
         self.state.lock().open.keys().copied().collect()
@@ -122,8 +122,8 @@ impl Leaderless {
         now.as_micros() < self.until.load(Ordering::Acquire)
     }
 
-    /// Makes `from` wait if one of the requested partitions is electing a leader, and returns the deadline. After the
-    /// answer, the caller calls again for the remaining partitions.
+    /// Makes the request `from` wait if one of the requested partitions is electing a leader, and returns the deadline.
+    /// Once woken, the caller must call this again for the remaining partitions.
     #[must_use]
     pub fn wait(&self, now: Instant, asked: &LeaderQuery, from: ReplyTo) -> Option<Instant> {
         if !self.is_any(now) {
@@ -145,7 +145,8 @@ impl Leaderless {
 }
 
 impl State {
-    /// Drops overdue waits. Their requests need no answer, because they time out at the same deadline.
+    /// Drops the waits whose deadline has passed. The waiting requests need no answer, because they time out at the
+    /// same deadline.
     fn expire(&mut self, now: Instant) {
         let waiting = &mut self.waiting;
         self.disconnected.retain(|_, doubt| {
@@ -165,8 +166,8 @@ impl State {
         }
     }
 
-    /// Finds a requested partition with an open election. In a range it picks the last, because elections run in
-    /// ascending order.
+    /// Finds a requested partition that is electing a leader. In a range of partitions it picks the last one, because
+    /// elections run in ascending order.
     fn find(&self, asked: &LeaderQuery) -> Option<TopicPartition> {
         match asked {
             LeaderQuery::All => self.open.last_key_value().map(|(partition, _)| *partition),

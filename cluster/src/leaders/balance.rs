@@ -13,18 +13,19 @@ use super::codec::LeadersMessage;
 use super::event::LeadersEffect;
 use crate::directory::{Directory, Leader};
 
-/// The maximum number of transfers requested at once. Each pauses its partition until the successor is elected.
+/// The maximum number of leadership transfers requested at once. Each pauses its partition until the successor is
+/// elected.
 const MAX_TRANSFERS: usize = 16;
-/// The shortest and the longest interval between two checks.
+/// The minimum and maximum interval between two leader balance checks.
 const PERIOD: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
-/// Tracks the partitions that prefer this broker but have another leader.
+/// Tracks the partitions whose preferred leader is this broker, but that another broker leads.
 #[derive(Debug)]
 pub(super) struct Balance {
     me: BrokerId,
     /// How long a replica must be in sync before it requests a transfer. `None` disables rebalancing.
     delay: Option<Duration>,
-    /// The time since which this broker has been an in-sync follower, for each partition that prefers it.
+    /// For each partition whose preferred leader is this broker: the time at which it became an in-sync follower.
     since: BTreeMap<TopicPartition, Instant>,
     next: Instant,
 }
@@ -34,7 +35,7 @@ impl Balance {
         Self { me, delay, since: BTreeMap::new(), next: Instant::NEVER }
     }
 
-    /// Returns the time of the next check, and schedules one if necessary.
+    /// Returns the time of the next leader balance check, and schedules one if necessary.
     pub(super) fn due(&mut self, now: Instant) -> Instant {
         if let (Some(delay), Instant::NEVER) = (self.delay, self.next) {
             let (least, most) = PERIOD;
@@ -43,7 +44,8 @@ impl Balance {
         self.next
     }
 
-    /// If a check is due, requests leadership of the preferred partitions that have been in sync long enough.
+    /// If a balance check is due, requests leadership of the partitions where this broker is the preferred leader and
+    /// has been in sync long enough.
     pub(super) fn rebalance(&mut self, now: Instant, directory: &Directory, out: &mut Vec<LeadersEffect>) {
         let Some(delay) = self.delay.filter(|_| self.next <= now) else { return };
         self.next = Instant::NEVER;

@@ -10,7 +10,7 @@ pub const MAX_ENTRIES: usize = 1_024;
 /// The maximum number of in-sync replicas of an entry.
 pub const MAX_IN_SYNC: usize = 255;
 
-/// Bytes of the shortest entry: partition, flags, epoch.
+/// The encoded size of the shortest entry: partition, flags and epoch.
 const MIN_ENTRY_LEN: usize = 16 + 4 + 1 + 4;
 const LEADS: u8 = 1;
 const COMPLETE: u8 = 1;
@@ -20,7 +20,7 @@ const COMPLETE: u8 = 1;
 pub enum Entry {
     /// The sender leads the partition.
     Leads {
-        /// The epoch.
+        /// The leader epoch.
         epoch: LeaderEpoch,
         /// The in-sync replicas.
         in_sync: Vec<BrokerId>,
@@ -35,20 +35,20 @@ pub enum Entry {
 /// A message between the leader tables of two brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeadersMessage {
-    /// Announces new and changed entries of the sender.
+    /// Announces the partitions for which the sender's leadership is new or has changed.
     Update {
-        /// The number of the stream. Each session has a new one.
+        /// Identifies the stream of updates. Each session starts a new stream.
         stream: u64,
         /// Number of the message in its stream, from 0.
         number: u64,
         /// Whether this update completes the initial list of all partitions that the sender leads.
         complete: bool,
-        /// The entries.
+        /// The sender's leadership of each announced partition.
         entries: Vec<(TopicPartition, Entry)>,
     },
     /// Acknowledges all updates of the stream up to and including `number`.
     Ack {
-        /// The stream.
+        /// The stream of updates that is acknowledged.
         stream: u64,
         /// The number of the last update received.
         number: u64,
@@ -57,7 +57,7 @@ pub enum LeadersMessage {
     Transfer {
         /// The partition.
         partition: TopicPartition,
-        /// The successor.
+        /// The broker that should become the leader.
         to: BrokerId,
     },
 }
@@ -67,7 +67,7 @@ impl LeadersMessage {
     const ACK: u8 = 2;
     const TRANSFER: u8 = 3;
 
-    /// Encodes the message for the sessions.
+    /// Encodes the message for sending over a session.
     #[must_use]
     pub fn encode(&self) -> PlaneMessage {
         let mut out = BytesMut::new();

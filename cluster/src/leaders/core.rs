@@ -17,7 +17,7 @@ use super::owned::Owned;
 use super::sender::Sender;
 use crate::directory::{Directory, Hint};
 
-/// The maximum number of entries kept for one broker. Further entries are ignored.
+/// The maximum number of leadership entries stored per peer. Further entries are ignored.
 const MAX_REMOTE: usize = 1_000_000;
 
 /// How long an unreachable broker stays in the broker list of Metadata responses, without partitions.
@@ -26,17 +26,17 @@ const MAX_REMOTE: usize = 1_000_000;
 /// broker then has no broker for up to a second. This delay lets clients move their partitions first.
 const LISTED_AFTER_LOSS: Duration = Duration::from_secs(5);
 
-/// The entries that one other broker has announced.
+/// The partitions that one peer has announced that it leads.
 #[derive(Debug, Default)]
 struct Remote {
     entries: BTreeMap<TopicPartition, (LeaderEpoch, Arc<[BrokerId]>)>,
     stream: u64,
-    /// Entries of an earlier session that the current stream has not repeated yet. `None` once the initial list is
-    /// complete.
+    /// Partitions that the peer announced in an earlier session, but not yet in this one. `None` once the peer has sent
+    /// its complete initial list.
     unconfirmed: Option<BTreeSet<TopicPartition>>,
 }
 
-/// The table of leaders.
+/// Tracks the leader of each partition by exchanging hints with the other brokers.
 #[derive(Debug)]
 pub struct Leaders {
     me: BrokerId,
@@ -54,8 +54,8 @@ pub struct Leaders {
 }
 
 impl Leaders {
-    /// Creates the table of broker `me`, which publishes to `directory`. The broker requests leadership of a partition
-    /// that prefers it after being in sync for `patience`. `None` disables these requests.
+    /// Creates the leader table of broker `me`, which publishes to `directory`. Where the broker is the preferred
+    /// leader, it requests leadership after being in sync for `patience`. `None` disables these requests.
     #[must_use]
     pub fn new(me: BrokerId, directory: Arc<Directory>, patience: Option<Duration>) -> Self {
         Self {
@@ -169,8 +169,8 @@ impl Leaders {
         }
     }
 
-    /// Applies an update of `from`. Once the initial list is complete, entries of earlier sessions that it lacks are
-    /// dropped.
+    /// Applies a leadership update from the peer `from`. Once the peer's initial list is complete, drops the entries
+    /// from earlier sessions that are not in that list.
     fn update(
         &mut self,
         now: Instant,
@@ -216,7 +216,8 @@ impl Leaders {
         }
     }
 
-    /// Publishes the entry with the greatest epoch. Returns whether the published hint changed.
+    /// Publishes the announcement with the greatest leader epoch as the partition's hint. Returns whether the published
+    /// hint changed.
     fn publish(&self, partition: TopicPartition) -> bool {
         let entry = |(broker, remote): (&BrokerId, &Remote)| {
             let (epoch, in_sync) = remote.entries.get(&partition)?;
@@ -236,13 +237,13 @@ impl Leaders {
         }
     }
 
-    /// The number of entries that this broker announces.
+    /// The number of leadership entries that this broker announces.
     #[cfg(test)]
     pub(super) fn owned(&self) -> usize {
         self.owned.len()
     }
 
-    /// Answers the requests that waited for the partition's current leader.
+    /// Answers the waiting leader lookups and ElectLeaders calls that the partition's current leader satisfies.
     fn settle(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
         let waiting = self.directory.settle(now, &partition).into_iter();
         out.extend(waiting.map(|to| LeadersEffect::Elected { to, error: ErrorCode::None }));

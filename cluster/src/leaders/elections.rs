@@ -7,10 +7,10 @@ use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
 
 use super::event::LeadersEffect;
 
-/// The maximum number of waiting calls. One request may name all partitions, and each partition is a call.
+/// The maximum number of waiting election calls. One request may name all partitions, and each partition is a call.
 pub const MAX_ELECTIONS: usize = 100_000;
 
-/// The waiting calls.
+/// The ElectLeaders calls that wait for a leadership transfer.
 ///
 /// Invariant: the three maps hold the same calls.
 #[derive(Debug, Default)]
@@ -21,7 +21,8 @@ pub(super) struct Elections {
 }
 
 impl Elections {
-    /// Registers a call. Returns `false` if the table is full or the call already waits.
+    /// Makes the call `from` wait until broker `to` leads the partition. Returns `false` if too many calls are waiting,
+    /// or this one already is.
     pub(super) fn wait(&mut self, from: ReplyTo, partition: TopicPartition, to: BrokerId, deadline: Instant) -> bool {
         if self.calls.len() >= MAX_ELECTIONS || self.calls.contains_key(&from) {
             return false;

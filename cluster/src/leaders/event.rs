@@ -63,7 +63,7 @@ pub enum LeadersEffect {
     Transfer {
         /// The partition.
         partition: TopicPartition,
-        /// The successor.
+        /// The replica that should become the leader.
         to: ReplicaKey,
     },
     /// Answer an `Elect` call, or wake a request that waited for the partition to have any leader.
@@ -73,6 +73,6 @@ pub enum LeadersEffect {
         /// The result. An `Elect` call gets no error if the intended leader leads.
         error: ErrorCode,
     },
-    /// Wake the table at this moment; replaces the timer asked for before.
+    /// Send a `Timer` event at this time. Replaces any previously requested timer.
     Timer(Instant),
 }

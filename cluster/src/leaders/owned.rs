@@ -1,5 +1,5 @@
-//! The entries that this broker announces: partitions that it leads, and lost leaderships that a peer may not know of
-//! yet.
+//! The leadership entries that this broker announces: partitions that it leads, and lost leaderships that a peer may
+//! not know of yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use millrace_types::TopicPartition;
 
 use super::codec::Entry;
 
-/// The entries, each with the version of its last change.
+/// This broker's leadership entry for each partition, with the version of the entry's last change.
 ///
 /// Invariants:
 /// - `by_version` and `entries` hold the same pairs.
@@ -43,7 +43,7 @@ impl Owned {
         true
     }
 
-    /// The entries changed after `version`, `max` at most, and the version of the last of them.
+    /// Returns up to `max` entries that changed after `version`, and the version of the last one returned.
     pub(super) fn since(&self, version: u64, max: usize) -> (Vec<(TopicPartition, Entry)>, u64) {
         let mut upto = version;
         let mut entries = Vec::new();

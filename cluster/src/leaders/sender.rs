@@ -14,18 +14,18 @@ use super::owned::Owned;
 /// The maximum number of unacknowledged updates to one broker.
 const WINDOW: usize = 4;
 
-/// The stream to one broker.
+/// Sends this broker's leadership updates to one peer.
 ///
 /// Invariant: `known <= sent`.
 #[derive(Debug)]
 pub(super) struct Sender {
     to: BrokerId,
     stream: u64,
-    /// The version up to which everything was sent.
+    /// All entries up to this version have been sent.
     sent: u64,
-    /// The version up to which the receiver has everything.
+    /// The peer has acknowledged all entries up to this version.
     known: u64,
-    /// Whether the update that completes the initial list was sent.
+    /// Whether the initial list of the partitions that this broker leads has been sent in full.
     complete: bool,
     next: u64,
     /// Unacknowledged updates: the number of each, and the last version that it covers.
@@ -47,12 +47,12 @@ impl Sender {
         }
     }
 
-    /// The version up to which the receiver has everything.
+    /// Returns the version up to which the peer has acknowledged all entries.
     pub(super) const fn known(&self) -> u64 {
         self.known
     }
 
-    /// Sends pending entries until the window is full.
+    /// Sends changed entries until the limit of unacknowledged updates is reached.
     pub(super) fn advance(&mut self, owned: &Owned, out: &mut Vec<LeadersEffect>) {
         while self.in_flight.len() < WINDOW && !(self.complete && owned.is_unchanged_since(self.sent)) {
             let (entries, upto) = owned.since(self.sent, MAX_ENTRIES);

@@ -285,7 +285,7 @@ fn left_entries_are_dropped_once_all_peers_acknowledge_them() {
     net.settle();
     assert_eq!(net.sides[&1].core.owned(), 0);
     assert!((2..=4).all(|at| net.sides[&at].directory.hints().is_empty()));
-    // Without a reachable peer, the entry is dropped at once.
+    // With no reachable peer to notify, the entry of a lost leadership is dropped at once.
     let mut alone = Net::new();
     alone.view(1, 0, (1, Some(1)), &[1]);
     alone.view(1, 0, (2, None), &[]);
@@ -376,7 +376,7 @@ fn tables_agree_when_sessions_hold() {
     for seed in 0..200 {
         let mut dice = Dice::new(seed);
         let mut net = Net::joined();
-        // The truth: epoch and leader of each partition.
+        // The actual epoch and leader of each partition, to compare the tables against.
         let mut truth: BTreeMap<i32, (LeaderEpoch, i32)> = BTreeMap::new();
         let broker = |dice: &mut Dice| 1 + i32::try_from(dice.roll(4)).expect("small");
         for _ in 0..300 {

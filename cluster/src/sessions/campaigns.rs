@@ -1,6 +1,7 @@
 //! Limits concurrent elections after the loss of a broker: thousands of candidates at once would time each other out.
 //!
-//! A replica campaigns as soon as it learns that its leader is unreachable. So the sessions notify replicas in slices,
+//! A replica that learns that its leader is unreachable waits for its rank delay, which staggers the voters of one
+//! partition, and then campaigns. To stagger the partitions too, the sessions notify replicas in groups called slices,
 //! the most important partitions first. A slice ends when all its partitions have a leader, or when it times out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,10 +12,10 @@ use millrace_types::{Instant, TopicPartition};
 
 use crate::sessions::settings::PeerSettings;
 
-/// After this time an unfinished slice makes room for the next, because its partitions may lack a majority.
+/// How long the elections of one slice may hold up the next slice. Partitions that lack a majority would never finish.
 const SLICE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The elections of one broker.
+/// Schedules this broker's elections in slices: groups of partitions that campaign together.
 #[derive(Debug)]
 pub(super) struct Campaigns {
     /// The maximum number of partitions in a slice.
@@ -22,7 +23,7 @@ pub(super) struct Campaigns {
     /// The maximum number of slices in progress.
     in_flight: usize,
     waiting: VecDeque<TopicPartition>,
-    /// Invariant: a partition waits at most once, and `queued` holds those that wait.
+    /// The partitions in `waiting`, as a set. Invariant: no partition is in `waiting` twice.
     queued: BTreeSet<TopicPartition>,
     /// The deadline and the still leaderless partitions of each slice in progress, by slice number.
     slices: BTreeMap<u64, (Instant, BTreeSet<TopicPartition>)>,
@@ -52,7 +53,8 @@ impl Campaigns {
         }
     }
 
-    /// Starts the next slice and returns its partitions, if the limit allows another slice.
+    /// Starts the next slice of elections and returns its partitions. `None` if no partition waits, or the maximum
+    /// number of slices is in progress.
     pub(super) fn next(&mut self, now: Instant) -> Option<Vec<TopicPartition>> {
         let overdue: Vec<u64> = self.slices.iter().filter(|(_, slice)| slice.0 <= now).map(|(at, _)| *at).collect();
         for number in overdue {
@@ -104,7 +106,7 @@ impl Campaigns {
         self.slices.values().map(|slice| slice.0).min().unwrap_or(Instant::NEVER)
     }
 
-    /// The number of partitions that wait for a slice.
+    /// The number of partitions that wait for their turn to campaign.
     pub(super) fn waiting(&self) -> usize {
         self.waiting.len()
     }

@@ -28,8 +28,8 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Creates the sessions of `local` with `brokers`. `seen` holds the starts of peers that the write-ahead log has
-    /// stored. `seed` randomizes the pauses between dials.
+    /// Creates the sessions of `local` with `brokers`. `seen` holds the peers' process starts that the write-ahead log
+    /// has stored. `seed` randomizes the pauses between dials.
     #[must_use]
     pub fn new(
         local: &LocalBroker,
@@ -99,7 +99,8 @@ impl Sessions {
         }
     }
 
-    /// Handles an I/O result, and answers the fetches in it that have no local replica.
+    /// Handles an I/O result for one peer, and rejects any received fetches for replicas that this broker does not
+    /// host.
     fn peer_event(&mut self, now: Instant, broker: BrokerId, event: PeerEvent, out: &mut Vec<SessionsEffect>) {
         let first = out.len();
         self.with_peer(now, broker, out, |peer, out| peer.handle(now, event, out));
@@ -109,7 +110,7 @@ impl Sessions {
             _ => None,
         });
         let Some((at, refusals)) = delivery.filter(|(_, refusals)| !refusals.is_empty()) else { return };
-        // The refusals directly follow the delivery in the order of effects.
+        // Insert the effects of refusing these fetches directly after the `Deliver` effect.
         let later = out.split_off(at + 1);
         self.with_peer(now, broker, out, |peer, out| {
             refusals.into_iter().for_each(|refusal| peer.send(now, refusal, false, out));
@@ -174,7 +175,7 @@ impl Core for Sessions {
     fn step(&mut self, now: Now, event: SessionsEvent, out: &mut Vec<SessionsEffect>) {
         let now = now.instant;
         match event {
-            // Every update of a peer starts the dials that are due.
+            // An empty update is enough: every update of a peer starts the dials that are due.
             SessionsEvent::Start => self.with_each_peer(now, out, |_, _| {}),
             SessionsEvent::Peer { broker, event } => self.peer_event(now, broker, event, out),
             SessionsEvent::Accepted { connection, frame } => self.accepted(now, connection, frame, out),

@@ -53,7 +53,8 @@ pub enum SessionsEvent {
         /// The message.
         message: PlaneMessage,
     },
-    /// The host has delivered all sends of this turn, so the core writes the queued messages as frames.
+    /// The host has delivered all `Send` events of this event loop turn, so the core can batch the queued messages into
+    /// frames.
     TurnEnded,
     /// A replica of this partition was created on this broker.
     Hosted(TopicPartition),
@@ -119,7 +120,7 @@ pub enum PeerEvent {
     },
     /// The write of a `Remember` effect is durable.
     Remembered {
-        /// Token of the effect.
+        /// The token of the `Remember` effect.
         token: u64,
     },
 }
@@ -131,7 +132,7 @@ pub struct Remembered {
     pub broker: BrokerId,
     /// Its data directory.
     pub directory: DirectoryId,
-    /// The newest start seen of that directory.
+    /// The newest process start seen on this data directory.
     pub start: Start,
 }
 
@@ -144,7 +145,7 @@ pub enum News {
     Down {
         /// The broker.
         broker: BrokerId,
-        /// The time at which its last bytes arrived.
+        /// The time at which the last bytes from the peer arrived.
         last_received: Instant,
     },
     /// Messages from or to the leader were lost, so the replica must fetch again.
@@ -170,11 +171,11 @@ pub enum SessionsEffect {
     Remember {
         /// Identifies the write among those for `seen.broker`.
         token: u64,
-        /// The start. It replaces the stored start of the same directory.
+        /// The process start to store. It replaces the one stored for the same data directory.
         seen: Remembered,
     },
-    /// Record durably, after all earlier writes, that a peer has stored this broker's start. The core does not wait for
-    /// the write.
+    /// Record durably, after all earlier writes, that a peer has stored this broker's process start. The core does not
+    /// wait for the write.
     Reported {
         /// The peer.
         broker: BrokerId,
@@ -215,7 +216,7 @@ pub enum SessionsEffect {
         /// The reason for the refusal.
         reason: Refusal,
     },
-    /// Wake the sessions at this moment; replaces the timer asked for before.
+    /// Send a `Timer` event at this time. Replaces any previously requested timer.
     Timer(Instant),
 }
 
@@ -231,8 +232,8 @@ pub enum SocketEffect {
         /// The number of the connection attempt.
         attempt: u64,
     },
-    /// Write the frame after all earlier ones, and report progress as `Written`. At most the window plus one frame is
-    /// outstanding.
+    /// Write the frame after all earlier ones, and report progress as `Written`. At most the send window plus one frame
+    /// is outstanding.
     Write {
         /// The connection.
         connection: LinkId,

@@ -15,7 +15,8 @@ pub(super) type Notification = (Vec<TopicPartition>, News);
 #[derive(Debug)]
 pub(super) struct LostLeaders {
     campaigns: Campaigns,
-    /// The replicas not yet notified, each with its unreachable leader and the time of that broker's last bytes.
+    /// The replicas not yet notified, each with its unreachable leader and the time at which the last bytes from that
+    /// leader arrived.
     pending: BTreeMap<TopicPartition, (BrokerId, Instant)>,
 }
 
@@ -30,7 +31,7 @@ impl LostLeaders {
         self.campaigns.add(led);
     }
 
-    /// Returns the notifications for all slices that may campaign now.
+    /// Returns the lost-leader notifications for the partitions whose turn to campaign has come.
     pub(super) fn next(&mut self, now: Instant) -> Vec<Notification> {
         let mut due = Vec::new();
         while let Some(slice) = self.campaigns.next(now) {

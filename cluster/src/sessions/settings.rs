@@ -7,7 +7,8 @@ use millrace_types::{BrokerId, DirectoryId};
 
 use super::Start;
 
-/// The default number of partitions in a slice. Their votes share a frame, and a flush at each voter.
+/// The default number of partitions whose elections start together. Their votes share one frame, and one flush at each
+/// voter.
 pub(crate) const SLICE: usize = 512;
 /// The default number of slices whose elections a broker runs at once.
 pub(crate) const SLICES_IN_FLIGHT: usize = 4;
@@ -23,17 +24,17 @@ pub struct LocalBroker {
     pub directory: DirectoryId,
     /// The most recent process starts of the directory, oldest first. The last is this process, and must be durable.
     pub starts: Vec<Start>,
-    /// For each peer, the newest start of this directory that the peer is known to have stored.
+    /// For each peer, the newest process start of this data directory that the peer is known to have stored.
     pub reported: BTreeMap<BrokerId, Start>,
     /// Generation of the metadata log.
     pub generation: u32,
 }
 
-/// Times, bounds and rates of the sessions with one broker.
+/// Timeouts, size limits and rate limits of the session with a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSettings {
-    /// `num.replica.fetchers`: the number of shards besides control and catch-up, 1 to 64. The value of the dialing
-    /// broker applies.
+    /// `num.replica.fetchers`: the number of shards in addition to the control and catch-up shards, 1 to 64. The value
+    /// of the dialing broker applies.
     pub shards: u8,
     /// A connection is closed after receiving nothing for this long. Closing the control connection ends the session.
     pub session_timeout: Duration,

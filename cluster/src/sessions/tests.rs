@@ -179,7 +179,8 @@ impl Pair {
         }
     }
 
-    /// Advances time. A live session needs `time` below its timeout, because this host sends only one keepalive.
+    /// Advances the clock by `time`. A session survives only if `time` is below its timeout, because the test host
+    /// sends only one keepalive.
     fn pass(&mut self, time: Duration) {
         let until = self.now.instant.after(time);
         while let Some((&side, &at)) = self.timers.iter().min_by_key(|(_, at)| **at).filter(|(_, at)| **at <= until) {
@@ -191,7 +192,7 @@ impl Pair {
         self.now.instant = until;
     }
 
-    /// Broker 2 is gone, and its connections are reset.
+    /// Crashes broker 2 and resets its connections.
     fn crash(&mut self) {
         self.sides.remove(&2);
         for link in (2..=self.links).step_by(2) {
@@ -285,7 +286,7 @@ fn followers_and_witnesses_fetch_again_after_a_loss() {
     // The third replica is a witness: it has no log, and so no view.
     (0..3).for_each(|number| pair.step(1, SessionsEvent::Hosted(tp(number))));
     pair.notified();
-    // Close all connections but the first, which is control.
+    // Close all connections but the first, which is the control connection.
     for link in (4..=pair.links).step_by(2) {
         for (side, other) in [(1, 2), (2, 1)] {
             let event = PeerEvent::Closed { connection: link + u64::from(side == 2) };

@@ -1,4 +1,4 @@
-//! The acceptor: it promises and accepts ballots in one slot, the one after the head (M3).
+//! The Paxos acceptor. It promises and accepts ballots only in the open slot, which follows the last chosen entry (M3).
 
 use millrace_mutation::mutation;
 use millrace_types::BrokerId;
@@ -11,7 +11,7 @@ use super::core::Log;
 use super::message::Message;
 
 impl Log {
-    /// The brokers that decide the slot after the head.
+    /// The brokers that vote on the next entry.
     pub(super) fn voters(&self) -> Vec<BrokerId> {
         if self.head.epoch() == 0 {
             self.members.acceptors()
@@ -20,14 +20,14 @@ impl Log {
         }
     }
 
-    /// The acceptors of the slot after the head are those that the state at the head names (M2).
+    /// Returns the acceptors of the next slot, as listed in the image after the last chosen entry (M2).
     #[mutation(AcceptorsOfEarlierState => self.acceptors_before_head())]
     fn acceptors(&self) -> Vec<Acceptor> {
         self.head.acceptors().to_vec()
     }
 
-    /// Whether the process is an acceptor of the slot after the head. The state names acceptors with their directories.
-    /// The acceptors of the first slot are named by the cluster's file, by broker id alone.
+    /// Whether the process is an acceptor of the next slot. The image identifies acceptors by broker id and data
+    /// directory. The acceptors of the first slot come from the cluster file, which has only broker ids.
     pub(super) fn is_voter(&self, process: Proposer) -> bool {
         if self.head.epoch() == 0 {
             return self.members.acceptors().contains(&process.broker);
@@ -35,7 +35,7 @@ impl Log {
         self.acceptors().into_iter().any(|acceptor| is_acceptor(process, acceptor))
     }
 
-    /// How many acceptors decide the slot after the head.
+    /// The number of acceptors that must accept the next entry for it to be chosen.
     pub(super) fn quorum(&self) -> usize {
         let voters = self.voters().len();
         if self.head.epoch() == 0 { founding_quorum(voters) } else { majority(voters) }
@@ -46,20 +46,20 @@ impl Log {
         self.voters() == [self.me.broker] && self.is_voter(self.me)
     }
 
-    /// The owner of the slot after the head: the process that proposed the entry at the head.
+    /// The owner of the next slot: the process that proposed the last chosen entry.
     pub(super) fn owner(&self) -> Option<Proposer> {
         self.head.proposal().map(|proposal| proposal.by)
     }
 
-    /// The highest ballot that this acceptor has promised for the slot after the head. Every acceptor has promised
-    /// ballot 0 to the owner from the start.
+    /// The highest ballot that this acceptor has promised for the next slot. Every acceptor implicitly promises ballot
+    /// 0 to the slot's owner.
     fn promised(&self) -> Option<Ballot> {
         let written = self.cell.as_ref().and_then(|cell| cell.promised);
         written.max(self.owner().map(|by| Ballot { n: 0, by }))
     }
 
-    /// Whether this broker may vote in `slot`. If not, it answers the proposer: with the chosen entries of an earlier
-    /// slot, or that it is behind, or that it is not an acceptor.
+    /// Whether this broker may vote in `slot`. If not, it sends the proposer the chosen entries (for a slot that is
+    /// already decided), `Behind` or `NotAcceptor`.
     fn may_vote(&mut self, from: Proposer, slot: u64) -> bool {
         let applied = self.head.epoch();
         if slot <= applied {
@@ -129,7 +129,8 @@ impl Log {
         self.send_acceptance(from.broker, Message::Accepted { slot, ballot });
     }
 
-    /// The promise that forbids to accept an entry in `ballot`: one of a higher ballot (M3).
+    /// Returns the promised ballot if it is higher than `ballot`, in which case the accept request must be rejected
+    /// (M3).
     #[mutation(AcceptBelowPromise => None)]
     fn promise_against(&self, ballot: Ballot) -> Option<Ballot> {
         self.promised().filter(|promised| *promised > ballot)
@@ -141,16 +142,17 @@ impl Log {
         self.send_when_durable(to, acceptance);
     }
 
-    /// Whether the entry applies to the state at the head. An entry that does not would stop every broker once it is
+    /// Whether the entry can be applied to the latest image. An invalid entry would halt every broker once it is
     /// chosen.
     fn applies(&self, value: &Value) -> bool {
-        // The journal would not keep bytes around the JSON list, and the hash would differ after a restart.
+        // Reject any bytes around the JSON list: the journal would drop them, so the hash would differ after a restart.
         let is_bare_list = value.first() == Some(&b'[') && value.last() == Some(&b']');
         is_bare_list && apply_encoded(&mut self.head.clone(), value).is_ok()
     }
 }
 
-/// Whether the process is the acceptor. A broker whose disk was wiped is not: its promises are lost (M7).
+/// Whether `process` has the broker id and data directory of `acceptor`. A broker whose disk was wiped does not match,
+/// because it has lost its promises (M7).
 #[mutation(CountWipedAcceptor => process.broker == acceptor.broker)]
 fn is_acceptor(process: Proposer, acceptor: Acceptor) -> bool {
     process.acceptor() == acceptor

@@ -1,4 +1,5 @@
-//! The barrier: it proves that the state was the head of the log. No refusal is answered without it (M9).
+//! The read barrier: a quorum check that this broker's image is up to date. A command is refused only after this check
+//! (M9).
 
 use std::collections::BTreeSet;
 
@@ -11,19 +12,19 @@ use super::message::Message;
 use super::proposer::Stage;
 
 impl Log {
-    /// Asks the acceptors whether the slot after the head is open.
+    /// Starts a read barrier by asking the acceptors whether the next slot is still undecided.
     #[mutation(AnswerWithoutBarrier => self.on_barrier_passed())]
     pub(super) fn start_barrier(&mut self) {
         self.number += 1;
         self.begin_stage(Stage::Barrier { id: self.number, open: BTreeSet::new(), undecided: BTreeSet::new() });
     }
 
-    /// Answers the query of another broker's barrier.
+    /// Answers another broker that asks, for its read barrier, whether `slot` is still undecided.
     pub(super) fn on_query(&mut self, from: Proposer, id: u64, slot: u64) {
         let applied = self.head.epoch();
         if slot != applied + 1 {
-            // A broker that is behind has accepted nothing in the slot. One that is ahead shows that the asking broker
-            // is behind.
+            // If this broker is behind, it has accepted nothing in the slot. If it is ahead, `applied` shows the asking
+            // broker that it must catch up.
             self.send(from.broker, Message::Head { id, applied, undecided: false });
         } else if self.is_voter(self.me) {
             self.send(from.broker, Message::Head { id, applied, undecided: self.has_accepted() });
@@ -32,8 +33,8 @@ impl Log {
         }
     }
 
-    /// Whether this acceptor has accepted an entry in the slot after the head, so that it may be chosen. It counts
-    /// before it is durable, since it can be durable by the time it is chosen.
+    /// Whether this acceptor has accepted an entry in the next slot, so that the entry may be chosen. An acceptance
+    /// that is not durable yet counts too, because it may become durable in the meantime.
     #[mutation(BarrierIgnoresAccepted => false)]
     fn has_accepted(&self) -> bool {
         self.cell.as_ref().is_some_and(|cell| cell.accepted.is_some())
@@ -54,9 +55,9 @@ impl Log {
             self.note_reach(from, applied);
             self.back_off();
         } else if undecided {
-            // The accepted entry may be chosen. It is not chosen if a majority has accepted nothing. When such a
-            // majority is no longer possible, the proposer finishes the slot. It does not do so earlier: its ballot
-            // would disturb the proposer of that entry.
+            // This acceptor has accepted an entry, which may be chosen unless a majority has accepted nothing. Run a
+            // Paxos round to decide the slot only once such a majority is impossible. An earlier round would disturb
+            // the proposer of that entry.
             accepted.insert(from.broker);
             if voters - accepted.len() < quorum {
                 self.start_round();
@@ -69,7 +70,8 @@ impl Log {
         }
     }
 
-    /// The state was still the head after the commands had arrived, so their results hold.
+    /// Answers the batch. The barrier has proved that the image was still current after the commands arrived, so their
+    /// results are valid.
     pub(super) fn on_barrier_passed(&mut self) {
         self.round.stage = Stage::Idle;
         self.round.resend = None;

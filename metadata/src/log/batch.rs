@@ -24,11 +24,11 @@ use super::proposer::Stage;
 /// Where commands come from, and where their results go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// The host, under this ticket.
+    /// A command submitted on this broker, with the ticket that the host assigned to it.
     Local(u64),
-    /// This broker, which registers itself.
+    /// This broker's own registration.
     Registration,
-    /// The process `from`, which has proposed them in `slot` as its proposal `number`.
+    /// Commands forwarded by the process `from`, which first proposed them in `slot` as its proposal `number`.
     Forwarded { from: Proposer, id: u64, slot: u64, number: u64 },
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Request {
 pub(super) struct Batch {
     pub(super) slot: u64,
     pub(super) number: u64,
-    /// The entry; `None` when the commands change nothing and wait for a barrier.
+    /// The encoded entry to propose; `None` when the commands change nothing and wait for a barrier.
     pub(super) value: Option<Value>,
     /// Whether an acceptor may have received the entry.
     pub(super) sent: bool,
@@ -53,7 +53,7 @@ pub(super) struct Batch {
     pub(super) deadline: Instant,
 }
 
-/// An answer that waits until its epoch is durable here.
+/// An answer that is held back until the entry of `epoch` is durable on this broker.
 #[derive(Debug)]
 pub(super) struct PendingAnswer {
     epoch: u64,
@@ -61,9 +61,9 @@ pub(super) struct PendingAnswer {
     results: Vec<CommandResult>,
 }
 
-/// Requests planned one after another on the state at the head.
+/// Requests that were planned in order, starting from the latest image.
 struct PlannedBatch {
-    /// Each request with its results and the number of entries up to its own.
+    /// Each request with its results, and the length of `entries` after it was planned.
     requests: Vec<(Request, Vec<CommandResult>, usize)>,
     /// One entry for each request that changes something.
     entries: Vec<Entry>,
@@ -100,7 +100,7 @@ impl Log {
         true
     }
 
-    /// Encodes the entry of these changes as a new proposal of this process.
+    /// Encodes `changes` as an entry, tagged with a new proposal number of this process.
     pub(super) fn encode(&mut self, changes: Vec<Change>) -> (u64, Option<Value>) {
         self.number += 1;
         let proposal = Proposal { by: self.me, number: self.number };
@@ -130,15 +130,16 @@ impl Log {
             }
             let registered = batch.requests.iter().any(|(request, ..)| request.origin == Origin::Registration);
             if registered || batch.after.acceptors() != self.head.acceptors() {
-                // Other commands wait for the registration. After a change of the acceptors, the new ones decide.
+                // End the batch here. Other commands must wait for the registration, and commands after a change of
+                // acceptors must be decided by the new acceptors.
                 break;
             }
         }
         Some(batch)
     }
 
-    /// Adds a request to the batch, or returns it when the batch has no room for it. `None` when planned changes do not
-    /// apply: that is a defect, and the log has stopped.
+    /// Adds a request to the batch, or hands the request back if the batch is full. Returns `None` and halts the log if
+    /// the planned changes cannot be applied, which is a bug.
     fn plan_request(&mut self, batch: &mut PlannedBatch, request: Request) -> Option<Option<Request>> {
         let mut after = batch.after.clone();
         let mut changes = Vec::new();
@@ -185,7 +186,7 @@ impl Log {
         Some(None)
     }
 
-    /// Plans a command with local knowledge: the brokers that this one can reach.
+    /// Plans a command, taking into account which brokers are reachable from this one.
     fn plan_command(&mut self, image: &Image, command: Command) -> Planned {
         if let Command::RegisterBroker(broker) = &command
             && image.broker(broker.id).is_some_and(|known| self.is_replaced_alive(known, broker))
@@ -199,20 +200,21 @@ impl Log {
         plan(&image.with_unreachable(unreachable), &mut self.ids, command)
     }
 
-    /// Whether `broker` would take the place of the `known` one, which has another directory and is reachable (M13).
+    /// Whether registering `broker` would replace the `known` broker while that one is still reachable with a different
+    /// data directory (M13).
     #[mutation(RegisterOverLiving => false)]
     fn is_replaced_alive(&self, known: &Broker, broker: &Broker) -> bool {
         known.directory != broker.directory && self.is_reachable(known)
     }
 
-    /// Whether a process with the directory that the broker has registered is reachable.
+    /// Whether the broker is reachable and runs on the data directory that it registered.
     fn is_reachable(&self, broker: &Broker) -> bool {
         let session = self.sessions.get(broker.id).map(|session| session.peer);
         let process = if broker.id == self.me.broker { Some(self.me) } else { session };
         process.is_some_and(|process| process.directory == broker.directory)
     }
 
-    /// Answers the requests of a batch as soon as `epoch` is durable here.
+    /// Answers the requests of a batch as soon as `epoch` is durable on this broker.
     pub(super) fn answer_when_durable(&mut self, requests: Vec<(Request, Vec<CommandResult>)>, epoch: u64) {
         for (request, results) in requests {
             self.pending_answers.push_back(PendingAnswer { epoch, origin: request.origin, results });
@@ -220,13 +222,13 @@ impl Log {
         self.send_due_answers();
     }
 
-    /// Whether commands may be answered with the state of `epoch`: it is durable here (M10).
+    /// Whether `epoch` is durable on this broker, so that results based on it may be returned (M10).
     #[mutation(AnswerBeforeDurable => true)]
     fn may_answer_at(&self, epoch: u64) -> bool {
         epoch <= self.durable.epoch()
     }
 
-    /// Sends the answers whose epochs are durable here.
+    /// Sends the answers whose epochs are durable on this broker.
     pub(super) fn send_due_answers(&mut self) {
         let (due, later): (VecDeque<PendingAnswer>, _) =
             std::mem::take(&mut self.pending_answers).into_iter().partition(|answer| self.may_answer_at(answer.epoch));
@@ -236,15 +238,15 @@ impl Log {
         }
     }
 
-    /// Answers all commands that wait for a write with `failure`, since the write has failed.
+    /// After a failed journal write, answers all commands that were waiting for it with `failure`.
     pub(super) fn fail_pending_answers(&mut self, failure: &CommandResult) {
         for answer in std::mem::take(&mut self.pending_answers) {
             self.answer_failure(answer.origin, failure);
         }
     }
 
-    /// Sends results to the origin of their commands. Without results, a broker that has forwarded commands learns that
-    /// nothing was done.
+    /// Sends results to the origin of their commands. For forwarded commands, empty `results` tell the sender that none
+    /// of them was executed.
     pub(super) fn answer(&mut self, origin: Origin, epoch: u64, mut results: Vec<CommandResult>) {
         match origin {
             Origin::Local(ticket) => {
@@ -276,8 +278,8 @@ impl Log {
     /// Answers commands that have failed, or whose outcome is unknown.
     pub(super) fn answer_failure(&mut self, origin: Origin, result: &CommandResult) {
         match origin {
-            // The other broker has a timeout of its own. An answer would claim that nothing was done, which is not
-            // known.
+            // Let the forwarding broker time out. An answer would claim that the commands were not executed, but they
+            // may have been.
             Origin::Forwarded { .. } => {}
             origin => self.answer(origin, 0, vec![result.clone()]),
         }
@@ -292,7 +294,8 @@ impl Log {
         }
     }
 
-    /// Answers the requests of the batch whose time is up. A proposal that holds their changes continues without them.
+    /// Answers the requests in the batch that have timed out. A proposal that already contains their changes still
+    /// continues.
     pub(super) fn expire_batch(&mut self) {
         let Some(batch) = &mut self.batch else { return };
         let now = self.now;
@@ -300,7 +303,7 @@ impl Log {
             std::mem::take(&mut batch.requests).into_iter().partition(|(request, _)| request.deadline <= now);
         batch.deadline = earliest(&rest);
         batch.requests = rest;
-        // A proposal that was sent is finished, so that no slot stays half decided.
+        // Drop an empty batch only if its proposal was never sent, so that no slot is left half decided.
         if batch.requests.is_empty() && !batch.sent {
             self.batch = None;
             self.round.stage = Stage::Idle;

@@ -1,4 +1,4 @@
-//! Catching up with any broker that has applied more: by entries, or by a snapshot (M12).
+//! Catches up with a broker that is ahead, by fetching entries or a snapshot from it (M12).
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ use super::tail::Tail;
 /// The largest snapshot that is accepted, in bytes.
 const MAX_SNAPSHOT_BYTES: u64 = 512 * 1024 * 1024;
 
-/// The state of fetching from other brokers, and of serving them.
+/// Tracks this broker's fetch of missing metadata, and the snapshot that it serves to other brokers.
 #[derive(Debug, Default)]
 pub(super) struct CatchUp {
-    /// The broker that was asked, and when the request times out.
+    /// The broker to which the pending fetch was sent, and the deadline of that fetch.
     pub(super) asked: Option<(BrokerId, Instant)>,
     /// The epoch of a snapshot that is being fetched, and the bytes received so far.
     assembly: Option<(u64, Vec<u8>)>,
@@ -36,7 +36,7 @@ impl CatchUp {
 }
 
 impl Log {
-    /// Asks the broker that has applied most for the missing entries.
+    /// Fetches the missing entries from the broker that is furthest ahead.
     pub(super) fn catch_up(&mut self) {
         if self.catch_up.asked.is_some() || self.now < self.full_until {
             return;
@@ -47,7 +47,7 @@ impl Log {
         self.send(peer, Message::Fetch { after: self.head.epoch(), snapshot });
     }
 
-    /// The broker has not answered in time. It is not asked again before it reports its epoch again.
+    /// Handles a fetch timeout. The peer is not asked again until it next reports its epoch.
     pub(super) fn on_fetch_timeout(&mut self) {
         if let Some((peer, _)) = self.catch_up.asked.take() {
             let head = self.head.epoch();
@@ -101,24 +101,24 @@ impl Log {
         true
     }
 
-    /// An acceptor misses entries before the open slot. It gets them, and then the request of the round again. If it
-    /// needs a snapshot, it fetches that itself. The request is not repeated at once then: the acceptor would answer as
-    /// before, and the two brokers would exchange these messages without a pause.
+    /// Sends a lagging acceptor its missing entries, then repeats the current round's request. An acceptor that needs a
+    /// snapshot fetches it itself. In that case the request is not repeated at once, or the two brokers would exchange
+    /// the same request and answer in a tight loop.
     pub(super) fn on_behind(&mut self, from: Proposer, applied: u64) {
         if applied < self.head.epoch() && self.serve_entries(from.broker, applied) {
             self.ask(from.broker);
         }
     }
 
-    /// Whether other brokers may get the entry of `epoch`. An entry that the only acceptor writes is not chosen before
-    /// it is durable (M12).
+    /// Whether the entry of `epoch` may be sent to other brokers. A sole acceptor's entry is not chosen until it is
+    /// durable (M12).
     #[mutation(ShareBeforeDurable => true)]
     fn may_share(&self, epoch: u64) -> bool {
         epoch <= self.durable.epoch()
     }
 
-    /// Whether entries between the served snapshot and the tail are gone. A broker that loads that snapshot could not
-    /// continue.
+    /// Whether the entries that follow the served snapshot are no longer kept in memory. A broker that loads this
+    /// snapshot could not catch up from there.
     fn is_served_outdated(&self) -> bool {
         let epoch = self.catch_up.served.as_ref().map_or(0, |(epoch, _)| *epoch);
         epoch < self.durable.epoch() && self.tail.hash(epoch + 1).is_none()
@@ -177,7 +177,7 @@ impl Log {
         whole.then_some((image, records))
     }
 
-    /// Replaces the state by that of a snapshot.
+    /// Replaces this broker's image and journal with a fetched snapshot.
     fn install(&mut self, image: Image, records: Vec<Vec<u8>>) {
         let epoch = image.epoch();
         self.journal.replace(records, &image);
@@ -186,7 +186,8 @@ impl Log {
         self.cell = None;
         let chosen = self.head.proposal();
         if self.batch.as_ref().is_some_and(|batch| batch.sent && batch.slot < epoch) {
-            // The snapshot has skipped the slot of the proposal, so this broker cannot know whether it was chosen.
+            // The snapshot skips over the slot of this broker's proposal, so it is unknown whether the proposal was
+            // chosen.
             self.abandon_batch();
             self.round.stage = Stage::Idle;
         }
@@ -194,7 +195,7 @@ impl Log {
     }
 }
 
-/// The records of a snapshot one after another, each with its length in front.
+/// Encodes a snapshot of `image` as a sequence of length-prefixed records.
 fn snapshot_bytes(image: &Image) -> Option<Arc<[u8]>> {
     let mut bytes = Vec::new();
     for record in snapshot_records(image).ok()? {

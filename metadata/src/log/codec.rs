@@ -16,7 +16,7 @@ pub const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
 /// The largest entry that is proposed to others, in bytes. It fits into every message that carries an entry.
 pub(super) const MAX_VALUE_BYTES: usize = MAX_MESSAGE_BYTES - 4096;
 
-/// The most bytes of forwarded commands. Their results have to fit into a message as well.
+/// The maximum size of forwarded commands in bytes. Their results have to fit into a message as well.
 const MAX_FORWARD_BYTES: usize = 256 * 1024;
 
 const LAYOUT: u8 = 1;
@@ -25,13 +25,13 @@ const LAYOUT: u8 = 1;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// There are more than [`MAX_MESSAGE_BYTES`].
+    /// The message is longer than [`MAX_MESSAGE_BYTES`].
     #[error("the message has {0} bytes, more than the limit")]
     TooLong(usize),
-    /// The layout is not known to this release.
+    /// The layout version is not known to this release.
     #[error("the message has the unknown layout {0}")]
     Layout(u8),
-    /// The kind is not known to this release.
+    /// The message kind is not known to this release.
     #[error("the message has the unknown kind {0}")]
     Kind(u8),
     /// The bytes end before the last field does.
@@ -142,7 +142,8 @@ impl Message {
             5 => Self::Accepted { slot: from.slot()?, ballot: from.ballot()? },
             6 => {
                 let (first, hash, count) = (from.slot()?, from.hash()?, from.count()?);
-                // Each entry has at least its length field, which bounds the count by the bytes that follow.
+                // Each entry takes at least four bytes for its length, so a larger count cannot fit into the remaining
+                // bytes.
                 if count > from.0.len() / 4 {
                     return Err(DecodeError::Truncated);
                 }

@@ -26,9 +26,9 @@ use super::tail::Tail;
 /// Arguments of [`Log::new`].
 #[derive(Debug, Clone)]
 pub struct LogOptions {
-    /// Identity of the cluster to found if there is none.
+    /// The cluster id to use if this broker founds a new cluster.
     pub cluster_id: String,
-    /// This broker, as it registers itself.
+    /// This broker's registration data.
     pub broker: Broker,
     /// The brokers of the cluster.
     pub members: Members,
@@ -48,12 +48,12 @@ pub struct Log {
     pub(super) settings: Settings,
     pub(super) random: Random,
     pub(super) ids: TopicIds,
-    /// The state after the last entry that is chosen, or that this broker as the only acceptor is writing.
+    /// The image after the last chosen entry. On a sole acceptor, it includes the entries that are still being written.
     pub(super) head: Image,
-    /// The state after the last durable entry. This is the state that the rest of the broker reads.
+    /// The image after the last durable entry. The rest of the broker reads only this image.
     pub(super) durable: Image,
     pub(super) tail: Tail,
-    /// The cell of the slot after the head.
+    /// The ballots that this acceptor has promised and accepted in the next slot.
     pub(super) cell: Option<Cell>,
     pub(super) journal: Journal,
     pub(super) sessions: Sessions,
@@ -64,17 +64,17 @@ pub struct Log {
     pub(super) last_ballot: Option<(u64, u64)>,
     pub(super) pending_answers: VecDeque<PendingAnswer>,
     pub(super) catch_up: CatchUp,
-    /// Number of the last proposal, query or request of this process.
+    /// The last sequence number that this process gave to a proposal, a barrier query or a forwarded request.
     pub(super) number: u64,
     /// Whether the registration of this process waits in the queue or for its decision.
     pub(super) registering: bool,
-    /// Earliest time of the next registration.
+    /// The earliest time at which this broker may try to register again.
     pub(super) register_at: Instant,
     /// When this broker begins to found the cluster.
     pub(super) found_at: Option<Instant>,
-    /// When the next status is sent.
+    /// When this broker next reports its applied epoch to the other brokers.
     pub(super) status_at: Instant,
-    /// After the disk was full, no missing entries are fetched until then.
+    /// Fetching of missing entries is paused until this time, because the disk was full.
     pub(super) full_until: Instant,
     pub(super) halted: Option<Halt>,
     started: bool,
@@ -85,7 +85,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// Continues the log from the content of its journal.
+    /// Creates the log from the state restored from its journal.
     #[must_use]
     pub fn new(options: LogOptions, restored: Restored) -> Self {
         let LogOptions { cluster_id, broker, members, settings, seed } = options;
@@ -130,7 +130,7 @@ impl Log {
         }
     }
 
-    /// The durable state.
+    /// The image after the last durable entry.
     #[must_use]
     pub const fn image(&self) -> &Image {
         &self.durable
@@ -142,7 +142,7 @@ impl Log {
         self.halted.as_ref()
     }
 
-    /// Whether the durable state has the registration of this process.
+    /// Whether the durable image contains the registration of this process.
     #[must_use]
     pub fn is_member(&self) -> bool {
         self.is_registered()
@@ -223,7 +223,7 @@ impl Log {
             Message::Accepted { slot, ballot } => self.on_accepted(from, slot, ballot),
             Message::Chosen { first, values, hash } => self.on_chosen(from, first, values, hash),
             Message::Behind { applied, .. } => self.on_behind(from, applied),
-            // One of the two brokers is behind. The next status shows which.
+            // Either the sender or this broker is behind. The next `Status` message shows which one.
             Message::NotAcceptor { .. } => {}
             Message::Status { applied, hash } => self.on_status(from, applied, hash),
             Message::Query { id, slot } => self.on_query(from, id, slot),
@@ -291,7 +291,7 @@ impl Log {
         self.sessions.down(broker);
     }
 
-    /// The session with the broker has ended: it answers no earlier request any more.
+    /// Stops waiting for answers from `broker`, whose session has ended.
     fn expect_no_answer(&mut self, broker: BrokerId) {
         if matches!(&self.round.stage, Stage::Forwarded { to, .. } if to.broker == broker) {
             self.on_forward_lost();
@@ -310,7 +310,7 @@ impl Log {
         }
     }
 
-    /// Stops until the process restarts. Waiting commands fail, since their results are unknown.
+    /// Halts the metadata log until the process restarts. Waiting commands fail, since their results are unknown.
     pub(super) fn halt(&mut self, reason: Halt) {
         if self.halted.is_some() {
             return;

@@ -18,7 +18,7 @@ pub enum Event {
     Start,
     /// A command of this broker or of one of its clients.
     Commit {
-        /// The host's number for the command, which the answer repeats.
+        /// An id that the host assigns to the command. The answer carries the same id.
         ticket: u64,
         /// The command.
         command: Command,
@@ -32,19 +32,19 @@ pub enum Event {
     },
     /// An [`Effect::Persist`] or [`Effect::Replace`] is durable.
     Persisted {
-        /// The token of the effect.
+        /// The token of the completed `Persist` or `Replace` effect.
         token: u64,
     },
-    /// The disk was full, and nothing of the effect was written.
+    /// A `Persist` or `Replace` effect wrote nothing, because the disk was full.
     Refused {
-        /// The token of the effect.
+        /// The token of the failed `Persist` or `Replace` effect.
         token: u64,
     },
     /// A write or a flush has failed. The log stops until the process restarts.
     Poisoned,
-    /// There is a session with this process.
+    /// A session with the given peer process has begun.
     SessionUp(Proposer),
-    /// The session with this broker has ended.
+    /// The session with the given broker has ended.
     SessionDown(BrokerId),
     /// [`super::Log::deadline`] has passed.
     Timer,
@@ -60,7 +60,7 @@ pub enum Effect {
         token: u64,
         /// The records, in order.
         records: Vec<Vec<u8>>,
-        /// Records that can replace all records up to the last of these.
+        /// A snapshot that can replace the whole journal, up to and including `records`.
         snapshot: Option<Vec<Vec<u8>>>,
     },
     /// Replace the journal's content durably by a snapshot from another broker.
@@ -77,24 +77,24 @@ pub enum Effect {
         /// The message.
         message: Message,
     },
-    /// Publish the state after entries that are durable.
+    /// Publish the new image, now that these entries are durable.
     Applied {
-        /// The state after the last entry.
+        /// The image after the last entry.
         image: Image,
         /// The entries, in order.
         entries: Vec<Entry>,
     },
-    /// Publish the state of a snapshot from another broker, which is durable. Any number of entries may lie between it
-    /// and the published state.
+    /// Publish the image from another broker's snapshot, which is now durable here. It may be any number of entries
+    /// ahead of the previously published image.
     Replaced {
-        /// The state of the snapshot.
+        /// The image restored from the snapshot.
         image: Image,
     },
     /// Answer a command.
     Answer {
-        /// The host's number for the command.
+        /// The ticket of the `Commit` event that submitted the command.
         ticket: u64,
-        /// The epoch whose state explains the result; 0 when the outcome of the command is unknown.
+        /// The metadata epoch on which the result is based; 0 when the outcome of the command is unknown.
         epoch: u64,
         /// The result.
         result: CommandResult,
@@ -115,13 +115,13 @@ pub enum Halt {
     Entry {
         /// The entry's epoch.
         epoch: u64,
-        /// The defect of the entry.
+        /// Why the entry cannot be read or applied.
         reason: String,
     },
     /// The hash chain of another broker differs at an epoch that both have.
     #[error("the hash of metadata epoch {epoch} is {own} on this broker and {other} on {from}")]
     Hash {
-        /// The epoch.
+        /// The metadata epoch at which the hashes differ.
         epoch: u64,
         /// The hash on this broker.
         own: ChainHash,

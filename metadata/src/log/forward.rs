@@ -1,4 +1,4 @@
-//! Forwarding: commands that the proposer of a higher ballot commits for this broker (M11).
+//! Forwards commands to a competing proposer with a higher ballot, which commits them for this broker (M11).
 
 use millrace_mutation::mutation;
 
@@ -53,9 +53,9 @@ impl Log {
         self.queue.push_back(Request { origin: Origin::Forwarded { from, id, slot, number }, commands, deadline });
     }
 
-    /// Whether the commands may be proposed in the open slot. The sender of forwarded commands has proposed them
-    /// itself, so they may be proposed only where that proposal cannot be chosen as well: in the same slot, or after
-    /// another entry was chosen there (M11).
+    /// Whether the request's commands may be proposed in the open slot. Forwarded commands were already proposed by
+    /// their sender, and must not be chosen twice. So they may be proposed only in the sender's slot, or after a
+    /// different entry was chosen there (M11).
     #[mutation(ForwardChosen => true)]
     pub(super) fn may_propose(&self, request: &Request) -> bool {
         let Origin::Forwarded { from, slot, number, .. } = request.origin else { return true };
@@ -82,7 +82,8 @@ impl Log {
                 self.batch = Some(batch);
                 self.abandon_batch();
             }
-            // The other broker has done nothing. This broker's own proposal can still be chosen, but only in its slot.
+            // The other broker did not execute the commands. This broker's own proposal can still be chosen, but only
+            // in its slot.
             None if batch.slot == self.head.epoch() + 1 => {
                 self.batch = Some(batch);
                 self.back_off();
@@ -94,7 +95,7 @@ impl Log {
         }
     }
 
-    /// The proposer that has the commands does not answer, or is unreachable: their outcome is unknown.
+    /// Gives up on forwarded commands whose receiver has timed out or become unreachable. Their outcome is unknown.
     pub(super) fn on_forward_lost(&mut self) {
         self.round.stage = Stage::Idle;
         self.abandon_batch();

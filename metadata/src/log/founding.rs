@@ -14,12 +14,12 @@ use super::batch::{Origin, Request};
 use super::core::Log;
 use super::event::Halt;
 
-/// Delay between the starts of two founders, so that the first one can usually finish undisturbed.
+/// Staggers the brokers' attempts to found the cluster, so that the first one can usually finish undisturbed.
 const FOUNDER_DELAY: Duration = Duration::from_millis(50);
 
 impl Log {
-    /// Founds the cluster, if this broker may: it is an acceptor of the cluster's file, and the others report that they
-    /// have applied nothing. Returns whether it has begun.
+    /// Starts founding the cluster if the cluster file makes this broker an acceptor, and the other founders report
+    /// empty logs. Returns whether founding has started.
     pub(super) fn found_cluster(&mut self) -> bool {
         if self.now < self.register_at {
             return false;
@@ -62,18 +62,19 @@ impl Log {
         self.decide_alone(vec![(request, vec![CommandResult::Registered], 1)], vec![entry]);
     }
 
-    /// The first entry. It names the acceptors with the directories under which they have promised.
+    /// Encodes the cluster's first entry. It lists each acceptor with the data directory from which its promise came.
     pub(super) fn genesis(&mut self, acceptors: Vec<Acceptor>) -> Option<Value> {
         let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors };
         self.encode(vec![genesis]).1
     }
 
-    /// Whether the durable state has the registration of this process.
+    /// Whether the durable image contains the registration of this process.
     pub(super) fn is_registered(&self) -> bool {
         self.durable.broker(self.registration.id) == Some(&self.registration)
     }
 
-    /// Queues the registration of this process in front of all commands, unless it is registered or waits already.
+    /// Queues the registration of this process in front of all commands, unless the registration is already complete or
+    /// pending.
     pub(super) fn register(&mut self) {
         if self.is_registered() || self.registering || self.now < self.register_at {
             return;
@@ -85,8 +86,8 @@ impl Log {
         self.queue.push_front(Request { origin: Origin::Registration, commands, deadline });
     }
 
-    /// Decides entries by writing them. The only acceptor needs neither a ballot nor a cell: its write is the
-    /// acceptance by a majority and the entry at once.
+    /// Decides entries on a sole acceptor by writing them to the journal. No Paxos round is needed, because this broker
+    /// alone is a majority.
     pub(super) fn decide_alone(&mut self, requests: Vec<(Request, Vec<CommandResult>, usize)>, entries: Vec<Entry>) {
         let before = self.head.epoch();
         for entry in entries {

@@ -1,5 +1,5 @@
-//! Writes to the journal, and the messages and states that wait for them. One write is in progress at a time; records
-//! collect for the next one meanwhile.
+//! Batches journal writes, and holds back messages and images until their write is durable. Only one write is in
+//! progress at a time; new records accumulate for the next one.
 
 use std::collections::VecDeque;
 
@@ -23,23 +23,23 @@ struct Write {
     /// A snapshot that replaces everything before it.
     replace: Option<Vec<Vec<u8>>>,
     entries: Vec<Entry>,
-    /// The state after the last entry of this write.
+    /// The image after the last entry of this write.
     image: Option<Image>,
-    /// The cell after this write, if it changes.
+    /// The acceptor's promised and accepted ballots after this write, if the write changes them.
     cell: Option<Option<Cell>>,
-    /// Messages that leave when this write is durable.
+    /// Messages to send once this write is durable.
     messages: Vec<(BrokerId, Message)>,
 }
 
-/// The journal as the log sees it.
+/// Tracks the queued and in-progress writes to the metadata journal.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
     token: u64,
     in_progress: Option<Write>,
     pending: VecDeque<Write>,
-    /// The durable cell.
+    /// The acceptor's promised and accepted ballots, as last written durably.
     cell: Option<Cell>,
-    /// Number and bytes of the records after the snapshot.
+    /// The count and total size in bytes of the records since the last snapshot.
     unsnapshotted: (usize, usize),
 }
 
@@ -48,7 +48,8 @@ impl Journal {
         Self { cell, unsnapshotted, ..Self::default() }
     }
 
-    /// The write that collects records. A snapshot from another broker is a write of its own.
+    /// Returns the queued write to which new records are added. A snapshot from another broker never shares a write
+    /// with records.
     fn last(&mut self) -> &mut Write {
         if self.pending.back().is_none_or(|write| write.replace.is_some()) {
             self.pending.push_back(Write::default());
@@ -57,7 +58,7 @@ impl Journal {
         &mut self.pending[last]
     }
 
-    /// Whether it is durable that this broker has accepted an entry in this ballot.
+    /// Whether this broker has durably accepted an entry in this slot and ballot.
     pub(super) fn has_accepted(&self, slot: u64, ballot: Ballot) -> bool {
         let accepted = self.cell.as_ref().filter(|cell| cell.slot == slot).and_then(|cell| cell.accepted.as_ref());
         accepted.is_some_and(|(known, _)| *known == ballot)
@@ -89,7 +90,7 @@ impl Journal {
 }
 
 impl Log {
-    /// Writes the current cell.
+    /// Queues a journal record with the acceptor's current promised and accepted ballots.
     pub(super) fn write_cell(&mut self) {
         let Some(cell) = self.cell.clone() else { return };
         match cell_record(&cell) {
@@ -98,8 +99,8 @@ impl Log {
         }
     }
 
-    /// Writes an entry that is chosen, or that the only acceptor decides by this write. The cell of its slot is void
-    /// when the entry is durable, and not before: no record of its own clears it (M6).
+    /// Writes a chosen entry, or one that a sole acceptor decides by writing it. The slot's promised and accepted
+    /// ballots stay valid until the entry is durable, so no separate record clears them (M6).
     #[mutation(ForgetCellEarly => {
         self.cell = self.cell.take().map(|cell| Cell { promised: None, accepted: None, ..cell });
         self.write_cell();
@@ -141,7 +142,7 @@ impl Log {
         self.journal.in_progress = Some(write);
     }
 
-    /// The state and the cell after everything written so far.
+    /// Builds a snapshot of the image and the acceptor's ballots, covering all writes so far.
     fn snapshot(&self) -> Option<Vec<Vec<u8>>> {
         let mut records = snapshot_records(&self.head).ok()?;
         if let Some(cell) = &self.cell {
@@ -174,14 +175,15 @@ impl Log {
         }
     }
 
-    /// The disk was full: returns to the durable state. No sent message depends on the refused write.
+    /// Rolls back to the durable state after a write failed on a full disk. This is safe because no message that
+    /// depends on the write has been sent.
     pub(super) fn on_refused(&mut self, token: u64) {
         if token != self.journal.token || self.journal.in_progress.take().is_none() {
             return;
         }
         self.journal.pending.clear();
-        // An entry that this broker was about to decide alone is not decided. An entry that other acceptors have chosen
-        // stays decided, and they will send it again.
+        // On a sole acceptor, the failed write means that the entry was not decided. An entry that other acceptors have
+        // chosen stays decided, and they will send it again.
         let failure = if self.is_sole() { storage_failed() } else { timed_out() };
         self.head = self.durable.clone();
         self.tail.truncate(self.durable.epoch());
@@ -190,7 +192,7 @@ impl Log {
         self.fail_pending_answers(&failure);
     }
 
-    /// Whether the head is ahead of the durable state.
+    /// Whether some applied entries are not durable yet.
     pub(super) fn is_writing_entries(&self) -> bool {
         self.head.epoch() != self.durable.epoch()
     }

@@ -16,7 +16,7 @@ use super::message::Message;
 use super::proposer::{Round, Stage};
 
 impl Log {
-    /// Applies the chosen entry of the open slot. Returns false when it does not apply: the log has stopped then.
+    /// Applies the chosen entry of the open slot. If the entry cannot be applied, halts the log and returns false.
     fn learn(&mut self, value: Value) -> bool {
         let mut after = self.head.clone();
         match apply_encoded(&mut after, &value) {
@@ -55,7 +55,7 @@ impl Log {
         true
     }
 
-    /// Moves the head by one entry, which led to the state `after`.
+    /// Advances the head of the log by one entry. `after` is the image with that entry applied.
     pub(super) fn advance_head(&mut self, value: Value, entry: Entry, after: Image) {
         let record = match encoded_entry_record(&value, &after) {
             Ok(record) => record,
@@ -71,8 +71,8 @@ impl Log {
         self.finish_slot(self.head.proposal());
     }
 
-    /// Ends the round of a slot that was decided. If the entry is this broker's own proposal, its commands are
-    /// answered; if not, they are planned again, unless another broker has them.
+    /// Ends the round once its slot is decided. If this broker's proposal was chosen, its commands are answered.
+    /// Otherwise they are planned again, unless they were forwarded to another broker.
     pub(super) fn finish_slot(&mut self, chosen: Option<Proposal>) {
         let stage = std::mem::take(&mut self.round).stage;
         if self.batch.is_none() {
@@ -122,7 +122,7 @@ impl Log {
         }
     }
 
-    /// Remembers that the broker can send entries up to `epoch`.
+    /// Records that the peer `from` can serve entries up to `epoch`.
     pub(super) fn note_reach(&mut self, from: Proposer, epoch: u64) {
         if let Some(session) = self.sessions.of(from) {
             session.reaches = session.reaches.max(epoch);

@@ -1,10 +1,10 @@
-//! The brokers of the cluster's file, which are known before the log is.
+//! The brokers listed in the cluster file, which are known before the metadata log is read.
 
 use std::collections::BTreeMap;
 
 use millrace_types::BrokerId;
 
-/// A broker as the cluster's file describes it.
+/// A broker's address, as listed in the cluster file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     /// Host name or address for connections from other brokers.
@@ -13,8 +13,8 @@ pub struct Member {
     pub port: u16,
 }
 
-/// The brokers of the cluster's file. It determines the founders; from the second entry on the log's state names the
-/// acceptors.
+/// The brokers listed in the cluster file. They determine the acceptors of the first entry only; later acceptors come
+/// from the metadata image.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
     brokers: BTreeMap<BrokerId, Member>,
@@ -56,9 +56,8 @@ impl Members {
         self.brokers.keys().copied().take(wanted).collect()
     }
 
-    /// The brokers that must report an empty log before the cluster is founded. Of two brokers, only one is an
-    /// acceptor; it asks the other one as well, because after its own disk was wiped only that one knows that there is
-    /// a cluster.
+    /// The brokers that must report an empty log before the cluster is founded. With two brokers, both must, although
+    /// only one is an acceptor. If the acceptor's disk was wiped, only the other broker knows that the cluster exists.
     #[must_use]
     pub(crate) fn must_agree_to_found(&self) -> Vec<BrokerId> {
         let acceptors = self.acceptors();

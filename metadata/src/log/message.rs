@@ -49,17 +49,17 @@ pub enum Message {
         /// The ballot.
         ballot: Ballot,
     },
-    /// Chosen entries: the one that a round has just decided, missing ones, or the answer to a request about a decided
-    /// slot.
+    /// Carries chosen entries. Sent when a round decides an entry, when a broker lacks entries, or in response to a
+    /// request for a slot that is already decided.
     Chosen {
-        /// Epoch of the first.
+        /// The metadata epoch of the first entry in `values`.
         first: u64,
         /// The entries.
         values: Vec<Value>,
         /// The hash chain after the last entry.
         hash: ChainHash,
     },
-    /// Acceptor to proposer: entries before the slot are missing here.
+    /// Acceptor to proposer: the acceptor cannot vote, because it lacks entries before this slot.
     Behind {
         /// The slot of the request.
         slot: u64,
@@ -78,27 +78,27 @@ pub enum Message {
         /// The hash chain at this epoch.
         hash: ChainHash,
     },
-    /// Proposer to acceptor: is the slot open? The query of a barrier.
+    /// Proposer to acceptor: asks whether the slot is still undecided, as part of a read barrier.
     Query {
-        /// Number of the barrier.
+        /// Identifies the read barrier. The answer carries the same id.
         id: u64,
         /// The slot.
         slot: u64,
     },
     /// Acceptor to proposer: the answer to [`Message::Query`].
     Head {
-        /// Number of the barrier.
+        /// The id of the query that this message answers.
         id: u64,
         /// Epoch of the acceptor's last entry.
         applied: u64,
-        /// Whether it has accepted an entry in the slot.
+        /// Whether the acceptor has accepted an entry in the queried slot.
         undecided: bool,
     },
     /// Asks for the entries after this epoch.
     Fetch {
-        /// The epoch.
+        /// The last metadata epoch that the sender has.
         after: u64,
-        /// Epoch of the snapshot that the sender is fetching, and the bytes that it has received.
+        /// Epoch of the snapshot that the sender is fetching, and the number of bytes received so far.
         snapshot: Option<(u64, u64)>,
     },
     /// A part of a snapshot.
@@ -107,27 +107,28 @@ pub enum Message {
         epoch: u64,
         /// Length of the whole snapshot in bytes.
         total: u64,
-        /// Position of this part.
+        /// The byte position of this part in the snapshot.
         offset: u64,
-        /// The part.
+        /// The content of this part of the snapshot.
         bytes: Value,
     },
     /// Asks the receiver to commit commands, since its higher ballot blocks the sender's.
     Forward {
-        /// Number of the request. It grows within a process.
+        /// The request id, which increases with each request of the sending process.
         id: u64,
-        /// The slot in which the sender has proposed them.
+        /// The slot in which the sender has proposed the commands.
         slot: u64,
-        /// Number of that proposal.
+        /// The number of the sender's own proposal of these commands.
         number: u64,
         /// The commands.
         commands: Vec<Command>,
     },
     /// The answer to [`Message::Forward`].
     Forwarded {
-        /// Number of the request.
+        /// The id of the `Forward` request.
         id: u64,
-        /// The epoch that explains the results, and the results; `None` when nothing was done.
+        /// The metadata epoch on which the results are based, and the results; `None` if the commands were not
+        /// executed.
         outcome: Option<(u64, Vec<CommandResult>)>,
     },
 }

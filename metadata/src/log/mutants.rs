@@ -6,7 +6,8 @@ use crate::identity::Acceptor;
 use super::core::Log;
 
 impl Log {
-    /// The acceptors before the entry at the head, as far as the kept entries name them; else those of the head.
+    /// Returns the acceptors as they were before the last entry. Falls back to the current acceptors if the entries
+    /// kept in memory do not list them.
     pub(super) fn acceptors_before_head(&self) -> Vec<Acceptor> {
         let head = self.head.epoch();
         if self.acceptors_set_by(head).is_none() {

@@ -1,7 +1,7 @@
 //! The proposer: it decides one batch at a time, in the slot after the head (M4, M5).
 //!
-//! The ballots that this process has used in a slot are remembered when the round ends: a full disk can take the broker
-//! back to a slot that it has seen decided, and a ballot stands for one entry.
+//! The process remembers the ballots that it used in a slot even after the round ends. A full disk can roll the broker
+//! back to that slot, and a ballot must never be reused for a different entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +27,10 @@ pub(super) enum Stage {
     Preparing { ballot: Ballot, promises: Promises },
     /// Waits for acceptances.
     Accepting { ballot: Ballot, value: Value, accepted: BTreeSet<BrokerId> },
-    /// Waits for a barrier: a majority that has accepted nothing in the slot (M9). `undecided` are acceptors that have
-    /// accepted something.
+    /// Waits for a read barrier: a majority must confirm that it has accepted nothing in the slot (M9). `undecided` are
+    /// acceptors that have accepted something.
     Barrier { id: u64, open: BTreeSet<BrokerId>, undecided: BTreeSet<BrokerId> },
-    /// Waits for another proposer, which commits the batch (M11).
+    /// Waits for the proposer to which the batch was forwarded to commit it (M11).
     Forwarded { to: Proposer, id: u64, until: Instant },
     /// Waits for the end of a delay that lets another proposer finish.
     BackingOff { until: Instant },
@@ -46,13 +46,13 @@ pub(super) struct Round {
     pub(super) highest: u64,
     /// How often the proposer has backed off.
     pub(super) backoffs: u32,
-    /// When the request of the stage is resent, and the number of resends so far.
+    /// When to resend the current request to the acceptors, and the number of resends so far.
     pub(super) resend: Option<(Instant, u32)>,
 }
 
 impl Log {
-    /// Proposes the entry of the batch. Without one, the round finishes the slot with the entry that other acceptors
-    /// have accepted.
+    /// Starts a Paxos round for the batch's entry. If there is no such entry, the round decides the slot with the entry
+    /// that other acceptors have accepted.
     pub(super) fn start_round(&mut self) {
         let value = self.batch.as_ref().and_then(|batch| batch.value.clone());
         let slot = self.head.epoch() + 1;
@@ -72,9 +72,8 @@ impl Log {
         }
     }
 
-    /// Whether this process owns the slot after the head, and so needs no promises there: it has proposed the entry at
-    /// the head. A later process of the broker does not own it, since it does not know which entry the earlier one has
-    /// sent (M5).
+    /// Whether this process proposed the last chosen entry, and so owns the next slot and may skip the prepare phase. A
+    /// restarted broker loses this ownership, since it does not know which entry its earlier process sent (M5).
     #[mutation(OwnerWithoutIncarnation => self.owner().is_some_and(|owner| owner.acceptor() == self.me.acceptor()))]
     #[mutation(OwnerWithoutDirectory => {
         self.owner().is_some_and(|owner| Proposer { directory: self.me.directory, ..owner } == self.me)
@@ -102,7 +101,7 @@ impl Log {
         }
     }
 
-    /// Sends the request of the stage to `voter`, unless it has answered.
+    /// Sends the current stage's request to `voter`, unless that voter has already answered.
     pub(super) fn ask(&mut self, voter: BrokerId) {
         let slot = self.head.epoch() + 1;
         let question = match &self.round.stage {
@@ -128,7 +127,8 @@ impl Log {
             return;
         }
         if matches!(&self.round.stage, Stage::Barrier { undecided, .. } if !undecided.is_empty()) {
-            // The acceptors that could complete the barrier are unreachable. Finishing the slot needs only a majority.
+            // The acceptors that could complete the barrier are unreachable. Decide the slot with a Paxos round
+            // instead, which any majority can complete.
             self.start_round();
             return;
         }
@@ -216,7 +216,7 @@ impl Log {
         self.round.stage = Stage::BackingOff { until: self.now.after(delay) };
     }
 
-    /// Tries again after a delay: in the same slot, or with new plans if the slot was decided meanwhile.
+    /// Retries the batch after a backoff. If the slot was decided in the meantime, the commands are planned again.
     pub(super) fn resume(&mut self) {
         self.round.stage = Stage::Idle;
         match &self.batch {

@@ -12,17 +12,17 @@ use crate::identity::Proposer;
 pub(super) struct Session {
     /// The process at the other end.
     pub(super) peer: Proposer,
-    /// The epoch that it has reported as applied durably.
+    /// The last metadata epoch that the peer has reported as durably applied.
     pub(super) applied: Option<u64>,
-    /// The epoch up to which it can send entries.
+    /// The metadata epoch up to which the peer can serve entries.
     pub(super) reaches: u64,
-    /// Number of the last request that it has forwarded.
+    /// The id of the last request that the peer forwarded to this broker.
     pub(super) forwarded: u64,
 }
 
 impl Session {
-    /// Whether the request `id` or a later one has arrived before. The numbers of a process grow, so `id` is a
-    /// repetition then (M11).
+    /// Whether the forwarded request `id` counts as a duplicate: this id or a higher one has already arrived. The
+    /// request ids of a process only increase (M11).
     #[mutation(ForwardTwice => false)]
     pub(super) fn has_forwarded(&self, id: u64) -> bool {
         id <= self.forwarded
@@ -34,7 +34,7 @@ impl Session {
 pub(super) struct Sessions {
     live: BTreeMap<BrokerId, Session>,
     /// By broker, the last process whose session has ended and the number of its last forwarded request. The process
-    /// may come back, and an old request arrive late.
+    /// may reconnect, and a duplicate of an old request may then arrive.
     ended: BTreeMap<BrokerId, (Proposer, u64)>,
 }
 
@@ -52,12 +52,12 @@ impl Sessions {
         }
     }
 
-    /// The session with this process.
+    /// Returns the session with the process `peer`, if there is one.
     pub(super) fn of(&mut self, peer: Proposer) -> Option<&mut Session> {
         self.live.get_mut(&peer.broker).filter(|session| session.peer == peer)
     }
 
-    /// Whether there is a session with this process.
+    /// Whether there is a session with the process `peer`.
     pub(super) fn has(&self, peer: Proposer) -> bool {
         self.live.get(&peer.broker).is_some_and(|session| session.peer == peer)
     }
@@ -74,7 +74,7 @@ impl Sessions {
         self.live.keys().copied()
     }
 
-    /// The broker that can send most entries, if any can send entries after `epoch`.
+    /// Returns the broker that is furthest ahead, if any can serve entries after `epoch`.
     pub(super) fn ahead_of(&self, epoch: u64) -> Option<BrokerId> {
         let farthest = self.live.iter().max_by_key(|(_, session)| session.reaches)?;
         (farthest.1.reaches > epoch).then_some(*farthest.0)

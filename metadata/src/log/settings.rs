@@ -5,10 +5,10 @@ use std::time::Duration;
 /// Timeouts and limits of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// The shortest delay after another proposer's ballot has blocked a round. The limit of the random delay doubles
-    /// each time.
+    /// The minimum backoff after another proposer's ballot has blocked a round. The backoff is random, and its upper
+    /// bound doubles with each retry.
     pub backoff_min: Duration,
-    /// The longest such delay.
+    /// The maximum backoff after another proposer's ballot has blocked a round.
     pub backoff_max: Duration,
     /// How long the proposer waits for an answer before it asks again. Doubles each time, up to `backoff_max`.
     pub resend: Duration,
@@ -20,25 +20,27 @@ pub struct Settings {
     pub forward_timeout: Duration,
     /// How long another broker may take to send missing entries.
     pub fetch_timeout: Duration,
-    /// Delay after a registration has failed, and after the disk was full.
+    /// The delay before retrying after a failed registration or a full disk.
     pub register_retry: Duration,
-    /// The most queued commands. Further ones are answered `REQUEST_TIMED_OUT`, which clients retry.
+    /// The maximum number of queued commands. Further ones are answered `REQUEST_TIMED_OUT`, which clients retry.
     pub max_queued: usize,
-    /// The most commands in one batch.
+    /// The maximum number of commands in one batch.
     pub max_batch_commands: usize,
     /// Size of a batch, in bytes, at which no further command is added.
     pub max_batch_bytes: usize,
-    /// The largest entry, in bytes, that a broker decides alone. An entry proposed to others has to fit into a message.
+    /// The largest entry, in bytes, that a sole acceptor may write. An entry proposed to others has to fit into a
+    /// message.
     pub max_entry_bytes: usize,
-    /// The most bytes of entries, or of a snapshot, in one message.
+    /// The maximum size of the entries or the snapshot part in one message, in bytes.
     pub message_bytes: usize,
-    /// Number of records after which a snapshot is written.
+    /// A snapshot is written after this many journal records.
     pub snapshot_entries: usize,
-    /// Bytes of records after which a snapshot is written.
+    /// A snapshot is written after this many bytes of journal records.
     pub snapshot_bytes: usize,
-    /// The most entries kept in memory for brokers that are behind. A broker that misses more gets a snapshot.
+    /// The maximum number of entries kept in memory for brokers that are behind. A broker that misses more gets a
+    /// snapshot.
     pub tail_entries: usize,
-    /// The most bytes of these entries.
+    /// The maximum total size, in bytes, of the entries kept in memory for brokers that are behind.
     pub tail_bytes: usize,
 }
 

@@ -9,7 +9,7 @@ use crate::identity::Proposal;
 
 use super::settings::Settings;
 
-/// The last entries as they were proposed, each with the hash chain after it.
+/// The most recent entries in their proposer's encoding, each with the chain hash at its epoch.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     /// The epoch before the first entry.

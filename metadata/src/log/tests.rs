@@ -1,4 +1,4 @@
-//! A single log and its effects.
+//! Tests that drive a single metadata log and check its effects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ fn create(name: &str) -> Command {
     Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false })
 }
 
-/// The tokens of the writes among some effects.
+/// Returns the tokens of the journal writes in `effects`.
 fn writes(effects: &[Effect]) -> Vec<u64> {
     let token = |effect: &Effect| match effect {
         Effect::Persist { token, .. } => Some(*token),

@@ -10,7 +10,7 @@ use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::ItemError;
 
-/// The most subscriptions of a cluster. Kafka has no limit, but every broker holds them in memory.
+/// The maximum number of subscriptions of a cluster. Kafka has no limit, but every broker holds them in memory.
 const MAX_SUBSCRIPTIONS: usize = 1_000;
 /// The selectors by which a subscription matches clients.
 const SELECTORS: [&str; 6] = [
@@ -26,7 +26,8 @@ const MAX_VALUE_LEN: usize = 4 * 1024;
 /// The longest name of a subscription in bytes.
 const MAX_NAME_LEN: usize = 249;
 
-/// The change of the subscription `name`; `None` when nothing changes. A subscription exists while it has a key.
+/// Plans the configuration change of the subscription `name`; `None` if nothing changes. A subscription exists as long
+/// as at least one key is set.
 pub(super) fn plan(
     image: &Image,
     name: &str,

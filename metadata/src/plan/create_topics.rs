@@ -51,7 +51,7 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> 
 struct Draft<'a> {
     image: &'a Image,
     changes: Vec<Change>,
-    /// The accepted names that could collide with another one.
+    /// The topic names accepted so far that contain `.` or `_`, and so could collide with another name.
     names: BTreeSet<Colliding>,
     partitions: usize,
 }
@@ -111,7 +111,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Lets the cluster choose the replicas.
+    /// Places the replicas of a topic for which the client gave no manual assignment.
     fn placed(&self, topic: &NewTopic) -> Result<Vec<Assignment>, ItemError> {
         let defaults = self.image.defaults();
         let factor = match topic.replication_factor {
@@ -140,8 +140,8 @@ impl Draft<'_> {
     }
 }
 
-/// The configuration of the new topic. A topic with the cluster's state has defaults of its own, which the request can
-/// override.
+/// The configuration of the new topic. An internal topic that stores cluster state has its own defaults, which the
+/// request can override.
 fn configs(topic: &NewTopic, image: &Image) -> Result<BTreeMap<String, String>, ItemError> {
     let nulls: Vec<&str> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str()).collect();

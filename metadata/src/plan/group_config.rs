@@ -10,12 +10,12 @@ use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::ItemError;
 
-/// The most groups with a configuration. Kafka has no limit, but every broker holds them in memory.
+/// The maximum number of groups with a configuration. Kafka has no limit, but every broker holds them in memory.
 const MAX_GROUPS: usize = 10_000;
 /// The longest name of a group in bytes.
 const MAX_NAME_LEN: usize = 1_024;
 
-/// The change of the configuration of the group `name`; `None` when nothing changes. `groups` is the number of groups
+/// Plans the configuration change of the group `name`; `None` when nothing changes. `groups` is the number of groups
 /// with a configuration, including those of the same command.
 pub(super) fn plan(
     image: &Image,

@@ -29,8 +29,8 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
     let defaults = image.defaults();
     let factor = match (image.data_brokers().count(), defaults.offsets_topic_replication_factor) {
         (0, _) => return Planned::refused(ErrorCode::InvalidReplicationFactor, "No broker is registered."),
-        // A single broker may keep the offsets alone. In a cluster of several, they always have the configured number
-        // of replicas.
+        // With a single data broker, the offsets topic gets one replica. With more, it always gets the configured
+        // replication factor.
         (1, _) => 1,
         (brokers, factor) if usize::try_from(factor).is_ok_and(|factor| factor > brokers) => {
             return Planned { entry: None, result: CommandResult::Failed(manual::too_few_brokers(factor, image)) };

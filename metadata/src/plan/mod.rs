@@ -26,10 +26,10 @@ use crate::image::Image;
 use crate::outcome::{CommandResult, ItemError};
 use crate::topic_ids::TopicIds;
 
-/// The most partitions that one command may create. As in Kafka, more are a policy violation.
+/// The maximum number of partitions that one command may create. As in Kafka, more are a policy violation.
 pub(crate) const MAX_PARTITIONS_PER_COMMAND: usize = 10_000;
 
-/// A command planned on one state.
+/// The outcome of checking a command against an image: the entry to log and the result to return.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Planned {
     /// The entry to log; `None` when nothing changes.

@@ -77,8 +77,9 @@ fn find<'a>(image: &'a Image, wanted: &ReassignPartition) -> Outcome<(&'a Topic,
     Ok((topic, known))
 }
 
-/// The witness beside the replicas: the present one, if it can stay. A broker that may hold records of the partition
-/// cannot become the witness, since it would first have to forget its acknowledgements of these records.
+/// Chooses the witness for the target replicas, keeping the current witness if possible. A broker that may hold records
+/// of the partition cannot become the witness, since it would first have to forget its acknowledgements of these
+/// records.
 fn witness(witnesses: &Witnesses<'_>, known: &Assignment, replicas: &[BrokerId], partition: i32) -> Option<BrokerId> {
     let mut taken = replicas.to_vec();
     taken.extend(known.involved().filter(|id| known.has_replica(*id)));
@@ -87,7 +88,7 @@ fn witness(witnesses: &Witnesses<'_>, known: &Assignment, replicas: &[BrokerId],
     stays.or_else(|| witnesses.choose(replicas, &taken, usize::try_from(partition).unwrap_or(0)))
 }
 
-/// Makes the target the assignment if the reported voters have reached it, with the directories that are registered.
+/// Completes a reassignment if the reported voters are the target brokers, each with its registered data directory.
 pub(super) fn finish(image: &Image, request: &FinishReassignment) -> Planned {
     let FinishReassignment { topic, partition, epoch, voters } = request;
     let known = image.topic_by_id(*topic).and_then(|topic| topic.assignment(*partition));
@@ -108,8 +109,8 @@ pub(super) fn finish(image: &Image, request: &FinishReassignment) -> Planned {
     Planned::new(vec![Change::TargetDone(reached)], CommandResult::FinishedReassignment)
 }
 
-/// Whether a report about the target of `epoch` is about this one. An earlier target may have had the same brokers, so
-/// the epoch alone tells them apart (R15).
+/// Whether a completion report for `epoch` refers to the current `target`. An earlier target may have had the same
+/// brokers, so only the epoch tells them apart (R15).
 #[mutation(BelieveLateTarget => true)]
 fn is_current(target: &Reassignment, epoch: u64) -> bool {
     target.epoch == epoch

@@ -11,7 +11,8 @@ use crate::image::Image;
 use crate::name::holds_state;
 use crate::outcome::{CommandResult, ItemError};
 
-/// The most bytes of reasons in one error. Older versions of the response allow strings of 32 KiB.
+/// The maximum total size in bytes of the reasons in one error message. Older versions of the response allow strings of
+/// 32 KiB.
 const REASONS_MAX: usize = 8 << 10;
 
 pub(super) fn plan(image: &Image, request: SetConfigs) -> Planned {
@@ -34,13 +35,14 @@ pub(super) fn plan(image: &Image, request: SetConfigs) -> Planned {
     Planned::new(changes, CommandResult::SetConfigs(results))
 }
 
-/// The numbers of limited resources, including those of the same command.
+/// The number of subscriptions and of configured groups, for checking their limits. Includes those that the current
+/// command adds.
 struct Counts {
     subscriptions: usize,
     groups: usize,
 }
 
-/// The change of one resource; `None` when nothing changes.
+/// Plans the configuration change of one resource; `None` if nothing changes.
 fn one(image: &Image, change: &ResourceChange, counts: &mut Counts) -> Result<Option<Change>, ItemError> {
     match &change.resource {
         ConfigResource::Topic(name) => topic(image, name, &change.operation),
@@ -91,8 +93,9 @@ fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> R
     Ok((overrides != *current).then_some(Change::SetBrokerConfig { broker: id, overrides }))
 }
 
-/// Refuses Kafka's keys that do not exist here, all in one error. A file may have them, because the broker warns about them at its
-/// start. A response cannot carry a warning, so a success would claim an effect.
+/// Refuses Kafka configuration keys that this broker does not implement, all in one error. A configuration file may
+/// contain them, because the broker warns at startup. A response cannot carry a warning, so success would suggest that
+/// the keys took effect.
 fn refuse_keys_without_effect(operation: &ConfigOperation) -> Result<(), ItemError> {
     let explain = |key: &String| Some(format!("{key} has no effect here: {}.", why_no_effect(key)?));
     let reasons: Vec<String> = match operation {

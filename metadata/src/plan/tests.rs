@@ -1,4 +1,4 @@
-//! Kafka's rules for each command.
+//! Tests that each command follows Kafka's rules.
 
 mod client_metrics;
 mod configs;

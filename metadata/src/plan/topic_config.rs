@@ -53,7 +53,8 @@ fn check_compaction(name: &str, checked: &Overrides) -> Result<(), ItemError> {
     }
 }
 
-/// Refuses a level of LZ4 if the topic is compressed with it: the library does not support levels.
+/// Refuses a non-default `compression.lz4.level` if the topic uses LZ4, because the LZ4 library does not support
+/// levels.
 fn check_lz4(checked: &Overrides, image: &Image) -> Result<(), ItemError> {
     const KEY: &str = "compression.lz4.level";
     let default = image.defaults().topic.compression;

@@ -1,4 +1,4 @@
-//! A journal replays to the image that has written it. A defective journal gives an error that describes the defect.
+//! Tests that replaying a journal restores the original image, and that a defective journal gives a descriptive error.
 
 use super::*;
 use crate::command::{Command, ConfigOperation, ConfigResource, CreateTopics, NewTopic, ResourceChange, SetConfigs};

@@ -9,16 +9,17 @@ use crate::reassignment::Reassignment;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "AssignmentForm", into = "AssignmentForm")]
 pub struct Assignment {
-    /// The brokers with its replicas, the preferred leader first. There is at least one, and none twice.
+    /// The brokers that host the replicas, preferred leader first. The list is not empty and has no duplicates.
     pub replicas: Vec<BrokerId>,
-    /// The broker that votes beside an even number of replicas and holds no records. It has no replica.
+    /// The broker that hosts the witness, the tie-breaking voter for an even number of replicas. It has no replica and
+    /// stores no records.
     pub witness: Option<BrokerId>,
     /// The data directories of the replicas' brokers, then that of the witness, at the time when the partition was
     /// created or its last reassignment was completed. They identify the first voters: a broker whose disk was wiped
     /// since then has another directory, and is not one of them. Empty for a single replica that is not being
     /// reassigned.
     pub directories: Vec<DirectoryId>,
-    /// The reassignment in progress. Until it is completed, `replicas` and `witness` are the brokers before it.
+    /// The reassignment in progress. Until it is completed, `replicas` and `witness` keep their old values.
     pub reassignment: Option<Reassignment>,
 }
 
@@ -62,13 +63,13 @@ impl From<Assignment> for AssignmentForm {
 }
 
 impl Assignment {
-    /// Replicas on these brokers, without directories.
+    /// Creates an assignment with replicas on these brokers, and no witness or directory ids.
     #[must_use]
     pub const fn new(replicas: Vec<BrokerId>) -> Self {
         Self { replicas, witness: None, directories: Vec::new(), reassignment: None }
     }
 
-    /// The first voters: the brokers of the replicas, then the witness.
+    /// The partition's initial voters: the brokers of the replicas, then the witness.
     pub fn hosts(&self) -> impl Iterator<Item = BrokerId> + '_ {
         self.replicas.iter().copied().chain(self.witness)
     }

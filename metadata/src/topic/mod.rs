@@ -15,11 +15,11 @@ pub use assignment::Assignment;
 /// One topic of an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topic {
-    /// Its id, which is never used again.
+    /// The topic id, which is never reused.
     pub id: TopicId,
-    /// Its name, unique among the topics of an image.
+    /// The topic name, unique among the topics of an image.
     pub name: Arc<str>,
-    /// Whether clients treat it as internal, see [`crate::is_internal`].
+    /// Whether clients treat the topic as internal, see [`crate::is_internal`].
     pub internal: bool,
     /// The assignment of each partition; the position is the partition's number.
     pub partitions: Vec<Assignment>,

@@ -9,19 +9,20 @@ use super::Assignment;
 use crate::reassignment::{PartitionTarget, Reassignment};
 
 impl Assignment {
-    /// The brokers of the replicas after the reassignment, if there is one.
+    /// The target replicas of the reassignment in progress, or the current replicas if there is none.
     #[must_use]
     pub fn target_replicas(&self) -> &[BrokerId] {
         self.reassignment.as_ref().map_or(&self.replicas, |in_progress| &in_progress.replicas)
     }
 
-    /// The witness after the reassignment, if there is one.
+    /// The target witness of the reassignment in progress, or the current witness if there is none.
     #[must_use]
     pub fn target_witness(&self) -> Option<BrokerId> {
         self.reassignment.as_ref().map_or(self.witness, |in_progress| in_progress.witness)
     }
 
-    /// The voters after the reassignment, if there is one: the brokers of the replicas, then the witness.
+    /// The target voters of the reassignment in progress, or the current voters if there is none. The replicas come
+    /// first, then the witness.
     pub fn target_hosts(&self) -> impl Iterator<Item = BrokerId> + '_ {
         self.target_replicas().iter().copied().chain(self.target_witness())
     }
@@ -76,8 +77,8 @@ impl Assignment {
         self.hosts().chain(moving)
     }
 
-    /// The assignment with a new target, set by the entry of `epoch`. `registered` are the directories of its brokers.
-    /// They are used if the assignment has none, which is so for a single replica.
+    /// Returns the assignment with a new reassignment target, set at `epoch`. `registered` holds the directory ids of
+    /// the assigned brokers. They are used if the assignment has none, as with a single replica.
     pub(crate) fn retargeted(&self, target: &PartitionTarget, epoch: u64, registered: Vec<DirectoryId>) -> Self {
         let PartitionTarget { replicas, witness, .. } = target;
         let named = |id: &BrokerId| replicas.contains(id);
@@ -101,7 +102,7 @@ impl Assignment {
         if moved.is_only_ordered() { moved.reordered() } else { moved }
     }
 
-    /// Whether the target names the brokers of the assignment in the same roles, so that only their order changes.
+    /// Whether the reassignment only reorders the replicas: the target has the same brokers in the same roles.
     fn is_only_ordered(&self) -> bool {
         let set = |ids: &[BrokerId]| ids.iter().copied().collect::<BTreeSet<_>>();
         self.reassignment.as_ref().is_some_and(|target| {

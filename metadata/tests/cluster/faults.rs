@@ -110,8 +110,8 @@ impl World {
         self.start_later(host, after);
     }
 
-    /// Whether a disk may be wiped without losing decisions: before the cluster is founded only one, later when all
-    /// brokers have applied everything and every acceptor has its registered directory.
+    /// Whether a disk may be wiped without losing chosen entries. Before the cluster is founded, only one wipe is
+    /// allowed. Afterwards, all brokers must be caught up, and every acceptor must still have its registered directory.
     fn may_wipe(&self, host: usize) -> bool {
         let epoch = self.history.last();
         if self.hosts.iter().any(|one| one.log.is_none()) {
@@ -179,7 +179,8 @@ impl World {
     }
 }
 
-/// Creates a topic with the number of the command in its configuration, which identifies the command's changes.
+/// Builds a command that creates a topic with `ticket` as its `retention.ms`, so that the change can be traced back to
+/// the command.
 fn create(name: &str, ticket: u64) -> Command {
     let configs = vec![("retention.ms".to_owned(), Some(ticket.to_string()))];
     let topic = NewTopic { partitions: 1, replication_factor: 1, configs, ..NewTopic::with_defaults(name) };

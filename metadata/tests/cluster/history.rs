@@ -14,7 +14,7 @@ struct Asked {
     host: usize,
     name: String,
     command: Command,
-    /// The highest epoch in any answer before the command.
+    /// The highest metadata epoch in any answer received before this command was sent.
     floor: u64,
     answer: Option<(u64, u64, CommandResult)>,
 }
@@ -23,7 +23,7 @@ pub(crate) struct History {
     /// The chosen entries from epoch 1, with the state after each.
     chosen: Vec<(Entry, Image)>,
     asked: BTreeMap<u64, Asked>,
-    /// The highest epoch in any answer.
+    /// The highest metadata epoch in any answer so far.
     answered: u64,
     /// When the faults have ended.
     rest: u64,
@@ -116,7 +116,7 @@ impl History {
             .next()
     }
 
-    /// Checks I17: every answer is explained by the epochs, and no command was carried out twice.
+    /// Checks I17: every answer is consistent with the chosen entries, and no command was carried out twice.
     pub(crate) fn check(&self) -> Result<(), Violated> {
         for (ticket, asked) in &self.asked {
             if self.effects(*ticket) > 1 {
@@ -132,7 +132,7 @@ impl History {
         Ok(())
     }
 
-    /// How many changes carry the number of a command.
+    /// Counts the chosen changes that the command with this `ticket` caused.
     fn effects(&self, ticket: u64) -> usize {
         let mark = ticket.to_string();
         let carries = |change: &&Change| match change {

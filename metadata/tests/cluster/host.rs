@@ -23,7 +23,7 @@ pub(crate) struct Host {
     pub(crate) id: BrokerId,
     pub(crate) directory: u128,
     pub(crate) incarnation: u64,
-    /// Number of this start, counted over all directories. Events of an earlier start are dropped.
+    /// The number of this process start, counted across disk wipes. Events of an earlier start are dropped.
     pub(crate) boot: u64,
     pub(crate) log: Option<Log>,
     journal: Vec<Vec<u8>>,
@@ -122,7 +122,7 @@ impl Host {
         });
     }
 
-    /// The write is durable.
+    /// Completes a write by applying it to the simulated journal.
     pub(crate) fn finish(&mut self, writing: Writing) {
         self.journal.extend(writing.records);
         if let Some(snapshot) = writing.snapshot {

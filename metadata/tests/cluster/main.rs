@@ -1,5 +1,5 @@
-//! Clusters of real logs over a simulated network and simulated journals: with random faults from a seed, as stories,
-//! and with broken rules.
+//! Tests clusters of real metadata logs on a simulated network and simulated journals. The tests use seeded random
+//! faults, scripted scenarios (stories), and deliberately broken rules.
 //!
 //! | command | runs |
 //! | --- | --- |
@@ -19,7 +19,7 @@ mod seeds;
 mod stories;
 mod world;
 
-/// A setting of the run from the environment.
+/// Reads a test setting from the environment variable `name`.
 pub(crate) fn setting(name: &str) -> Option<String> {
     std::env::var_os(name)?.into_string().ok()
 }

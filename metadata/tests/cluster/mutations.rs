@@ -1,4 +1,4 @@
-//! Every rule of the log is broken on purpose, and a seed or a story notices.
+//! Breaks each rule of the metadata log on purpose, and checks that a seeded run or a scripted scenario detects it.
 
 use millrace_metadata::mutation::{Mutation, with_broken};
 
@@ -6,21 +6,21 @@ use crate::plan::Profile;
 use crate::seeds;
 use crate::stories::{self, Story};
 
-/// The seeds that are tried to notice a mutation.
+/// The number of seeds within which a mutation must be detected.
 const SEEDS: u64 = 3_000;
 
-/// How a broken rule is noticed.
+/// The test that detects a broken rule.
 enum Finder {
     /// A seed of this profile violates an invariant.
     Seeds(Profile),
-    /// This story fails.
+    /// This scripted scenario fails.
     Fails(Story),
 }
 
 use Finder::{Fails, Seeds};
 use Mutation as M;
 
-/// Every rule of the log, and how it is noticed when it is broken.
+/// Each mutation of the metadata log, with the test that detects it.
 const TABLE: &[(Mutation, Finder)] = &[
     (M::AcceptorsOfEarlierState, Seeds(Profile::Acceptors)),
     (M::PromiseBeforeDurable, Seeds(Profile::Crashes)),

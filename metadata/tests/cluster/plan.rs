@@ -99,7 +99,7 @@ impl Plan {
         plan
     }
 
-    /// The options of stories: every message and every write takes one millisecond.
+    /// The options for scripted scenarios: every message and every write takes one millisecond.
     pub(crate) fn scripted(brokers: usize) -> Self {
         let mut plan = Self::draw(0, Some(Profile::Calm));
         (plan.brokers, plan.settings, plan.faults_until) = (brokers, Settings::default(), 0);

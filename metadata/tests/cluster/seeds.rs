@@ -68,7 +68,7 @@ fn a_seed_runs_the_same_way_each_time() {
     }
 }
 
-/// Seeds prove nothing about a case that they never reach.
+/// Checks the coverage of the seeded runs, because they prove nothing about a case that they never reach.
 #[test]
 fn seeds_reach_every_interesting_case() {
     let seen: BTreeSet<&str> = (0..90).flat_map(|seed| run(seed, None).seen).collect();

@@ -1,4 +1,5 @@
-//! Stories: the steps that lead to a failure, which a rule prevents. Each returns the violated invariant.
+//! Scripted scenarios (stories), each of which leads to a failure unless a rule prevents it. Each returns the violated
+//! invariant, if any.
 
 use millrace_metadata::{Broker, Command};
 use millrace_types::DirectoryId;
@@ -6,10 +7,10 @@ use millrace_types::DirectoryId;
 use crate::plan::Plan;
 use crate::world::World;
 
-/// Returns an error when an invariant is violated.
+/// A scripted scenario. It returns an error if an invariant is violated.
 pub(crate) type Story = fn() -> Result<(), String>;
 
-/// A founded cluster without pending work, after two seconds.
+/// Creates a cluster and runs it for two seconds, so that it is founded and idle.
 fn cluster(brokers: usize) -> World {
     let mut world = World::new(Plan::scripted(brokers));
     world.keeps_trace = true;
@@ -41,7 +42,8 @@ impl World {
     }
 }
 
-/// The owner of a slot sends its entry without promises, crashes and restarts. The new process does not own the slot.
+/// The owner of a slot sends its entry without a prepare phase, crashes and restarts. The new process does not own the
+/// slot.
 pub(crate) fn owner_restarts() -> Result<(), String> {
     let mut world = cluster(4);
     world.create(3, "t1");

@@ -30,7 +30,8 @@ enum What {
     Heal { from: usize, to: usize },
 }
 
-/// The most steps of a run. A run takes some thousands; one that takes more has messages that multiply.
+/// The maximum number of steps in a run. A normal run takes a few thousand, so reaching this limit indicates a message
+/// storm.
 const MAX_STEPS: u64 = 300_000;
 
 /// Interval at which sessions begin and end, in microseconds.
@@ -206,7 +207,7 @@ impl World {
         self.step(host, Event::Start);
     }
 
-    /// Begins and ends sessions, as the session layer of a broker would by now.
+    /// Begins and ends the sessions that a real broker's session layer would have begun or ended by this time.
     fn update_sessions(&mut self) {
         for host in 0..self.hosts.len() {
             for other in 0..self.hosts.len() {

@@ -1,4 +1,5 @@
-//! A start of the broker on a disk, in the order of the real one: data directory, write-ahead log, metadata journal.
+//! Starts a simulated broker. Like the real broker, it opens the data directory, then the write-ahead log, then the
+//! metadata journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -29,60 +30,60 @@ use super::host::Services;
 use super::process::Process;
 use crate::dice::Dice;
 
-/// The listener that clients come in by.
+/// The name of the listener that clients connect to.
 pub(super) const LISTENER: &str = "PLAINTEXT";
 
-/// The parameters of a start.
+/// The parameters for starting a broker process.
 #[derive(Debug)]
 pub struct Start<'a> {
     /// Number of the process, from 1.
     pub number: u64,
-    /// The cluster it belongs to.
+    /// The cluster that the broker belongs to.
     pub cluster: &'a Cluster,
-    /// Its broker.
+    /// The broker id.
     pub broker: BrokerId,
     /// The disk.
     pub disk: &'a SimDisk,
-    /// Identity of the machine's run.
+    /// Identifies the current boot of the machine.
     pub boot_id: String,
     /// The broker's configuration.
     pub config: &'a BrokerConfig,
-    /// The bytes that a journal allocates ahead.
+    /// The number of bytes that a journal preallocates.
     pub journal_room: u64,
-    /// By how much segments are smaller than their topics say.
+    /// Divides the topics' configured segment sizes, so that short runs roll segments.
     pub segment_divisor: u64,
-    /// Files above which a group is flushed by one `syncfs`.
+    /// A group flush of more files than this uses a single `syncfs`.
     pub sync_all_above: usize,
     /// The random source.
     pub dice: Dice,
 }
 
-/// The cluster.
+/// The members and shared settings of a simulated cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The brokers; empty where there is one.
+    /// The ids of all brokers; empty for a standalone broker.
     pub brokers: Vec<BrokerId>,
     /// The brokers that hold only witnesses.
     pub witnesses: BTreeSet<BrokerId>,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
-    /// Bytes queued for a broker above which its followers that are far behind wait.
+    /// When more bytes than this are queued for a broker, its followers that are far behind must wait.
     pub room: usize,
-    /// The timers of the consensus.
+    /// The Raft timeouts.
     pub timing: millrace_raft::Settings,
-    /// For how long a preferred leader is in sync before it asks to lead.
+    /// How long a preferred leader must be in sync before it requests leadership.
     pub patience: Duration,
-    /// Times and bounds of the metadata's log.
+    /// Timeouts and limits of the metadata log.
     pub log: millrace_metadata::log::Settings,
 }
 
-/// Address of a broker.
+/// Returns the simulated host name of a broker.
 #[must_use]
 pub fn host(broker: BrokerId) -> String {
     format!("b{broker}")
 }
 
-/// A broker as it registers itself.
+/// Builds the data with which a broker registers in the metadata log.
 #[must_use]
 pub fn registration(key: ReplicaKey, rack: Option<String>, incarnation: Incarnation, role: BrokerRole) -> Broker {
     let endpoint = Endpoint { listener: LISTENER.to_owned(), host: host(key.broker), port: 9092 };
@@ -92,7 +93,7 @@ pub fn registration(key: ReplicaKey, rack: Option<String>, incarnation: Incarnat
 /// Starts a broker.
 ///
 /// # Errors
-/// Why it does not start.
+/// A description of why the broker failed to start.
 pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let disk: Arc<dyn Disk> = Arc::new(start.disk.clone());
     let dice = &mut start.dice;

@@ -4,21 +4,21 @@ use millrace_types::{Instant, Now};
 
 use crate::queue::Micros;
 
-/// Wall clock at the moment 0 of a run, in milliseconds.
+/// The wall-clock time at virtual time 0, in milliseconds.
 const WALL: i64 = 1_700_000_000_000 - 1_000;
 const MILLION: i128 = 1_000_000;
 
 /// The clocks of a machine.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Clock {
-    /// Microseconds that it is fast in each second; less than a second.
+    /// The microseconds that the clock gains per second; less than one million.
     pub drift: i64,
-    /// Milliseconds that the wall clock is ahead.
+    /// How far the wall clock is ahead, in milliseconds.
     pub ahead: i64,
 }
 
 impl Clock {
-    /// Returns the machine's time at a true time.
+    /// Returns the readings of this machine's clocks at simulation time `at`.
     #[must_use]
     pub fn now(&self, at: Micros) -> Now {
         let shown = i128::from(at) + i128::from(at) * i128::from(self.drift) / MILLION;
@@ -27,7 +27,7 @@ impl Clock {
         Now { instant: Instant::from_micros(shown), wall: WALL + self.ahead + millis }
     }
 
-    /// The first moment at which the clock shows `instant`.
+    /// Returns the earliest simulation time at which this clock shows `instant`.
     #[must_use]
     pub fn moment(&self, instant: Instant) -> Micros {
         let shown = i128::from(instant.as_micros());

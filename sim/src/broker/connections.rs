@@ -1,4 +1,5 @@
-//! The connections of clients: frames in as the core takes them, frames out to the network.
+//! Client connections of a simulated broker: feeds request frames to each connection's core, and sends its responses to
+//! the network.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use super::port::Port;
 use super::process::Process;
 use crate::trace::hash_on;
 
-/// One connection and the frames its core has not taken yet.
+/// A client connection, and the received frames that its core has not accepted yet.
 #[derive(Debug)]
 pub(super) struct Client {
     hosted: HostedConnection,
@@ -23,7 +24,7 @@ pub(super) struct Client {
 }
 
 impl Process {
-    /// A client has connected by the link `link`; `false` when the broker does not listen.
+    /// Accepts a client connection on `link`. Returns `false` if the broker is not listening.
     pub fn accept(&mut self, link: u64) -> bool {
         if !self.is_listening() {
             return false;
@@ -35,7 +36,7 @@ impl Process {
         true
     }
 
-    /// A frame came in by the link `link`.
+    /// Handles a request frame that has arrived on `link`.
     pub fn frame(&mut self, port: &mut Port<'_>, link: u64, frame: Bytes) {
         let id = ConnectionId(link);
         let Some(conn) = self.connections.get_mut(&id) else { return };
@@ -43,7 +44,7 @@ impl Process {
         self.pull(port, id);
     }
 
-    /// The link ended.
+    /// Handles the disconnect of the client on `link`.
     pub fn hung_up(&mut self, port: &mut Port<'_>, link: u64) {
         let id = ConnectionId(link);
         self.step_connection(port, id, ConnectionEvent::Closed);
@@ -51,7 +52,7 @@ impl Process {
         self.services.timers.remove(&Address::Connection(id));
     }
 
-    /// Ends every connection; requests under way are not answered.
+    /// Closes all client connections without answering the requests in progress.
     pub(super) fn hang_up_all(&mut self, port: &mut Port<'_>) {
         let links: Vec<u64> = self.connections.keys().map(|id| id.0).collect();
         for link in links {
@@ -60,7 +61,7 @@ impl Process {
         }
     }
 
-    /// Hands frames over while the core takes them.
+    /// Passes buffered frames to the connection's core for as long as it accepts them.
     fn pull(&mut self, port: &mut Port<'_>, id: ConnectionId) {
         while let Some(conn) = self.connections.get_mut(&id) {
             if !conn.hosted.core().wants_frames() {

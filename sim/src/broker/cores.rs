@@ -17,7 +17,8 @@ use super::Notice;
 use super::port::{Event, Port};
 use super::process::Process;
 
-/// The sender of the storage threads' results. They keep their order with the start and stop of their receivers.
+/// The sender address for the storage threads' results. Using the metadata core's address keeps the results ordered
+/// with the messages that start and stop their receivers.
 const STORAGE: Address = Address::Metadata;
 
 impl Process {
@@ -115,7 +116,7 @@ impl Process {
         });
     }
 
-    /// Drops a stopped replica or witness, after reporting its last state to the invariants.
+    /// Drops a stopped replica or witness, after reporting its last state to the invariant checkers.
     fn finish_partition(&mut self, port: &mut Port<'_>, partition: TopicPartition) {
         let Some(hosted) = self.partitions.remove(&partition) else { return };
         if let Some(view) = hosted.view().map(Arc::clone) {

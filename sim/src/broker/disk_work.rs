@@ -1,7 +1,7 @@
 //! The simulated storage threads.
 //!
-//! As in the broker, flushes, the write-ahead log, the metadata journal and all other jobs each have a thread. The seed decides
-//! whether work changes the disk at its beginning or at its end, so a crash in between may find either state.
+//! As in the broker, flushes, the write-ahead log, the metadata journal and all other jobs each have a thread. The seed
+//! decides whether work changes the disk at its beginning or at its end, so a crash in between may find either state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,7 +14,7 @@ use millrace_types::{Now, Offset, TopicPartition};
 use super::Notice;
 use super::port::{Event, Port};
 
-/// Work for the thread of all other jobs.
+/// A storage job other than a flush, a WAL write or a metadata journal write. These jobs share one thread.
 pub(super) enum Job {
     Open(Box<LogToOpen>),
     Other(StorageJob),
@@ -22,7 +22,8 @@ pub(super) enum Job {
 
 type Outcome = Result<(), DiskError>;
 
-/// Work in progress. It has an outcome already if it changed the disk at its beginning.
+/// Disk work in progress. `outcome` is already set if the work was applied to the disk when it began, rather than when
+/// it ends.
 struct Running<W, O> {
     work: W,
     outcome: Option<O>,
@@ -49,10 +50,11 @@ pub(super) struct StorageThreads {
     flushed_offsets: BTreeMap<TopicPartition, Offset>,
     /// Whether a flush has failed. Such a process does not stop cleanly.
     has_failed: bool,
-    /// The offsets of stale flushes are not recorded. After a removal, their failures are not recorded either.
+    /// Tracks flushes requested before their log was truncated or removed. Their offsets are not recorded, and after a
+    /// removal neither are their failures.
     stale: BTreeMap<TopicPartition, StaleFlushes>,
     jobs: VecDeque<Job>,
-    /// The job in progress; `Some(None)` if it has run at its beginning.
+    /// The job in progress; `Some(None)` if it has already run and only its completion is pending.
     working: Option<Option<Job>>,
     /// The results of the job in progress, which are delivered at its end.
     results: Arc<Mutex<Vec<Message>>>,
@@ -102,7 +104,7 @@ impl StorageThreads {
         self.flushes.push((partition, work));
     }
 
-    /// Queues a write. A truncation or removal in it makes the earlier flushes of its log stale.
+    /// Queues a WAL write. A truncation or removal in it makes the earlier flushes of its log stale.
     pub(super) fn write_wal(&mut self, write: WalWrite) {
         for record in write.records() {
             let is_removed = matches!(record, wal::Record::Forget { .. });
@@ -129,7 +131,7 @@ impl StorageThreads {
         Arc::new(move |message| results.lock().unwrap_or_else(PoisonError::into_inner).push(message))
     }
 
-    /// Gives each idle thread its waiting work.
+    /// Starts the queued work of each idle storage thread.
     pub(super) fn begin_work(&mut self, port: &mut Port<'_>) {
         if self.flushing.is_none() && !self.flushes.is_empty() {
             let work = std::mem::take(&mut self.flushes);
@@ -249,10 +251,11 @@ impl StorageThreads {
         }
     }
 
-    /// Records at once that a flush of these logs has failed. The next start in this boot must not trust their page cache.
+    /// Records at once that a flush of these logs has failed. The next start in this boot must not trust their page
+    /// cache.
     fn record_suspects(&mut self, partitions: Vec<TopicPartition>) {
         let suspects: Vec<_> = partitions.into_iter().map(|tp| (tp, self.flushed_offsets.remove(&tp))).collect();
-        // The write-ahead log keeps refused suspects for its next write.
+        // If this write fails, the write-ahead log records the suspect logs with its next write.
         let _recorded_later = self.wal.write_suspects(suspects);
         self.record_flushed_offsets();
     }

@@ -1,4 +1,5 @@
-//! A simulated process as the host of cores: the event queue behind the traits of `millrace_node::host`.
+//! Implements the traits of `millrace_node::host` on the simulator's event queue, so that a simulated process can host
+//! the real cores.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +31,7 @@ pub(super) struct Services {
     pub(super) timers: BTreeMap<Address, Instant>,
     /// Output that the network has not taken yet.
     pub(super) sent: Vec<Sent>,
-    /// Cores that the current step has started. The process adopts them after it.
+    /// Cores created during the current step. The process takes them over when the step ends.
     pub(super) new_partitions: Vec<HostedPartition>,
     pub(super) new_groups: Vec<HostedGroup>,
     pub(super) is_registered: bool,
@@ -42,7 +43,7 @@ pub(super) struct Services {
     reachable: BTreeMap<BrokerId, ReplicaInstance>,
     open_segments: OpenSegments,
     upkeep: Upkeep,
-    /// Segments are smaller than their topics state by this factor, so that short runs roll them.
+    /// Divides the topics' configured segment sizes, so that short runs roll segments.
     segment_divisor: u64,
 }
 
@@ -76,7 +77,7 @@ impl Services {
     }
 }
 
-/// The host during one turn of a core.
+/// The host implementation that a core uses while it handles one event.
 pub(super) struct SimHost<'a, 'p> {
     services: &'a mut Services,
     port: &'a mut Port<'p>,
@@ -92,7 +93,7 @@ impl SimHost<'_, '_> {
         self.services.supervisor = supervisor;
     }
 
-    /// Passes the messages that matter to the invariants and the trace.
+    /// Reports `message` to the invariant checkers or the trace, if it is relevant to them.
     fn observe(&mut self, message: &Message) {
         let Context { front, me, .. } = &self.services.context;
         match message {

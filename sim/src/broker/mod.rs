@@ -24,15 +24,15 @@ pub use process::Process;
 /// The output of a process to the network.
 #[derive(Debug)]
 pub enum Sent {
-    /// A frame for a client, without its length.
+    /// A frame for a client, without its length prefix.
     Frame(u64, Bytes),
-    /// The end of a client's link.
+    /// The broker has closed this client connection.
     Closed(u64),
     /// An operation on the sockets to other brokers.
     Peer(SocketEffect),
 }
 
-/// A report of a process to the invariants.
+/// An event that a broker process reports to the invariant checkers.
 #[derive(Debug, Clone)]
 pub enum Notice {
     /// A log was opened.
@@ -56,20 +56,20 @@ pub enum Notice {
         /// The partition.
         partition: TopicPartition,
     },
-    /// A replica has stopped; the invariants have not seen its last step yet.
+    /// A replica has stopped; the invariant checkers have not seen its last step yet.
     Stopped {
         /// The partition.
         partition: TopicPartition,
-        /// Its state at the end.
+        /// The replica's final Raft status.
         status: Box<Status>,
-        /// Its published view.
+        /// The replica's published read view.
         view: Arc<PartitionView>,
     },
     /// A replica or a witness has stopped; its last step may have changed its configuration.
     Left {
         /// The partition.
         partition: TopicPartition,
-        /// The members that it knows.
+        /// The last configuration known to the replica or witness.
         members: Configuration,
     },
     /// The data of a replica is about to be removed.
@@ -83,9 +83,9 @@ pub enum Notice {
     Acknowledged {
         /// The partition.
         partition: TopicPartition,
-        /// Offset of its first record.
+        /// The base offset of the batch.
         offset: i64,
-        /// The high watermark at that moment.
+        /// The high watermark when the batch was acknowledged.
         high_watermark: i64,
     },
     /// A session between two brokers has begun.

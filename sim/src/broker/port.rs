@@ -21,61 +21,61 @@ pub enum Event {
     Message(Message),
     /// The messages of one turn of a core arrive at the sessions.
     Sessions(Vec<SessionsEvent>),
-    /// The timer of a core, if it is still set to this moment.
+    /// A core's timer fires, unless the core has since set it to a different time.
     Timer(Address, Instant),
-    /// The group of flushes under way is done.
+    /// The group flush in progress completes.
     Flushed,
-    /// The commit of the write-ahead log under way is done.
+    /// The write-ahead log commit in progress completes.
     Committed,
     /// A failed write to the write-ahead log is tried again.
     Retry(WalWrite),
-    /// The job under way is done.
+    /// The storage job in progress completes.
     JobDone,
-    /// The write of the metadata journal under way is done.
+    /// The metadata journal write in progress completes.
     Journaled,
 }
 
-/// An event on the network of the clients. `u64` is the number of a link.
+/// An event on the network between clients and brokers. The `u64` identifies the connection.
 #[derive(Debug)]
 pub enum Net {
     /// A client connects.
     Connect(u64),
-    /// The broker has accepted.
+    /// The broker has accepted the connection.
     Accepted(u64),
-    /// A frame for the broker, without its length.
+    /// A frame for the broker, without its length prefix.
     Up(u64, Bytes),
-    /// A frame for the client, without its length.
+    /// A frame for the client, without its length prefix.
     Down(u64, Bytes),
     /// The client has closed the link, or the network has broken it.
     HungUp(u64),
-    /// The link ended on the client's side.
+    /// The client notices that the connection has ended.
     Lost(u64),
 }
 
 /// An event on the network between brokers. `LinkId` is the number of a connection, which both ends have in common.
 #[derive(Debug)]
 pub enum Wire {
-    /// A dial arrives at the broker.
+    /// A connection attempt reaches the target broker.
     Dial {
         /// The number that the connection gets if the dial succeeds.
         link: LinkId,
-        /// Process and broker that dial.
+        /// The process number and broker id of the dialer.
         from: (u64, BrokerId),
         /// The broker that is dialed.
         to: BrokerId,
-        /// The shard it is for.
+        /// The shard that will use the connection.
         shard: u8,
-        /// Number of the dial.
+        /// The number of the connection attempt.
         attempt: u64,
     },
-    /// The dial of this process has succeeded or failed.
+    /// A process learns that its connection attempt has succeeded or failed.
     Dialed {
         /// The process that has dialed.
         process: u64,
-        /// The result, for its sessions.
+        /// The result, as an event for the dialer's sessions core.
         event: Box<SessionsEvent>,
     },
-    /// A frame arrives, without its length.
+    /// A frame arrives, without its length prefix.
     Frame {
         /// The connection.
         link: LinkId,
@@ -84,20 +84,20 @@ pub enum Wire {
         /// The frame.
         frame: Bytes,
     },
-    /// The end of a connection arrives.
+    /// One end learns that the connection was closed.
     End {
         /// The connection.
         link: LinkId,
         /// Whether the receiver has accepted the connection, rather than dialed it.
         accepted: bool,
     },
-    /// Bytes have left for the socket.
+    /// Bytes have been written to the socket.
     Written {
         /// The connection.
         link: LinkId,
         /// Whether the sender has accepted the connection, rather than dialed it.
         accepted: bool,
-        /// How many.
+        /// The number of bytes written.
         bytes: usize,
     },
     /// Part of a frame has arrived.
@@ -113,9 +113,9 @@ pub enum Wire {
         link: LinkId,
         /// Whether the sender has accepted the connection, rather than dialed it.
         accepted: bool,
-        /// How many came before.
+        /// The number of keepalives sent before this one.
         tick: u64,
-        /// The interval.
+        /// The interval between keepalives.
         every: Duration,
     },
 }
@@ -124,15 +124,15 @@ pub enum Wire {
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "most events are messages, and a box would allocate for each")]
 pub enum Happening {
-    /// Inside the process of this number.
+    /// An event inside the broker process with this number.
     Broker(u64, Event),
-    /// On the network of the clients.
+    /// An event on the network between clients and brokers.
     Net(Net),
-    /// On the network of the brokers.
+    /// An event on the network between brokers.
     Wire(Wire),
     /// A client wakes up.
     Client(usize),
-    /// The next fault of this kind.
+    /// The next fault of this kind is due.
     Fault(usize),
     /// The machine loses power, or the process is killed.
     Crash {
@@ -143,7 +143,7 @@ pub enum Happening {
     },
     /// The broker with this index starts.
     Start(usize),
-    /// The disk of the broker with this index gets its space back.
+    /// The disk of the broker with this index is no longer full.
     DiskFreed(usize),
     /// The process goes on after a pause.
     Resume(u64),
@@ -160,23 +160,23 @@ pub enum Happening {
 pub struct Port<'a> {
     /// The time on the machine's clocks.
     pub now: Now,
-    /// The true time of the simulation.
+    /// The simulation time, unaffected by clock drift or jumps.
     pub moment: Micros,
     /// The machine's clocks.
     pub clock: Clock,
-    /// The prefix of trace lines, where there are several brokers.
+    /// The broker id that prefixes trace lines in runs with several brokers.
     pub label: Option<BrokerId>,
     /// The number of the process.
     pub process: u64,
-    /// The future events.
+    /// The queue of scheduled events.
     pub queue: &'a mut Queue<Happening>,
     /// The random source.
     pub dice: &'a mut Dice,
     /// The trace.
     pub trace: &'a mut Trace,
-    /// When the last message of each pair of sender and receiver arrives.
+    /// The arrival time of the last message for each (sender, receiver) pair, used to keep their messages in order.
     pub channels: &'a mut BTreeMap<(Address, Address), Micros>,
-    /// The reports of the process to the invariants.
+    /// Events that this broker reports to the invariant checkers.
     pub notices: &'a mut Vec<Notice>,
     /// Longest delay of a message between cores.
     pub mail_delay: Micros,
@@ -199,7 +199,7 @@ impl Port<'_> {
         self.queue.push(self.moment + delay, Happening::Broker(self.process, event));
     }
 
-    /// Schedules an event of the process at a moment.
+    /// Schedules an event of the process for the time `at` on the machine's clock.
     pub fn at(&mut self, at: Instant, event: Event) {
         let at = self.clock.moment(at).max(self.moment + 1);
         self.queue.push(at, Happening::Broker(self.process, event));

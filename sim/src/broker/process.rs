@@ -1,4 +1,4 @@
-//! One process of a broker: its cores, its state for the invariants, and its orderly stop.
+//! One process of a broker: its cores, the state that the invariant checkers read, and its orderly stop.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,12 +22,12 @@ use super::{Notice, Sent};
 pub struct Process {
     number: u64,
     data_dir: DataDir,
-    /// Partitions that the start has found on the disk, but not in the metadata.
+    /// Partitions that were found on the disk at startup, but not in the metadata.
     orphans: Orphans,
     is_stopped: bool,
     pub(super) services: Services,
     pub(super) metadata: HostedMetadata,
-    /// `None` for a single broker.
+    /// The sessions with the other brokers; `None` for a single broker.
     pub(super) sessions: Option<HostedSessions>,
     pub(super) partitions: BTreeMap<TopicPartition, HostedPartition>,
     pub(super) groups: BTreeMap<i32, HostedGroup>,
@@ -65,25 +65,25 @@ impl Process {
         }
     }
 
-    /// Returns its number among all processes of the run, from 1.
+    /// Returns this process's number, which is unique in the run and counts from 1.
     #[must_use]
     pub const fn number(&self) -> u64 {
         self.number
     }
 
-    /// Returns the number of this start of the data directory.
+    /// Returns the incarnation, which counts the process starts on this data directory.
     #[must_use]
     pub const fn incarnation(&self) -> u64 {
         self.services.context.me.incarnation
     }
 
-    /// Returns the identity of its replicas.
+    /// Returns the broker id and directory id that identify this process's replicas.
     #[must_use]
     pub const fn key(&self) -> ReplicaKey {
         self.services.context.me.key
     }
 
-    /// Returns its broker.
+    /// Returns the broker id.
     #[must_use]
     pub const fn broker(&self) -> BrokerId {
         self.key().broker
@@ -94,7 +94,7 @@ impl Process {
         std::mem::take(&mut self.services.sent)
     }
 
-    /// Gives each idle storage thread its waiting work.
+    /// Starts the queued work of each idle storage thread.
     pub fn work(&mut self, port: &mut Port<'_>) {
         self.services.storage.begin_work(port);
     }
@@ -109,9 +109,10 @@ impl Process {
         self.notify_sessions(port, SessionsEvent::Start);
     }
 
-    /// Reports the retired replicas that the start has removed, and queues the removal of deleted partitions.
+    /// Reports the retired replicas that were removed at startup, and queues the removal of deleted partitions.
     fn clear_orphans(&mut self, port: &mut Port<'_>) {
-        // The disk does not show whether it was a witness, so the invariants apply the weaker rule of witnesses.
+        // The disk does not show whether the retired member was a witness, so the checkers apply the weaker rule for
+        // witnesses.
         for (partition, _) in self.orphans.retired() {
             port.note(format_args!("{partition} had moved away"));
             port.notices.push(Notice::Removed { partition: *partition, retired: Some(Part::Witness) });
@@ -119,7 +120,7 @@ impl Process {
         for &partition in self.orphans.deleted() {
             port.note(format_args!("{partition} was deleted"));
             let disk = Arc::clone(self.data_dir.disk());
-            // After a failure, a later start removes the directory.
+            // Errors are ignored: if the removal fails, a later startup removes the directory.
             let remove = move || drop(remove_partition_dir(&*disk, partition));
             self.services.storage.run(Job::Other(StorageJob::new("remove an orphan", remove)));
         }
@@ -149,7 +150,7 @@ impl Process {
         self.partitions.values().filter_map(HostedPartition::view)
     }
 
-    /// Returns the consensus of a replica or witness.
+    /// Returns the Raft state of a replica or witness.
     #[must_use]
     pub fn consensus(&self, partition: TopicPartition) -> Option<&Raft> {
         self.partitions.get(&partition).map(HostedPartition::consensus)

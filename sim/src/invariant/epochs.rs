@@ -10,7 +10,7 @@ use crate::observed::Violation;
 /// All leader epochs that were published, and the process that published each.
 #[derive(Debug, Default)]
 pub struct Epochs {
-    /// The process that led each epoch.
+    /// The process that led each epoch of each partition.
     owners: BTreeMap<(TopicPartition, LeaderEpoch), u64>,
     /// The latest epoch that each broker led, and its process.
     latest: BTreeMap<(TopicPartition, BrokerId), (LeaderEpoch, u64)>,

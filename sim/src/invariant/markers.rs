@@ -1,4 +1,5 @@
-//! I4: after a start no epoch begins above the end of the log, and epochs and their starts are in order.
+//! I4: after a replica starts, no leader epoch begins above its log end offset, and the epochs and their start offsets
+//! are in order.
 
 use millrace_raft::Raft;
 use millrace_types::Offset;

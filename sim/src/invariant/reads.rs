@@ -10,7 +10,7 @@ use crate::observed::{Part, Partition, Violation};
 pub struct Position {
     /// The offset expected next; none before the first record.
     pub next: Option<Offset>,
-    /// The partition's number of losses when the consumer last read a record.
+    /// How many times the partition had lost the end of its log when the consumer last read a record.
     pub losses: u64,
     /// Whether the first record may have any offset, because the consumer resumes from a committed offset.
     pub anywhere: bool,

@@ -49,7 +49,7 @@ pub struct ClusterOptions {
     pub sessions: PeerSettings,
     /// When more bytes than this are queued for a broker, its followers that are far behind must wait.
     pub room: usize,
-    /// The timers of the consensus.
+    /// The Raft timeouts.
     pub timing: Settings,
     /// Whether the disk of one machine is replaced.
     pub replaced: Option<Replaced>,

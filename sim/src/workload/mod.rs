@@ -96,7 +96,7 @@ pub struct Context<'a> {
 
 /// A simulated client with its workload.
 pub trait Client {
-    /// Its network side.
+    /// Returns the client's network interface.
     fn wire(&mut self) -> &mut dyn Wire;
     /// Handles the core's events and makes new requests. Returns whether it did anything.
     fn work(&mut self, cx: &mut Context<'_>) -> bool;

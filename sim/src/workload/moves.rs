@@ -23,7 +23,7 @@ const TIMEOUT_MS: i32 = 2_000;
 /// The interval at which the administrator polls for unfinished reassignments after the faults end.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// A topic that may move.
+/// A topic whose partitions may be reassigned.
 #[derive(Debug, Clone)]
 struct Topic {
     name: String,
@@ -32,7 +32,7 @@ struct Topic {
     replicas: u64,
 }
 
-/// When and where partitions move.
+/// Decides when to reassign partitions, and to which brokers.
 #[derive(Debug)]
 pub(super) struct Moves {
     /// Twice the mean time between two requests, in microseconds; 0 for never.

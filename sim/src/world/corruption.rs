@@ -17,7 +17,7 @@ use super::verdict::read_all;
 use super::{Phase, World};
 use crate::observed::Part;
 
-/// The parts of a log file: where flushed batches end, and where all batches end.
+/// Two positions in a segment file: the end of the flushed batches, and the end of all batches.
 struct Extent {
     flushed: u64,
     used: u64,

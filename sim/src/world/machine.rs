@@ -12,7 +12,8 @@ use crate::ghost::Mirror;
 use crate::invariant::watermark::Watermarks;
 use crate::queue::Micros;
 
-/// How many starts of a broker another broker may miss. It must be below 32, the number of starts that a hello lists.
+/// How many restarts of a broker may go unseen by a peer. It must be below 32, the number of process starts that a
+/// hello lists.
 const MISSED_STARTS_MAX: u64 = 4;
 
 /// One machine and the broker on it.
@@ -49,11 +50,11 @@ pub(super) struct Machine {
     pub(super) watermarks: Watermarks,
     /// The epochs in which this broker has coordinated the consumer group, with their start times.
     pub(super) coordinated: Vec<(Instant, LeaderEpoch)>,
-    /// The logs of its replicas, as they were when last seen.
+    /// The checkers' copies of this machine's replica logs, as last seen.
     pub(super) mirrors: BTreeMap<TopicPartition, Mirror>,
     /// The logs that were opened but not checked yet, and whether each may have lost unflushed records.
     pub(super) reopened: BTreeMap<TopicPartition, bool>,
-    /// For each other broker, how many starts of this broker it has missed since their last contact.
+    /// For each peer, how many times this broker has started since their last contact.
     pub(super) missed_starts: BTreeMap<BrokerId, u64>,
 }
 
@@ -101,7 +102,7 @@ impl Machine {
         self.watermarks.forget(partition);
     }
 
-    /// Number of the process that runs; 0 for none.
+    /// The number of the running process, or 0 if the broker is down.
     pub(super) fn number(&self) -> u64 {
         self.process.as_deref().map_or(0, Process::number)
     }

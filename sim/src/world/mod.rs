@@ -67,7 +67,7 @@ enum Phase {
 struct World {
     options: Options,
     now: Now,
-    /// Milliseconds that the wall clock of the clients is ahead.
+    /// How far the clients' wall clock is ahead, in milliseconds.
     ahead: i64,
     queue: Queue<Happening>,
     trace: Trace,

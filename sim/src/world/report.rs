@@ -15,7 +15,7 @@ pub struct Counts {
     pub acks: u64,
     /// Records that consumers received.
     pub reads: u64,
-    /// Starts of brokers.
+    /// The number of broker process starts.
     pub starts: u64,
     /// Power losses.
     pub power_losses: u64,

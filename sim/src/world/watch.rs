@@ -75,7 +75,8 @@ impl World {
             part.limited |= !intact && alone;
             part.corrupt
         });
-        // A corrupt log elects no leader. It serves reads in the epoch of the previous start.
+        // A replica with a corrupt log is not elected again. It serves reads in the leader epoch from before the
+        // restart, so skip the epoch check.
         if let Some(epoch) = epoch.filter(|_| !corrupt) {
             let result = self.epochs.check(partition, epoch, broker, number);
             self.history.check(result);

@@ -56,7 +56,7 @@ struct Side {
 struct Fleet {
     cluster: Cluster,
     sides: Vec<Side>,
-    /// Messages on their way, each to arrive a millisecond later: sender, receiver, body.
+    /// Messages in flight, as (sender, receiver, body). Each takes one millisecond to arrive.
     mail: VecDeque<(usize, usize, Bytes)>,
     elected: Vec<(u64, ErrorCode)>,
     partition: TopicPartition,

@@ -13,7 +13,7 @@ const COUNT_AT: usize = CRC_END + 2;
 #[derive(Debug)]
 pub(crate) struct Batch {
     heads: BytesMut,
-    /// Records, and the position in `heads` that they follow.
+    /// The records of each message that has any, with the position in `heads` at which they are inserted.
     records: Vec<(usize, Frame)>,
     records_len: usize,
     count: u32,
@@ -35,7 +35,7 @@ impl Batch {
         }
     }
 
-    /// The frame, with its length prefix.
+    /// Completes the frame and returns it with its length prefix.
     pub(crate) fn finish(mut self) -> Frame {
         for (place, byte) in self.heads.iter_mut().skip(COUNT_AT).zip(self.count.to_be_bytes()) {
             *place = byte;

@@ -75,7 +75,7 @@ impl Fields {
         Ok(ReplicaKey { broker: BrokerId(self.i32(field)?), directory: DirectoryId(self.uuid(field)?) })
     }
 
-    /// A byte of flags, of which only those of `known` may be set.
+    /// Reads a flags byte, and rejects it if a bit outside of `known` is set.
     pub(crate) fn flags(&mut self, known: u8, field: &'static str) -> Result<u8, PeerWireError> {
         let flags = self.u8(field)?;
         (flags & !known == 0).then_some(flags).ok_or(PeerWireError::Impossible(field))

@@ -1,4 +1,4 @@
-//! A frame: its length, checksum, layout and kind, and what each kind holds.
+//! Encodes and decodes frames: the header (length, checksum, layout version, kind) and the body of each kind.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest};
@@ -11,7 +11,7 @@ use super::{Hello, PeerMessage, Refusal};
 
 /// The only protocol version that this build supports.
 pub const PROTOCOL: u16 = 2;
-/// Bytes of the length in front of each frame; the length does not count them.
+/// The size of a frame's length prefix in bytes. The length excludes the prefix itself.
 pub const LENGTH_LEN: usize = 4;
 /// The maximum size of a frame without its length prefix. The largest record batch fits.
 pub const MAX_FRAME: usize = 128 << 20;
@@ -21,18 +21,18 @@ pub const MAX_MESSAGES: usize = 65_536;
 /// The maximum size of a connection's first frame. It is small because the sender is still unidentified.
 pub const MAX_FIRST_FRAME: usize = 4 << 10;
 
-/// Version of the layout of frames; hello and refusal keep version 1 for ever.
+/// The version of the frame layout. Hello and refusal frames will always use version 1.
 const LAYOUT: u8 = 1;
-/// Checksum, layout and kind.
+/// The size of the frame header in bytes: checksum, layout version and kind.
 const HEADER_LEN: usize = 6;
 pub(super) const CRC_END: usize = LENGTH_LEN + 4;
 
 /// A decoded frame between two brokers.
 #[derive(Debug, Clone)]
 pub enum PeerFrame {
-    /// The first frame of a connection, and the answer to it.
+    /// Identifies the sender. It is the first frame in each direction of a connection.
     Hello(Hello),
-    /// The answer to a hello that is not accepted; the connection ends with it.
+    /// Rejects a hello. The connection is closed after this frame.
     HelloRefused(Refusal),
     /// Shows that the sender is alive.
     Keepalive {
@@ -74,7 +74,7 @@ impl PlaneMessage {
         Ok(Self { plane, body: fields.take(length, "the body")? })
     }
 
-    /// The frame, with its length prefix.
+    /// Encodes the message as a frame with its length prefix.
     #[must_use]
     pub fn frame(&self) -> Bytes {
         let mut out = begin(Kind::PLANE);
@@ -175,7 +175,7 @@ pub fn decode(frame: Bytes) -> Result<PeerFrame, PeerWireError> {
     }
 }
 
-/// The frame of a hello, with its length prefix.
+/// Encodes a hello as a frame with its length prefix.
 #[must_use]
 pub fn hello_frame(hello: &Hello) -> Bytes {
     let mut out = begin(Kind::HELLO);
@@ -183,7 +183,7 @@ pub fn hello_frame(hello: &Hello) -> Bytes {
     finish(out)
 }
 
-/// The frame of a refusal, with its length prefix.
+/// Encodes the refusal of a hello as a frame with its length prefix.
 #[must_use]
 pub fn refused_frame(refusal: Refusal) -> Bytes {
     let mut out = begin(Kind::REFUSED);
@@ -205,7 +205,7 @@ pub fn is_keepalive(frame: &Bytes) -> bool {
     frame.len() == HEADER_LEN + size_of::<u64>() && matches!(decode(frame.clone()), Ok(PeerFrame::Keepalive { .. }))
 }
 
-/// Numbers of the kinds of frames.
+/// The wire codes of the frame kinds.
 pub(super) struct Kind;
 
 impl Kind {
@@ -216,7 +216,7 @@ impl Kind {
     const PLANE: u8 = 5;
 }
 
-/// A frame with room for its length and checksum.
+/// Starts a frame of the given kind, leaving room for its length and checksum.
 pub(super) fn begin(kind: u8) -> BytesMut {
     let mut out = BytesMut::with_capacity(128);
     out.put_bytes(0, CRC_END);

@@ -145,7 +145,7 @@ fn records(dice: &mut Dice) -> Frame {
     records
 }
 
-/// A message of the kind with this number, below [`KINDS`].
+/// Generates a random message of the given `kind`, which must be below [`KINDS`].
 pub(crate) fn message(dice: &mut Dice, kind: u64) -> PeerMessage {
     let mut records_of = Frame::new();
     let message = match kind {

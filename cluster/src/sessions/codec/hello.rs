@@ -6,7 +6,8 @@ use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use super::fields::{Fields, put_count};
 use super::{PROTOCOL, PeerWireError};
 
-/// The maximum number of starts in a hello. Hosts send those that the write-ahead log keeps, which are fewer.
+/// The maximum number of process starts that a hello may list. Brokers send only the starts that their write-ahead log
+/// keeps, which are fewer.
 pub const MAX_STARTS: usize = 64;
 /// The longest cluster id, in bytes.
 const MAX_CLUSTER_ID: usize = 255;
@@ -34,14 +35,15 @@ pub struct Hello {
     pub to: BrokerId,
     /// The sender's data directory.
     pub directory: DirectoryId,
-    /// The last starts of that directory, the oldest first; the last one is the sender's own.
+    /// The most recent process starts on the sender's data directory, oldest first. The last one is the sending
+    /// process.
     pub starts: Vec<Start>,
     /// Generation of the metadata log.
     pub generation: u32,
-    /// The shard whose messages the connection carries: control is 0, then those of partitions, then the catch-up
-    /// shard.
+    /// The shard that this connection carries. Shard 0 is the control shard, followed by the partition shards and then
+    /// the catch-up shard.
     pub shard: u8,
-    /// The number of shards besides control and catch-up. The dialing broker decides it.
+    /// The number of partition shards, which excludes the control and catch-up shards. The dialing broker chooses it.
     pub shards: u8,
     /// The number of the connection attempt, counted per shard and incarnation of the dialer. The answering hello
     /// repeats it.
@@ -60,34 +62,35 @@ pub enum Refusal {
     Protocol,
     /// The sender has another generation of the metadata log.
     Generation,
-    /// A later start of the sender's directory is known.
+    /// The receiver has already seen a newer process on the sender's data directory.
     Stale {
         /// The newest incarnation known.
         known: Incarnation,
     },
-    /// The hello lacks the last known start of its directory: the disk was copied, or restored to an older state.
+    /// The hello does not list the last known process start of the sender's data directory: the disk was copied, or
+    /// restored to an older state.
     History {
-        /// The start that is missing.
+        /// The incarnation of the process start that the hello does not list.
         known: Incarnation,
     },
     /// Two processes claim to be the same start of the same directory: the disk was copied.
     Cloned,
-    /// The broker id is in use by another directory.
+    /// The broker id is in use by a process with a different data directory.
     Taken,
-    /// The fields contradict each other.
+    /// The fields of the hello contradict each other.
     Malformed,
     /// A reason code of a later protocol version.
     Other(u8),
 }
 
 impl Hello {
-    /// The sender's own start.
+    /// Returns the start of the sending process, which is the last one listed.
     #[must_use]
     pub fn start(&self) -> Option<Start> {
         self.starts.last().copied()
     }
 
-    /// Whether the starts are non-empty and ascending, and the shard exists.
+    /// Whether the hello lists at least one process start, the incarnations ascend, and the shard number is in range.
     #[must_use]
     pub fn is_well_formed(&self) -> bool {
         let grow = self.starts.is_sorted_by(|one, next| one.incarnation < next.incarnation);

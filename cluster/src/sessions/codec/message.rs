@@ -12,11 +12,11 @@ use super::fields::{Fields, put_count, put_key};
 use super::{MAX_MESSAGES, PeerWireError};
 use crate::frame::Frame;
 
-/// Topic id, partition, directory and kind.
+/// The minimum size of an encoded message: topic id, partition, directory id and kind.
 const MIN_MESSAGE_LEN: usize = 16 + 4 + 16 + 1;
 const KEY_LEN: usize = 20;
 
-/// A message from a replica of one broker to one of another.
+/// A message between two replicas of a partition on different brokers.
 #[derive(Debug, Clone)]
 pub struct PeerMessage {
     /// The partition.
@@ -37,7 +37,7 @@ pub(crate) struct Encoded {
 }
 
 impl Encoded {
-    /// Bytes on the wire.
+    /// The encoded size in bytes, including records.
     pub(crate) fn len(&self) -> usize {
         self.head.len() + self.records.len()
     }
@@ -100,7 +100,7 @@ fn read_message(fields: &mut Fields) -> Result<PeerMessage, PeerWireError> {
     Ok(PeerMessage { partition, to, message, records })
 }
 
-/// Numbers of the kinds of messages.
+/// The wire codes of the message kinds.
 struct Kind;
 
 impl Kind {

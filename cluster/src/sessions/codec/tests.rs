@@ -14,7 +14,7 @@ use super::frame::finish;
 use super::*;
 use crate::frame::Frame;
 
-/// One line for each kind: a name, and the frame in hexadecimal.
+/// The expected encodings, one line per kind: a name, and the frame in hexadecimal.
 const GOLDEN: &str = include_str!("golden.txt");
 
 /// Checks the length prefix, and returns the frame without it.
@@ -109,7 +109,7 @@ fn every_truncation_and_every_flipped_bit_is_detected() {
     }
 }
 
-/// A frame with the right checksum around any bytes.
+/// Wraps arbitrary bytes in a frame with a valid checksum.
 pub(crate) fn sealed(layout: u8, kind: u8, fields: &[u8]) -> Bytes {
     let mut out = BytesMut::new();
     out.put_bytes(0, 8);

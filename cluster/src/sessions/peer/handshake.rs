@@ -66,7 +66,8 @@ impl Peer {
         }
     }
 
-    /// Whether the shard has seen this attempt or a later one. An earlier connection never replaces a later one (P3).
+    /// Whether the shard has seen this connection attempt or a later one. An earlier connection never replaces a later
+    /// one (P3).
     #[mutation(AcceptOldConnection => false)]
     fn has_later_connection(&self, hello: &Hello) -> bool {
         let latest = self.links.get(usize::from(hello.shard)).map_or(u64::MAX, |link| link.attempt);
@@ -125,7 +126,8 @@ impl Peer {
         Ok(())
     }
 
-    /// Checks the sender's identity against the stored starts. A later start ends the session of an earlier one.
+    /// Checks the sender's identity against the stored process starts. A hello from a newer process ends the session
+    /// with the older one.
     fn admit(&mut self, now: Instant, hello: &Hello, out: &mut Output<'_>) -> Result<Remote, Refusal> {
         let remote = Remote { directory: hello.directory, start: self.known_starts.verify(hello)? };
         let busy = self.links.iter().any(super::link::Link::is_greeted);
@@ -160,7 +162,8 @@ impl Peer {
         self.end_cloned(now, hello, reason, out);
     }
 
-    /// Ends the session if a second process claims the same start: neither of the two is trusted.
+    /// Ends the session if a second process claims the peer's identity, which means that its disk was copied. Neither
+    /// process is trusted.
     fn end_cloned(&mut self, now: Instant, hello: &Hello, reason: Refusal, out: &mut Output<'_>) {
         let same = self.remote.is_some_and(|remote| remote.directory == hello.directory);
         if reason == Refusal::Cloned && same {
@@ -174,7 +177,7 @@ impl Peer {
         out.push(SessionsEffect::Refused { broker: self.broker, by_remote, reason });
     }
 
-    /// Sends the hello of a shard: the first frame of its connection, or the answer.
+    /// Sends this broker's hello on a shard's connection, either to begin the handshake or to answer the peer's hello.
     pub(super) fn send_hello(&mut self, shard: u8, out: &mut Output<'_>) {
         let Some(link) = self.links.get(usize::from(shard)) else { return };
         let Some(connection) = link.connection() else { return };

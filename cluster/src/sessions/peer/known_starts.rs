@@ -1,4 +1,5 @@
-//! The newest known start of each directory of a peer, by which restored and copied disks are refused.
+//! Tracks the newest known process start on each data directory of a peer, to detect and refuse restored or copied
+//! disks.
 //!
 //! The incarnation alone is not enough: a restored disk exceeds any incarnation after enough restarts. So each start
 //! also has a random nonce, and a hello must contain the stored start.
@@ -14,13 +15,13 @@ use crate::sessions::event::Remembered;
 #[derive(Debug, Clone, Copy)]
 struct Known {
     start: Start,
-    /// The token of the write that stores the start, until that write is durable.
+    /// The token of the WAL write that stores this process start. `None` once the write is durable.
     pending: Option<u64>,
     /// Whether two processes have claimed to be this start.
     cloned: bool,
 }
 
-/// The newest start seen of each directory of one broker.
+/// The newest process start seen on each data directory of one peer.
 #[derive(Debug, Default)]
 pub(crate) struct KnownStarts {
     known: BTreeMap<DirectoryId, Known>,
@@ -28,14 +29,15 @@ pub(crate) struct KnownStarts {
 }
 
 impl KnownStarts {
-    /// Loads the starts of `broker` from those that the write-ahead log holds.
+    /// Loads the process starts of `broker` from `seen`, the starts stored in the write-ahead log.
     pub(crate) fn new(broker: BrokerId, seen: impl IntoIterator<Item = Remembered>) -> Self {
         let mine = seen.into_iter().filter(|seen| seen.broker == broker);
         let known = mine.map(|seen| (seen.directory, Known { start: seen.start, pending: None, cloned: false }));
         Self { known: known.collect(), tokens: 0 }
     }
 
-    /// Returns the sender's start, unless the hello comes from a stale process or from a copied or restored disk.
+    /// Returns the sender's process start, unless the hello comes from a stale process or from a copied or restored
+    /// disk.
     pub(crate) fn verify(&mut self, hello: &Hello) -> Result<Start, Refusal> {
         let start = hello.start().ok_or(Refusal::Malformed)?;
         let Some(known) = self.known.get_mut(&hello.directory) else { return Ok(start) };
@@ -55,7 +57,7 @@ impl KnownStarts {
         Ok(start)
     }
 
-    /// Records an accepted start. If the start is new, returns the token for the write that must store it.
+    /// Records an accepted process start. If the start is new, returns the token for the write that must store it.
     pub(crate) fn note(&mut self, directory: DirectoryId, start: Start) -> Option<u64> {
         if self.known.get(&directory).is_some_and(|known| known.start == start) {
             return None;
@@ -72,8 +74,8 @@ impl KnownStarts {
         }
     }
 
-    /// Whether the start is stored durably. A session must wait for that, or this broker could crash and then accept an
-    /// older state of the peer's disk.
+    /// Whether the peer's process start is stored durably. A session must wait for that, or this broker could crash and
+    /// then accept an older state of the peer's disk.
     #[mutation(UpBeforeDurable => true)]
     pub(crate) fn is_durable(&self, directory: DirectoryId, start: Start) -> bool {
         let durable = |known: &Known| known.start == start && known.pending.is_none();
@@ -81,13 +83,14 @@ impl KnownStarts {
     }
 }
 
-/// A start is stale once a later start of its directory is known.
+/// Whether `start` is older than the known process start of the same data directory.
 #[mutation(AcceptStale => false)]
 fn is_stale(start: Start, known: Start) -> bool {
     start.incarnation < known.incarnation
 }
 
-/// The hello of a genuine disk contains the stored start with its nonce, after any number of restarts.
+/// Whether the hello lists the `known` process start, including its nonce. A disk that was not copied or restored
+/// always lists it, after any number of restarts.
 #[mutation(IgnoreHistory => true)]
 fn contains_start(hello: &Hello, known: Start) -> bool {
     hello.starts.contains(&known)

@@ -15,8 +15,8 @@ pub(crate) enum LinkState {
     Dialing { until: Instant },
     /// The dialer has sent its hello, and waits for the peer's.
     Greeting { connection: LinkId, until: Instant },
-    /// The peer's hello is valid. The link waits until the peer's start is durable and, except for control, the session
-    /// is up.
+    /// The peer's hello is valid. The link waits until the peer's process start is stored durably. Shards other than
+    /// the control shard also wait for the session to be up.
     Waiting { connection: LinkId, until: Instant },
     /// The accepting broker has answered the hello. The next frame confirms that the dialer has accepted the answer.
     Confirming { connection: LinkId, until: Instant },
@@ -24,7 +24,7 @@ pub(crate) enum LinkState {
     Open { connection: LinkId },
 }
 
-/// This broker's state of one shard.
+/// The local end of one shard of a session: its connection state and its send queue.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) state: LinkState,
@@ -69,7 +69,7 @@ impl Link {
         }
     }
 
-    /// The connection, if it carries messages.
+    /// Returns the connection if its handshake is complete.
     pub(crate) const fn open(&self) -> Option<LinkId> {
         match self.state {
             LinkState::Open { connection } => Some(connection),

@@ -1,4 +1,4 @@
-//! The private part of the sessions core for one peer: connections, handshake, send queues and timeouts.
+//! The state and logic of the session with one peer: connections, handshake, send queues and timeouts.
 
 mod frames_out;
 mod handshake;

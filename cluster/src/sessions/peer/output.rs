@@ -1,4 +1,4 @@
-//! The destination of a peer's results during one step.
+//! Collects the effects that the session with one peer produces during a step.
 
 use crate::sessions::event::SessionsEffect;
 use crate::sessions::replicas::LocalReplicas;

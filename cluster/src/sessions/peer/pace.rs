@@ -28,7 +28,7 @@ impl Jitter {
         self.spread(doubled.min(settings.backoff_max))
     }
 
-    /// The pause after a refusal.
+    /// The pause before dialing again after a refused hello.
     pub(crate) fn refused(&mut self, settings: &PeerSettings) -> Duration {
         self.spread(settings.refused_pause)
     }
@@ -37,7 +37,8 @@ impl Jitter {
 /// How far a connection may run ahead of its rate limit, so that late timers do not cost throughput.
 const BURST: Duration = Duration::from_millis(100);
 
-/// A rate in bytes per second. Invariant: bytes sent in any interval of t seconds <= rate x (t + burst) + one frame.
+/// A rate limiter, in bytes per second. Invariant: bytes sent in any interval of t seconds <= rate x (t + burst) + one
+/// frame.
 #[derive(Debug, Default)]
 pub(crate) struct Quota {
     /// The time at which all bytes sent so far would have been sent at exactly the rate.
@@ -45,7 +46,7 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// The earliest time for the next frame.
+    /// The earliest time at which the rate limit allows the next frame.
     pub(crate) fn ready(&self) -> Instant {
         Instant::from_micros(self.paid.as_micros().saturating_sub(micros(BURST)))
     }
@@ -73,7 +74,8 @@ impl Health {
         self.lag = lag.max(self.lag / 2);
     }
 
-    /// How long a connection may be silent: the session timeout, plus one more for each keepalive interval of lag.
+    /// How long a connection may be silent: the session timeout, plus another session timeout for each keepalive
+    /// interval of event loop lag.
     pub(crate) fn timeout(&self, settings: &PeerSettings) -> Duration {
         let (timeout, interval) = (settings.session_timeout, micros(settings.keepalive).max(1));
         let extra = u128::from(micros(timeout)) * u128::from(micros(self.lag)) / u128::from(interval);

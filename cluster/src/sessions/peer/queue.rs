@@ -1,5 +1,5 @@
-//! The send queue of a connection. Control sends metadata messages and leader hints first, then votes, fetches and
-//! acknowledgements. The other shards send responses with their records.
+//! The send queue of a connection. The control shard sends metadata messages and leader hints first, then votes,
+//! fetches and acknowledgements. The other shards send responses with their records.
 //!
 //! So two messages of a partition can be reordered only if one is a response. Replicas tolerate that: a response names
 //! the position and epoch (R5), or the repair request, that it answers.
@@ -18,7 +18,7 @@ const ENTRY: usize = 256;
 /// The bytes that a frame needs in addition to its messages.
 const FRAME_OVERHEAD: usize = 64;
 
-/// Messages that wait. Invariant: `bytes` is the sum of their lengths.
+/// The messages waiting to be sent on one connection. Invariant: `bytes` is the sum of their lengths.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     /// Complete frames of the metadata store and the leader table. They are sent before `messages`.
@@ -64,8 +64,9 @@ impl Queue {
         Ok(())
     }
 
-    /// The limit is on memory, not on the number of messages. Every partition sends a message when a session begins, so
-    /// a limit on the number could end every session at once.
+    /// Whether `length` more bytes would overflow the queue. The queue's limit is on memory, not on the number of
+    /// messages. Every partition sends a message when a session begins, so a limit on the number could end every
+    /// session at once.
     #[mutation(QueueWithoutBound => false)]
     #[mutation(BoundByNumber => self.len() >= 65_536)]
     fn is_full_for(&self, length: usize, settings: &PeerSettings) -> bool {

@@ -48,7 +48,8 @@ pub(crate) struct Responses {
     waiting: VecDeque<(u64, Follower)>,
     /// Written responses, in order, each with the time of the write.
     sent: VecDeque<(Instant, u64, Follower)>,
-    /// For each unwritten frame: its end position in the byte stream, and the number of the last message up to there.
+    /// For each unwritten frame: its end position in the byte stream, and the number of the last message in or before
+    /// that frame.
     frames: VecDeque<(u64, u64)>,
     number: u64,
     written: u64,

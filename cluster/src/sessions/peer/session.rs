@@ -36,7 +36,8 @@ impl Peer {
         }
     }
 
-    /// Whether the handshake may continue: the peer's start is durable and, except for control, the session is up.
+    /// Whether the handshake may continue. The peer's process start must be stored durably, and shards other than the
+    /// control shard also need the session to be up.
     fn may_answer(&self, shard: u8) -> bool {
         let durable = |remote: super::state::Remote| self.known_starts.is_durable(remote.directory, remote.start);
         self.remote.is_some_and(durable) && (shard == CONTROL || self.up)
@@ -52,7 +53,7 @@ impl Peer {
         out.push(SocketEffect::Dial { broker: self.broker, shard, attempt }.into());
     }
 
-    /// Completes the handshake of a shard. For control, this begins the session.
+    /// Completes the handshake of a shard. For the control shard, this begins the session.
     fn open(&mut self, now: Instant, shard: u8, connection: LinkId, out: &mut Output<'_>) {
         let every = self.settings.keepalive;
         let lost = Lost { shard, shards: self.shards() };
@@ -64,15 +65,15 @@ impl Peer {
         if shard == CONTROL {
             self.begin_session(now, out);
         }
-        // Control needs no loss report: replicas fetch again anyway when a session begins.
+        // The control shard needs no loss report: replicas fetch again anyway when a session begins.
         if has_lost && shard != CONTROL {
             report_loss(self.broker, lost, out);
         }
         self.write_queued(now, shard, out);
     }
 
-    /// Records that the peer has stored this broker's start, which a session proves. Later hellos must contain that
-    /// start.
+    /// Records that the peer has stored this broker's process start; otherwise the session could not have begun. Later
+    /// hellos must list that start.
     fn record_reported_start(&mut self, out: &mut Output<'_>) {
         let Some(start) = self.local.starts.last().copied() else { return };
         if self.local.reported.insert(self.broker, start) != Some(start) {
@@ -95,7 +96,7 @@ impl Peer {
     }
 
     /// Resets a shard whose connection has ended or, with `close`, must be closed. An open connection loses its queued
-    /// messages. The loss of control ends the session.
+    /// messages. Losing the control connection ends the session.
     pub(super) fn lose(&mut self, now: Instant, shard: u8, why: &'static str, close: bool, out: &mut Output<'_>) {
         let dials = self.dials();
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
@@ -142,7 +143,8 @@ impl Peer {
         }
     }
 
-    /// Delays the next dial after a refusal, whose cause usually lasts longer than that of a reset.
+    /// Delays the next dial after a refused hello. The cause of a refusal usually lasts longer than that of a
+    /// connection reset.
     pub(super) fn pause(&mut self, now: Instant, shard: u8) {
         let pause = self.jitter.refused(&self.settings);
         if let Some(link) = self.link(shard)

@@ -24,7 +24,7 @@ pub fn shard_of(partition: TopicPartition, shards: u8) -> u8 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Lost {
     pub(super) shard: u8,
-    /// The number of shards besides control and catch-up.
+    /// The number of partition shards, which excludes the control and catch-up shards.
     pub(super) shards: u8,
 }
 

@@ -30,13 +30,13 @@ pub(super) struct Remote {
 pub struct PeerStatus {
     /// The peer's directory and incarnation, while a session is up.
     pub session: Option<ReplicaInstance>,
-    /// Connections that carry messages.
+    /// The number of connections that have completed their handshake and are open.
     pub open: usize,
-    /// Messages that wait for a connection.
+    /// The number of messages in the send queues.
     pub queued_messages: usize,
     /// The bytes of the queued messages, including records.
     pub queued_bytes: usize,
-    /// Sessions that have begun.
+    /// The number of sessions established with the peer.
     pub sessions: u64,
     /// Open connections that were lost or closed.
     pub resets: u64,
@@ -46,7 +46,7 @@ pub struct PeerStatus {
     pub repeated: u64,
     /// Hellos that were not accepted, by either broker.
     pub refused: u64,
-    /// Times a queue was full.
+    /// The number of times that a send queue has overflowed.
     pub overflows: u64,
 }
 
@@ -75,7 +75,8 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// `seen` holds the starts stored in the write-ahead log. `seed` randomizes the pauses between dials.
+    /// Creates the state for one peer. `seen` holds the process starts stored in the write-ahead log. `seed` randomizes
+    /// the pauses between dials.
     pub(crate) fn new(
         mut local: LocalBroker,
         broker: BrokerId,
@@ -174,7 +175,7 @@ impl Peer {
         }
     }
 
-    /// The number of shards besides control and catch-up.
+    /// The number of partition shards, which excludes the control and catch-up shards.
     pub(super) fn shards(&self) -> u8 {
         u8::try_from(self.links.len().saturating_sub(2)).unwrap_or(MAX_SHARDS)
     }
@@ -183,7 +184,7 @@ impl Peer {
         self.shards() + 1
     }
 
-    /// Makes a link for control, for each of `shards` shards, and for catching up.
+    /// Creates the links of the control shard, of `shards` partition shards, and of the catch-up shard.
     pub(super) fn resize(&mut self, shards: u8) {
         let again = if self.dials() { Instant::ZERO } else { Instant::NEVER };
         self.links = (0..=shards + 1).map(|_| Link::new(again)).collect();
@@ -210,7 +211,7 @@ impl Peer {
             self.counters.dropped += 1;
             return;
         }
-        // A repair response is not urgent, and may be large.
+        // Repair responses use the catch-up shard, because they are not urgent and may be large.
         let catch_up = catch_up || matches!(message.message, Message::RepairResponse(_));
         let shard = if uses_control(&message.message) {
             CONTROL
@@ -308,8 +309,8 @@ fn uses_control(message: &Message) -> bool {
     !is_response(message)
 }
 
-/// Prepends the start that `broker` is known to have stored, if it is older than all recent starts. So the hello
-/// contains that start after any number of restarts.
+/// Prepends the process start that the peer `broker` has stored to this broker's recent starts, if it is older than all
+/// of them. So the hello still lists that start after any number of restarts.
 fn prepend_reported_start(local: &mut LocalBroker, broker: BrokerId) {
     let oldest = local.starts.first().map_or(0, |start| start.incarnation);
     let reported = local.reported.get(&broker).filter(|reported| reported.incarnation < oldest);

@@ -95,8 +95,8 @@ fn unknown_layouts_and_kinds_and_wrong_lengths_are_refused() {
     assert_eq!(Message::decode(&count), Err(DecodeError::Truncated));
 }
 
-/// Decodes, encodes and decodes again. The first bytes may differ from the second ones, since JSON has several
-/// encodings.
+/// Decodes, encodes and decodes again. The re-encoded bytes may differ from the input, since JSON can encode one value
+/// in several ways.
 fn round_trip(bytes: &[u8]) {
     if let Ok(message) = Message::decode(bytes) {
         let written = message.encode();

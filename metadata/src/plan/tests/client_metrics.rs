@@ -1,4 +1,4 @@
-//! The configuration of client metrics subscriptions.
+//! Tests of the configuration of client metrics subscriptions.
 
 use super::*;
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};

@@ -1,4 +1,4 @@
-//! `AlterConfigs` and `IncrementalAlterConfigs`.
+//! Tests of `AlterConfigs` and `IncrementalAlterConfigs`.
 
 use super::*;
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};

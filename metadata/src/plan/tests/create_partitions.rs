@@ -1,4 +1,4 @@
-//! `CreatePartitions`.
+//! Tests of `CreatePartitions`.
 
 use super::*;
 use crate::command::{CreatePartitions, NewPartitions};

@@ -1,4 +1,4 @@
-//! `CreateTopics`.
+//! Tests of `CreateTopics`.
 
 use super::*;
 use crate::name::CONSUMER_OFFSETS;

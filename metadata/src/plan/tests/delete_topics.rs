@@ -1,4 +1,4 @@
-//! `DeleteTopics`.
+//! Tests of `DeleteTopics`.
 
 use millrace_types::TopicId;
 use uuid::Uuid;

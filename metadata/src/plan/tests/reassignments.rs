@@ -1,4 +1,4 @@
-//! `AlterReassignments` and `FinishReassignment`.
+//! Tests of `AlterReassignments` and `FinishReassignment`.
 
 use super::*;
 use crate::broker::{Broker, BrokerRole};
@@ -36,7 +36,7 @@ fn assignment(cluster: &Cluster) -> Assignment {
     cluster.image.topic("a").unwrap().partitions[0].clone()
 }
 
-/// The report of the leader's broker when all brokers of the target vote.
+/// Builds the completion report that the leader's broker sends once all target brokers are voters.
 fn reached(cluster: &Cluster) -> FinishReassignment {
     let known = assignment(cluster);
     let voter = |id: BrokerId| (id, cluster.image.broker(id).unwrap().directory);
@@ -216,12 +216,12 @@ fn a_reassignment_to_an_even_number_of_replicas_has_a_witness() {
     let moving = assignment(&cluster);
     assert_eq!(moving.target_witness(), Some(BrokerId(others[1])), "{moving:?}");
     assert!(moving.has_replica(first) && !moving.has_witness(first), "it is no longer a witness");
-    // Three replicas need no witness, so the new one leaves again.
+    // Three replicas need no witness, so the new witness is dropped from the target.
     one(&mut cluster, Some(&[1, 2, first.0])).unwrap();
     let moving = assignment(&cluster);
     assert_eq!(moving.target_witness(), None);
     assert!(moving.has_witness(BrokerId(others[1])) && moving.has_replica(BrokerId(others[0])));
-    // After the cancellation, the first witness may have records.
+    // Cancelling does not restore the original witness, because its broker may have records by now.
     one(&mut cluster, None).unwrap();
     let back = assignment(&cluster);
     assert_eq!((back.target_replicas(), back.target_witness()), (&ids(&[1, 2])[..], Some(BrokerId(others[1]))));

@@ -1,4 +1,4 @@
-//! `RegisterBroker` and `EnsureInternalTopic`.
+//! Tests of `RegisterBroker` and `EnsureInternalTopic`.
 
 use super::*;
 use crate::command::{CreatePartitions, DeleteTopics, NewPartitions, TopicRef};
@@ -56,7 +56,8 @@ fn other_topics_are_not_created_as_internal_ones() {
     assert!(cluster.image.topic("mine").is_none());
 }
 
-/// Clients treat them as internal. The cluster keeps no state in them, so they are ordinary topics.
+/// Clients treat Kafka's transaction and share group topics as internal. This cluster keeps no state in them, so they
+/// behave like ordinary topics.
 #[test]
 fn clients_can_create_change_and_delete_unused_internal_topics() {
     for name in ["__transaction_state", "__share_group_state"] {

@@ -53,7 +53,8 @@ pub(super) fn read_ack(fields: &mut Fields) -> Result<Ack, PeerWireError> {
     })
 }
 
-/// Writes the response up to the length of its records; returns whether records follow.
+/// Writes a fetch response, ending with the length of its records but not the records themselves. Returns whether
+/// records follow.
 pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, records: usize) -> bool {
     out.put_u8(Kind::FETCH_RESPONSE);
     let has = (response.leader.is_some(), response.commit.is_some(), response.configuration.is_some());

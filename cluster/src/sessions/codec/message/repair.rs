@@ -23,7 +23,7 @@ pub(super) fn read_request(fields: &mut Fields) -> Result<RepairRequest, PeerWir
     })
 }
 
-/// Writes the response up to the length of its records, which follow.
+/// Writes a repair response, ending with the length of its records but not the records themselves.
 pub(super) fn write_response(out: &mut BytesMut, response: RepairResponse, records: usize) {
     out.put_u8(Kind::REPAIR_RESPONSE);
     out.put_u64(response.token);

@@ -54,7 +54,7 @@ impl World {
         open.get(drawn).copied()
     }
 
-    /// A connection is reset; one end may not learn of it.
+    /// Resets a random connection. One of its ends may not be notified.
     fn break_connection(&mut self, both: bool) {
         let Some(connection) = self.living_connection() else { return };
         self.connections[connection].mute = [true; 2];
@@ -65,7 +65,7 @@ impl World {
         }
     }
 
-    /// One direction of a connection falls silent.
+    /// Makes a random connection drop all frames in one direction.
     fn silence(&mut self) {
         let Some(connection) = self.living_connection() else { return };
         let end = self.pick(2);
@@ -119,7 +119,7 @@ impl World {
         self.step(process, SessionsEvent::Lag(lag));
     }
 
-    /// A process ends, its disk is copied, and both copies start.
+    /// Ends a process, copies its disk, and starts a process on each copy.
     fn copy(&mut self, side: usize) {
         let living = self.living(side);
         if living.len() != 1 || self.restarts >= RESTARTS_MAX {

@@ -11,11 +11,11 @@ use crate::sessions::settings::PeerSettings;
 pub(crate) enum Profile {
     /// No faults.
     Calm,
-    /// Hellos come twice, and late.
+    /// Hellos are duplicated and delayed.
     Doubles,
-    /// Connections break, fall silent, come twice; processes and machines crash.
+    /// Connections are reset, fall silent or are duplicated. Processes and machines crash.
     Faults,
-    /// Disks are copied, restored and wiped too; there need not be a session in the end.
+    /// Disks are also copied, restored and wiped, so the run may end without a session.
     Disks,
 }
 
@@ -25,7 +25,7 @@ pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) profile: Profile,
     pub(crate) settings: [PeerSettings; 2],
-    /// Longest time a frame takes, in microseconds.
+    /// The maximum network delay of a frame, in microseconds.
     pub(crate) delay: u64,
     /// The longest time that a write to the write-ahead log takes, in microseconds.
     pub(crate) wal_write: u64,

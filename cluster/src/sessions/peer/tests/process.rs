@@ -26,7 +26,7 @@ pub(crate) const CONTROL: usize = 0;
 pub(crate) const CATCH_UP: usize = 2;
 pub(crate) const SLOTS: usize = PARTITIONS * CLASSES;
 
-/// The broker of a side: 0 dials, 1 accepts.
+/// Returns the broker id of `side`. Side 0 dials, and side 1 accepts.
 pub(crate) fn broker(side: usize) -> BrokerId {
     BrokerId(i32::try_from(side).expect("small") + 1)
 }
@@ -71,16 +71,16 @@ pub(crate) fn shard(slot: usize, shards: u8) -> u8 {
     }
 }
 
-/// The number of recent starts that a disk keeps, besides the start that the peer has stored.
+/// The number of recent process starts that a disk keeps, besides the start that the peer has stored.
 const KEPT: usize = 8;
 
 /// The state that survives a restart.
 #[derive(Debug, Clone)]
 pub(crate) struct Disk {
     pub(crate) directory: DirectoryId,
-    /// Every start, the last one at the end.
+    /// All process starts on this disk, oldest first.
     pub(crate) starts: Vec<Start>,
-    /// The start that the other broker is known to remember.
+    /// The process start of this disk that the peer is known to have stored.
     pub(crate) reported: Option<Start>,
     pub(crate) remembered: BTreeMap<DirectoryId, Start>,
     /// Only for the invariants: the peer's start in the last session that began on this disk.
@@ -93,7 +93,7 @@ pub(crate) struct Process {
     pub(crate) disk: usize,
     pub(crate) core: Sessions,
     pub(crate) alive: bool,
-    /// All starts of its disk up to its own.
+    /// All process starts on this process's disk, up to and including its own.
     pub(crate) history: Vec<Start>,
     pub(crate) directory: DirectoryId,
     pub(crate) settings: PeerSettings,
@@ -105,12 +105,12 @@ pub(crate) struct Process {
     pub(crate) ever_lagged: bool,
     /// The start time of the process, in microseconds.
     pub(crate) born: u64,
-    /// The time at which the last write becomes durable. Writes complete in order.
+    /// The time at which the last WAL write becomes durable. Writes complete in order.
     pub(crate) wal_write: u64,
     /// Bytes written to the catch-up shard.
     pub(crate) caught_up: usize,
     pub(crate) sessions: u64,
-    /// Messages of each slot given to the core while the session was up.
+    /// For each slot, the number of messages passed to the core while the session was up.
     pub(crate) sent: [i64; SLOTS],
     /// The value of `sent` when the replicas were last notified of a possible loss.
     pub(crate) notified: [i64; SLOTS],
@@ -176,7 +176,7 @@ impl Process {
     }
 }
 
-/// The message `serial` of a slot, by the process `from`.
+/// Builds the message with sequence number `serial` that process `from` sends in `slot`.
 pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> PeerMessage {
     let sender = i64::try_from(from).expect("small");
     let message = if slot % CLASSES == CONTROL {
@@ -207,7 +207,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
     PeerMessage { partition: partition(slot), to: DirectoryId::from_u128(1), message, records }
 }
 
-/// Slot, sender and serial of a message.
+/// Extracts the slot, the sender and the sequence number from a test message.
 pub(crate) fn read(message: &PeerMessage) -> (usize, usize, i64) {
     let (class, serial, sender) = match &message.message {
         Message::Fetch(fetch) => (CONTROL, fetch.high_watermark, fetch.log_start),

@@ -47,7 +47,7 @@ fn hello(side: usize, shard: u8) -> Hello {
     }
 }
 
-/// A core of `side` that has done nothing yet.
+/// Creates a fresh sessions core for `side`.
 pub(super) fn local_core(side: usize, settings: PeerSettings) -> Sessions {
     new_core(&local(side), &[], &settings, 9)
 }
@@ -57,7 +57,7 @@ pub(super) fn accepted_hello(shard: u8) -> Hello {
     hello(0, shard)
 }
 
-/// A core and the time.
+/// The sessions core under test, and the scenario's current time.
 struct Story {
     core: Sessions,
     side: usize,
@@ -80,7 +80,8 @@ impl Story {
         out
     }
 
-    /// The accepting side with an open connection for each shard: 10 for control, 11 and 12, and 13 for catching up.
+    /// Creates the accepting side with all connections open: 10 for the control shard, 11 and 12 for the partition
+    /// shards, and 13 for the catch-up shard.
     fn accepted(settings: PeerSettings) -> Self {
         let mut story = Self::new(1, settings);
         for (shard, connection) in (0_u8..).zip(10..14) {

@@ -99,7 +99,7 @@ impl World {
         world
     }
 
-    /// A new, empty disk.
+    /// Adds an empty disk and returns its index.
     pub(crate) fn format(&mut self) -> usize {
         let directory = DirectoryId::from_u128(0xd000 + self.disks.len() as u128);
         let (remembered, accepted) = (BTreeMap::new(), BTreeMap::new());

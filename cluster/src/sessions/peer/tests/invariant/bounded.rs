@@ -1,4 +1,4 @@
-//! Queues, frames and the catch-up shard's rate keep their bounds.
+//! Checks that queue sizes, frame sizes and the catch-up shard's rate stay within their limits.
 
 use crate::frame::Frame;
 use crate::sessions::LinkId;
@@ -6,7 +6,7 @@ use crate::sessions::codec::{LENGTH_LEN, PeerFrame, decode};
 use crate::sessions::peer::tests::network::of_name;
 use crate::sessions::peer::tests::world::World;
 
-/// The longest single message of the test, with its frame.
+/// The size of the test's longest message in bytes, including its frame.
 const LONGEST: usize = 3_300;
 /// The memory overhead of a queued message.
 const ENTRY: usize = 256;

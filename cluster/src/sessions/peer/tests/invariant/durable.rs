@@ -1,4 +1,4 @@
-//! No session begins before the peer's start is stored durably.
+//! No session begins before the peer's process start is stored durably.
 
 use millrace_raft::ReplicaInstance;
 

@@ -1,4 +1,5 @@
-//! A peer always descends from the last accepted start: it is never an earlier process, a copy or a restored disk.
+//! Checks that a session is never established with an older process of the peer, or with a copied or restored disk. The
+//! peer's history must contain the last accepted process start.
 
 use millrace_raft::ReplicaInstance;
 
@@ -24,7 +25,8 @@ pub(crate) fn session(world: &mut World, process: usize, from: ReplicaInstance) 
     match known {
         Some((start, true)) => drop(world.disks[disk].accepted.insert(from.key.directory, start)),
         Some((start, false)) => world.violate("fenced", format!("a session with {start:?} after {accepted:?}")),
-        // This also happens if the start is not durable yet, but the invariant `durable` reports that first.
+        // The process is also unknown if its start is not durable yet, but the `durable` invariant reports that case
+        // first.
         None => world.violate("fenced", format!("a session with the unknown process {from:?}")),
     }
     if from.key.broker != broker(1 - side) {

@@ -34,7 +34,7 @@ pub(crate) fn check(world: &mut World) {
             let text = format!("slot {slot}: {} of {} came from process {from}", received[slot], sender.sent[slot]);
             return world.violate("healed", text);
         }
-        // A queue that overflows ends a connection without any fault.
+        // A queue overflow closes a connection even if no fault was injected.
         let overflows = status.overflows + receiver.core.peer().status().overflows;
         let calm = world.plan.profile != Profile::Faults && overflows == 0;
         if calm && (sender.sessions, status.resets) != (1, 0) {

@@ -11,7 +11,7 @@ mod urgent;
 use super::world::World;
 use crate::sessions::{News, SessionsEffect, SocketEffect};
 
-/// Runs before an effect is carried out.
+/// Checks the invariants that apply before an effect is carried out.
 pub(crate) fn at_effect(world: &mut World, process: usize, effect: &SessionsEffect) {
     match effect {
         SessionsEffect::Reachable(from) => {
@@ -41,12 +41,12 @@ pub(crate) fn after_step(world: &mut World, process: usize) {
     bounded::queues(world, process);
 }
 
-/// Runs periodically.
+/// Runs the periodic invariant checks.
 pub(crate) fn at_rest(world: &mut World) {
     liveness::silence(world);
 }
 
-/// Runs long after the last fault.
+/// Runs the final invariant checks, long after the last fault.
 pub(crate) fn at_end(world: &mut World) {
     healed::check(world);
 }
