@@ -4,7 +4,7 @@ use millrace_mutation::mutation;
 use mutation::{Mutation, with_broken};
 
 mod mutation {
-    //! The rules of this test.
+    //! The mutations that this test can turn on.
 
     /// The mutations of the functions below.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]

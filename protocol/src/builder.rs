@@ -1,4 +1,5 @@
-//! Writes a record batch: records are appended, the batch is sealed, and the producer is written into its header.
+//! Writes a record batch: records are appended, the batch is sealed, and the producer's id, epoch and sequence are
+//! written into its header.
 
 use bytes::{Bytes, BytesMut};
 use millrace_types::{ProducerId, Timestamp};
@@ -119,7 +120,8 @@ impl BatchBuilder {
     }
 }
 
-/// A batch whose records are final. The producer in its header may still change between attempts to send it.
+/// A batch whose records are final. The producer id, epoch and sequence in its header may still change between attempts
+/// to send it.
 #[derive(Debug)]
 pub struct SealedBatch {
     header: BatchHeader,
@@ -141,7 +143,8 @@ impl SealedBatch {
         &self.batch
     }
 
-    /// The bytes of the batch with this producer. Further calls with the same producer share the same memory.
+    /// Writes the producer id, epoch and sequence into the header and returns the batch. Further calls with the same
+    /// values share the same memory.
     pub fn stamp(&mut self, producer_id: ProducerId, producer_epoch: i16, base_sequence: i32) -> Bytes {
         let header = BatchHeader { producer_id, producer_epoch, base_sequence, ..self.header };
         if self.is_stamped && header == self.header {

@@ -1,18 +1,18 @@
-//! The check of a produced batch before a log may store it. It runs beside the connection, not in the replica.
+//! Validates a produced batch before a log may store it. Validation runs on the connection's side, not in the replica.
 //!
 //! The rules are those of Apache Kafka's `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords` and
 //! `LogValidator`. Kafka reads the records of every batch. This check reads them as follows:
 //!
 //! - Uncompressed records are always read. The checksum has just brought their bytes into the cache, so that costs
 //!   nearly nothing.
-//! - Compressed records are decompressed only if a rule needs them: another `compression.type`, required keys, or a lower
-//!   bound for timestamps. Decompressing every batch would cost more than all other work on it together.
+//! - Compressed records are decompressed only if a rule needs them: another `compression.type`, required keys, or a
+//!   lower bound for timestamps. Decompressing every batch would cost more than all other work on it together.
 //!
-//! So a batch may pass with a valid checksum and records that cannot be decompressed. It harms only the producer that sealed
-//! it, since every reader limits and checks what it decompresses.
+//! So a batch may pass with a valid checksum and records that cannot be decompressed. It harms only the producer that
+//! sealed it, since every reader limits and checks what it decompresses.
 //!
-//! Timestamps are checked by the greatest timestamp in the header, which indexes and retention use as well. Some producers
-//! leave it out. If the field cannot be right, the records are decompressed and the header is corrected.
+//! Timestamps are checked by the greatest timestamp in the header, which indexes and retention use as well. Some
+//! producers leave it out. If the field cannot be right, the records are decompressed and the header is corrected.
 
 mod error;
 mod job;
@@ -63,7 +63,8 @@ impl ValidBatches {
         let is_needed = codec == Codec::None || codec != target || limits.concern_records();
         if is_needed || limits.distrust_max_timestamp(&header, now) {
             let body = match decompressed(&header, &records, limits.max_decompressed()) {
-                // The timestamps alone do not justify decompressing so much, so the header's are used.
+                // The records exceed the decompression limit. Only their timestamps were needed, so use the header's
+                // instead.
                 Err(RecordError::Codec(CodecError::TooLarge { .. })) if !is_needed => {
                     return Self::by_header(header, payload, limits, now);
                 }
@@ -129,8 +130,8 @@ impl ValidBatches {
         self.payload_crc.is_some()
     }
 
-    /// Writes the leader's time into the header if the topic has LogAppendTime. Only the 40 bytes of the header are summed
-    /// again, since the checksum of the payload is known.
+    /// Writes the leader's time into the header if the topic has LogAppendTime. Only the 40 bytes of the header are
+    /// checksummed again, since the checksum of the payload is known.
     pub fn stamp(&mut self, now: Timestamp) {
         if let Some(payload_crc) = self.payload_crc {
             self.header.set_log_append_time(now);

@@ -129,8 +129,8 @@ impl Codec {
                 encoder.finish().map_err(|error| failed(&error))?;
             }
             Self::Zstd => {
-                // One call with all bytes gives the encoder the length. Without it, the highest levels allocate hundreds of
-                // megabytes for the smallest batch.
+                // Compress in one call, so that the encoder knows the input length. Otherwise the highest levels
+                // allocate hundreds of megabytes even for a tiny batch.
                 let packed = zstd::bulk::compress(bytes, levels.zstd).map_err(|error| failed(&error))?;
                 if out.is_empty() {
                     *out = packed;
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_higher_level_gives_fewer_bytes() {
-        // A codec with a short window finds no repetition in the order of these words.
+        // The words are in pseudo-random order, so a codec with a short window finds no repeated sequences.
         let mut state = 1_u32;
         let mut word = || {
             state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);

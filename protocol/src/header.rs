@@ -13,7 +13,7 @@ use crate::raw_record::RawRecord;
 pub const HEADER_LEN: usize = 61;
 /// Bytes that the `length` field does not count: the base offset and the length itself.
 pub(crate) const LENGTH_END: usize = 12;
-/// Position of the first byte under the checksum: the attributes.
+/// Position of the first byte covered by the checksum: the attributes.
 pub const CRC_START: usize = 21;
 /// The only supported format version.
 const MAGIC: i8 = 2;
@@ -59,7 +59,7 @@ pub struct BatchHeader {
     pub max_timestamp: Timestamp,
     /// The idempotent producer, or -1.
     pub producer_id: ProducerId,
-    /// Its epoch, or -1.
+    /// The producer's epoch, or -1.
     pub producer_epoch: i16,
     /// Sequence number of the first record, or -1.
     pub base_sequence: i32,
@@ -92,8 +92,8 @@ pub enum HeaderError {
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes`. Only three things are checked: that the bytes hold a header, that the length
-    /// field covers it, and the format version.
+    /// Reads the header at the start of `bytes`. Only three things are checked: that the bytes hold a header, that the
+    /// length field covers it, and the format version.
     ///
     /// # Errors
     /// See [`HeaderError`].
@@ -143,8 +143,9 @@ impl BatchHeader {
         }
     }
 
-    /// Returns the header of a batch without records that replaces the records at `offsets`. The batch has `size` bytes with its
-    /// header, and keeps the leader epoch and the greatest timestamp of those records. The checksum is not computed.
+    /// Returns the header of a batch without records that replaces the records at `offsets`. The batch has `size` bytes
+    /// with its header, and keeps the leader epoch and the greatest timestamp of those records. The checksum is not
+    /// computed.
     #[must_use]
     pub fn without_records(
         offsets: &Range<Offset>,
@@ -235,8 +236,8 @@ impl BatchHeader {
         if self.attributes & LOG_APPEND_TIME == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
     }
 
-    /// Whether the greatest timestamp in the header is plausible. Some producers leave it out, or write one below that of the
-    /// first record.
+    /// Whether the greatest timestamp in the header is plausible. Some producers leave it out, or write one below that
+    /// of the first record.
     #[must_use]
     pub fn has_max_timestamp(&self) -> bool {
         let is_set = self.max_timestamp > 0 && self.max_timestamp >= self.base_timestamp;

@@ -1,7 +1,7 @@
 //! Checks the lengths in a message against its size, before the codec reads it.
 //!
-//! The codec (the crate `kafka-protocol`) trusts the length of an array: it first allocates memory for all elements. So a
-//! frame of twenty bytes could request hundreds of gigabytes. The check follows the layout of the message, reads only
+//! The codec (the crate `kafka-protocol`) trusts the length of an array: it first allocates memory for all elements. So
+//! a frame of twenty bytes could request hundreds of gigabytes. The check follows the layout of the message, reads only
 //! lengths, allocates nothing, and visits each field once. The broker checks requests, the client responses.
 
 mod layout;
@@ -17,16 +17,16 @@ use layout::{Layout, REQUESTS, RESPONSES};
 pub use walk::InvalidText;
 use walk::{Limits, Walk};
 
-/// Maximum array elements and tagged fields of one request, since an element takes more bytes in memory than on the wire.
-/// A request with 200,000 partitions stays below. A much larger one would block the other actors of the arbiter for a
-/// noticeable time.
+/// Maximum array elements and tagged fields of one request, since an element takes more bytes in memory than on the
+/// wire. A request with 200,000 partitions stays below this limit. A much larger one would block the other actors of
+/// the arbiter for a noticeable time.
 pub const MAX_ELEMENTS: usize = 1 << 18;
 
 /// Maximum tagged fields of one struct in a request. Kafka's own messages have fewer than ten.
 const MAX_TAGGED_FIELDS: u32 = 64;
 
 const REQUEST_LIMITS: Limits = Limits { elements: MAX_ELEMENTS, tagged_fields: MAX_TAGGED_FIELDS };
-/// Limits for responses. The client has requested them, so only their size limits the elements.
+/// Limits for responses. The client asked for the response, so only the message size limits the number of elements.
 const RESPONSE_LIMITS: Limits = Limits { elements: usize::MAX, tagged_fields: u32::MAX };
 
 /// The reason why a message's lengths are refused.
@@ -35,13 +35,13 @@ pub enum LengthError {
     /// The message ends in the middle of a field.
     #[error("the message ends inside {field}")]
     Truncated {
-        /// The field, with its struct.
+        /// The name of the field and of its struct.
         field: String,
     },
     /// A length or a count is negative, or larger than the message.
     #[error("{field} has the impossible length {length}")]
     Impossible {
-        /// The field, with its struct.
+        /// The name of the field and of its struct.
         field: String,
         /// The length as read.
         length: i64,
@@ -49,7 +49,7 @@ pub enum LengthError {
     /// The request has more array elements or tagged fields than any client sends.
     #[error("more than {MAX_ELEMENTS} elements")]
     TooManyElements,
-    /// The tables have no layout for the API.
+    /// The layout tables have no entry for this API key.
     #[error("API {api} has no layout")]
     UnknownApi {
         /// Key of the API.

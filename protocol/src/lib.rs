@@ -3,8 +3,8 @@
 //! - record batches of format v2 (KIP-98), with their header, records, compression and checks;
 //! - [`lengths`], a check of every other message before the codec reads it.
 //!
-//! The crate never trusts a length. It checks every read against the available bytes, and decompression stops at a limit.
-//! The crate has no clock, thread, file or socket.
+//! The crate never trusts a length. It checks every read against the available bytes, and decompression stops at a
+//! limit. The crate has no clock, thread, file or socket.
 
 #![forbid(unsafe_code)]
 

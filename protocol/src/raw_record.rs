@@ -9,13 +9,13 @@ pub type HeaderFields<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 /// A record that borrows the bytes of its batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RawRecord<'a> {
-    /// Its timestamp, relative to the base timestamp of the batch.
+    /// The record's timestamp, relative to the base timestamp of the batch.
     pub timestamp_delta: i64,
-    /// Its offset, relative to the base offset of the batch.
+    /// The record's offset, relative to the base offset of the batch.
     pub offset_delta: i32,
-    /// Its key.
+    /// The record's key.
     pub key: Option<&'a [u8]>,
-    /// Its value.
+    /// The record's value.
     pub value: Option<&'a [u8]>,
     /// The number of headers and the headers, not parsed yet.
     headers: &'a [u8],
@@ -92,7 +92,7 @@ impl<'a> Iterator for RawHeaders<'a> {
     }
 }
 
-/// Takes a length and as many bytes. Returns `None` for null.
+/// Reads a length-prefixed field from the start of `bytes`. Returns `None` for null.
 #[inline]
 fn take_field<'a>(bytes: &mut &'a [u8], name: &'static str) -> Result<Option<&'a [u8]>, FieldError> {
     let Some(length) = take_length(bytes, name)? else { return Ok(None) };

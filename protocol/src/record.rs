@@ -14,13 +14,13 @@ use crate::varint::FieldError;
 /// A record of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset.
+    /// The record's offset.
     pub offset: Offset,
-    /// Its timestamp, or that of the leader if the batch has LogAppendTime.
+    /// The record's timestamp, or the leader's append time if the batch has LogAppendTime.
     pub timestamp: Timestamp,
-    /// Its key.
+    /// The record's key.
     pub key: Option<Bytes>,
-    /// Its value; `None` is a tombstone.
+    /// The record's value; `None` is a tombstone.
     pub value: Option<Bytes>,
 }
 
@@ -57,19 +57,19 @@ pub enum RecordError {
     /// A record cannot be read.
     #[error("record {at} of the batch is malformed")]
     Malformed {
-        /// Its index in the batch, from 0.
+        /// The record's index in the batch, from 0.
         at: i32,
     },
     /// Bytes follow the last record.
     #[error("{bytes} bytes follow the last record of the batch")]
     Trailing {
-        /// Number of these bytes.
+        /// Number of trailing bytes.
         bytes: usize,
     },
 }
 
-/// The records of one batch in the order of their offsets. A compressed batch is decompressed as a whole at the start. The
-/// records of an uncompressed batch share its memory.
+/// The records of one batch in the order of their offsets. A compressed batch is decompressed as a whole at the start.
+/// The records of an uncompressed batch share its memory.
 #[derive(Debug, Clone)]
 pub struct RecordIter {
     header: BatchHeader,
@@ -91,7 +91,8 @@ impl RecordIter {
         Self::with_limit(bytes, Self::MAX_DECOMPRESSED)
     }
 
-    /// The records of the batch at the start of `bytes`. Compressed records may have up to `limit` bytes after decompression.
+    /// The records of the batch at the start of `bytes`. Compressed records may have up to `limit` bytes after
+    /// decompression.
     ///
     /// # Errors
     /// The batch is incomplete, or its records cannot be decompressed within the limit.
@@ -114,8 +115,8 @@ impl RecordIter {
         &self.header
     }
 
-    /// Reads the next record with `read`, which gets the batch's header, the record, and the memory that holds its fields.
-    /// Returns `None` after the last record and after an error.
+    /// Reads the next record with `read`, which gets the batch's header, the record, and the memory that holds its
+    /// fields. Returns `None` after the last record and after an error.
     ///
     /// # Errors
     /// The record cannot be read, has an offset outside of its batch, or `read` refuses it.
@@ -161,8 +162,8 @@ impl Iterator for RecordIter {
     }
 }
 
-/// Returns the decompressed records of `batch`, which must be complete. `limit` applies to compressed records only, since
-/// the others take no additional memory.
+/// Returns the decompressed records of `batch`, which must be complete. `limit` applies to compressed records only,
+/// since the others take no additional memory.
 pub(crate) fn decompressed<'a>(
     header: &BatchHeader,
     batch: &'a [u8],

@@ -33,7 +33,7 @@ pub(crate) fn take_varint(bytes: &mut &[u8]) -> Result<i64, FieldError> {
 fn take_long_varint(bytes: &mut &[u8]) -> Result<i64, FieldError> {
     let mut value = 0;
     for (at, &byte) in bytes.iter().take(10).enumerate() {
-        // Nine bytes hold 63 bits.
+        // The first nine bytes hold 63 bits, so the tenth may add only one more.
         if at == 9 && byte > 1 {
             break;
         }

@@ -14,14 +14,14 @@ pub struct LogConfig {
     pub segment_index_bytes: u64,
     /// Age after which a segment is rolled (`segment.ms`).
     pub segment_ms: i64,
-    /// Greatest time by which a roll by age comes early (`segment.jitter.ms`), so that logs do not roll at the same
+    /// Maximum jitter subtracted from the roll age (`segment.jitter.ms`), so that logs do not all roll at the same
     /// time.
     pub segment_jitter_ms: i64,
     /// Age after which a segment is deleted (`retention.ms`); negative for never.
     pub retention_ms: i64,
     /// Bytes above which the oldest segments are deleted (`retention.bytes`); negative for never.
     pub retention_bytes: i64,
-    /// Greatest size of a batch (`max.message.bytes`).
+    /// Maximum size of a batch (`max.message.bytes`).
     pub max_message_bytes: usize,
     /// Bytes of log between two entries of the offset index (`index.interval.bytes`).
     pub index_interval_bytes: u32,
@@ -31,13 +31,13 @@ pub struct LogConfig {
     pub flush_ms: i64,
     /// Whether timestamps are those of the producer or of the broker (`message.timestamp.type`).
     pub timestamp_type: TimestampType,
-    /// First allocation of a segment; it is doubled up to `segment_bytes`.
+    /// Bytes initially allocated for a segment file. The allocation doubles as needed, up to `segment_bytes`.
     pub initial_segment_bytes: u64,
     /// Time after which the files of deleted segments are removed (`file.delete.delay.ms`).
     pub file_delete_delay_ms: i64,
     /// Time after which an idle producer is forgotten (`producer.id.expiration.ms`).
     pub producer_expiration_ms: i64,
-    /// Greatest number of known producers; those idle for the longest time are forgotten first.
+    /// Maximum number of known producers; those idle for the longest time are forgotten first.
     pub max_producers: usize,
     /// The bound on open segment files, shared by all logs of a disk.
     pub open_segments: OpenSegments,
@@ -73,8 +73,8 @@ impl Default for LogConfig {
 impl LogConfig {
     /// Positions in a segment have 32 bits, as in Kafka.
     pub(crate) const SEGMENT_MAX: u64 = i32::MAX as u64;
-    /// Bytes of an index entry in Kafka, by which `segment.index.bytes` counts. An entry is larger here, since it is
-    /// also one of the time index. But segments of a topic that was moved from Kafka should roll at the same size.
+    /// Size of a Kafka index entry, used to convert `segment.index.bytes` into a number of entries. Our entries are
+    /// larger because they also serve as the time index, but a topic moved from Kafka should roll at the same size.
     const INDEX_ENTRY: u64 = 8;
 
     /// The length at which a segment is rolled, within the range of 32-bit positions.
@@ -82,7 +82,7 @@ impl LogConfig {
         self.segment_bytes.clamp(1, Self::SEGMENT_MAX)
     }
 
-    /// Greatest number of entries of an offset index. A segment that would get one more is rolled.
+    /// Maximum number of entries of an offset index. A segment that would get one more is rolled.
     pub(crate) fn index_limit(&self) -> u64 {
         self.segment_index_bytes / Self::INDEX_ENTRY
     }

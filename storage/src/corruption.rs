@@ -1,4 +1,4 @@
-//! Corruption of a log, as recovery reports it and as reads and appends are refused by it.
+//! Describes corruption in a log. Recovery reports it, and refused reads and appends carry it in their errors.
 
 use std::fmt;
 use std::path::PathBuf;

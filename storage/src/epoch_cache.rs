@@ -1,6 +1,6 @@
 //! The leader epochs of a log and the offsets they begin at (KIP-101), including epochs without a record.
 //!
-//! Invariant: epochs grow strictly, starts never fall: `e1 < e2 => start(e1) <= start(e2)`.
+//! Invariant: epochs strictly increase and start offsets never decrease: `e1 < e2 => start(e1) <= start(e2)`.
 
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -17,7 +17,7 @@ impl EpochCache {
         &self.entries
     }
 
-    /// The latest epoch, 0 without one.
+    /// The latest epoch, 0 if there is none.
     #[must_use]
     pub fn latest(&self) -> LeaderEpoch {
         self.entries.last().map_or(0, |entry| entry.0)
@@ -33,9 +33,9 @@ impl EpochCache {
         true
     }
 
-    /// The end of `epoch`, as Kafka answers `OffsetForLeaderEpoch` (KIP-101, KIP-320): the latest epoch that is not
-    /// above it, and the start of the next one, or `log_end` for the last one. An epoch in front of the first known one
-    /// ends where that begins. The end of an epoch above the latest is unknown: `(-1, -1)`.
+    /// Returns the end of `epoch` as in Kafka's `OffsetForLeaderEpoch` (KIP-101, KIP-320): the latest known epoch at or
+    /// below `epoch`, and the next epoch's start offset, or `log_end` if none follows. An epoch older than all known
+    /// epochs ends where the first of them begins. For an epoch above the latest, returns `(-1, -1)`.
     #[must_use]
     pub fn end_offset(&self, epoch: LeaderEpoch, log_end: Offset) -> (LeaderEpoch, Offset) {
         let after = self.entries.partition_point(|entry| entry.0 <= epoch);
@@ -63,13 +63,13 @@ impl EpochCache {
         self.entries.len() < before
     }
 
-    /// Drops all epochs, except for the one in front of the first record.
+    /// Drops all epochs, except for the one before the first record.
     pub(crate) fn reset(&mut self, below: Option<(LeaderEpoch, Offset)>) {
         self.entries = below.into_iter().collect();
     }
 
-    /// Drops the epochs that ended below the log start offset. The latest one that began below it stays: it may be that
-    /// of the first record (consensus rule 1.4).
+    /// Drops the epochs that ended below the log start offset. The last epoch that began below that offset stays, since
+    /// the first record may belong to it (consensus rule 1.4).
     pub(crate) fn raise_start(&mut self, start: Offset) {
         let below = self.entries.partition_point(|entry| entry.1 < start);
         self.entries.drain(..below.saturating_sub(1));

@@ -63,7 +63,7 @@ pub enum AppendError {
     FencedEpoch {
         /// The epoch of the append.
         epoch: LeaderEpoch,
-        /// The log's latest.
+        /// The log's latest leader epoch.
         current: LeaderEpoch,
     },
     /// The replicated batches do not continue the log.
@@ -106,13 +106,13 @@ impl AppendError {
         }
     }
 
-    /// A failure of the disk. A full disk is no failed write.
+    /// Converts a disk error. A full disk does not count as a failed write.
     pub(crate) fn disk(error: DiskError) -> Self {
         if error.is_full() { Self::Full(error) } else { Self::Storage(error) }
     }
 }
 
-/// Why another operation on a log failed.
+/// Why a log operation other than an append failed.
 #[derive(Debug, Clone, Error)]
 #[non_exhaustive]
 pub enum LogError {
@@ -124,12 +124,12 @@ pub enum LogError {
     OutOfRange {
         /// The requested offset.
         offset: Offset,
-        /// Lowest one allowed.
+        /// The lowest allowed offset.
         start: Offset,
-        /// Highest one allowed.
+        /// The highest allowed offset.
         end: Offset,
     },
-    /// The files of the log do not fit together.
+    /// The log's files are inconsistent with each other.
     #[error("{0}")]
     Layout(String),
     /// Recovery found bad bytes where flushed records were.

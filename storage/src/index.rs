@@ -23,28 +23,29 @@ const CRC_LEN: usize = 4;
 pub(crate) struct Entry {
     /// The batch's base offset, relative to the segment's.
     pub(crate) relative: u32,
-    /// Its position in the file.
+    /// The batch's position in the file.
     pub(crate) position: u32,
-    /// The greatest timestamp of all batches in front of it, [`NO_MAX`] without one.
+    /// The greatest timestamp of all batches before this batch, [`NO_MAX`] if there is none.
     pub(crate) max_before: Timestamp,
 }
 
-/// Sparse entries, one per `index.interval.bytes` of log. Offsets and positions grow, `max_before` never falls.
+/// Sparse entries, one per `index.interval.bytes` of log. Offsets and positions grow, `max_before` never decreases.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     entries: Vec<Entry>,
 }
 
 impl Index {
-    /// Adds a batch, unless the latest entry is less than `interval` bytes in front of it.
+    /// Adds `entry`, unless it is less than `interval` bytes after the previous entry.
     pub(crate) fn add(&mut self, entry: Entry, interval: u32) {
         if self.needs_entry(entry.position, interval) {
             self.entries.push(entry);
         }
     }
 
-    /// Replaces the batches at `positions` by a single one; the next one has the base offset `relative`. Returns the
-    /// greatest timestamp that the batches in front of the next entry may have had; `newest` is that of the segment.
+    /// Updates the index after the batches at `positions` were replaced by one batch. `relative` is the relative base
+    /// offset of the batch that follows, and `newest` is the segment's greatest timestamp. Returns an upper bound for
+    /// the timestamps before the next entry.
     pub(crate) fn join(&mut self, positions: &Range<u64>, relative: u32, newest: Timestamp) -> Timestamp {
         let at = |entry: &Entry| u64::from(entry.position);
         self.entries.retain(|entry| at(entry) <= positions.start || at(entry) >= positions.end);
@@ -63,7 +64,7 @@ impl Index {
         self.entries.last().is_none_or(|last| position.saturating_sub(last.position) >= interval)
     }
 
-    /// The last entry at or below `relative`; the segment's start without one.
+    /// The last entry at or below `relative`; the segment's start if there is none.
     pub(crate) fn floor_offset(&self, relative: u32) -> Entry {
         self.floor(self.entries.partition_point(|entry| entry.relative <= relative))
     }
@@ -73,7 +74,7 @@ impl Index {
         self.floor(self.entries.partition_point(|entry| u64::from(entry.position) <= position))
     }
 
-    /// The last entry in front of which every timestamp is below `timestamp`, less `back` entries.
+    /// Finds the last entry that is preceded only by timestamps below `timestamp`, then steps `back` entries back.
     pub(crate) fn before_timestamp(&self, timestamp: Timestamp, back: usize) -> Entry {
         self.floor(self.entries.partition_point(|entry| entry.max_before < timestamp).saturating_sub(back))
     }
@@ -83,7 +84,7 @@ impl Index {
         self.entries.get(self.entries.partition_point(|entry| entry.relative <= relative)).copied()
     }
 
-    /// The first entry behind `position`.
+    /// The first entry after `position`.
     pub(crate) fn above_position(&self, position: u64) -> Option<Entry> {
         self.entries.get(self.entries.partition_point(|entry| u64::from(entry.position) <= position)).copied()
     }
@@ -110,11 +111,11 @@ impl Index {
 pub(crate) struct Summary {
     /// The segment's base offset.
     pub(crate) base: Offset,
-    /// The offset after its last record.
+    /// The offset after the segment's last record.
     pub(crate) next: Offset,
-    /// Bytes of its batches.
+    /// Total size of the segment's batches, in bytes.
     pub(crate) used: u64,
-    /// The greatest timestamp, [`NO_MAX`] without one.
+    /// The greatest timestamp, [`NO_MAX`] if there is none.
     pub(crate) max_timestamp: Timestamp,
     /// Whether there are batches whose headers lack the greatest timestamp. The timestamp of their first record counts
     /// instead.
@@ -126,10 +127,10 @@ pub(crate) struct Summary {
 /// Why a sidecar is not used. The segment is scanned instead.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum SidecarError {
-    /// The file is shorter than its counts require.
+    /// The file is too short for the entry counts that it declares.
     #[error("the index sidecar is truncated")]
     Short,
-    /// The file is no sidecar.
+    /// The file does not start with the sidecar's magic bytes.
     #[error("the index sidecar has a wrong magic number")]
     Magic,
     /// The format is unknown to this version.
@@ -173,12 +174,12 @@ pub(crate) fn encode_sidecar(summary: &Summary, index: &Index) -> Vec<u8> {
     out
 }
 
-/// The parts of a sidecar that a start reads.
+/// The parts of a sidecar that recovery reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SidecarHead {
     /// The summary. Its checksum matches.
     pub(crate) summary: Summary,
-    /// The last entry. The checksum of the entries is not compared.
+    /// The last index entry. The checksum of the entries has not been verified.
     pub(crate) last: Option<Entry>,
 }
 

@@ -9,13 +9,13 @@
 pub enum Mutation {
     /// A truncation is not durable before the next append (rule T1).
     NoDurableTruncation,
-    /// A start does not finish a truncation that was begun.
+    /// Recovery does not finish a truncation that was begun.
     ForgetTruncation,
-    /// A truncation lowers the log end offset and leaves the bytes behind it.
+    /// A truncation lowers the log end offset and leaves the bytes after it.
     TruncateWithoutZeroing,
-    /// Records that a start finds in the page cache count as flushed without a flush.
+    /// Records that recovery finds in the page cache count as flushed without a flush.
     NoFdatasyncAfterScan,
-    /// A recovery that drops an epoch does not record that (rule T2).
+    /// A recovery that drops an epoch does not write a `Truncated` record (rule T2).
     NoTruncRecord,
     /// A recovery accepts a leader epoch that is lower than the previous one.
     AcceptDecreasingEpoch,
@@ -27,7 +27,7 @@ pub enum Mutation {
     SkipOffsetCheck,
     /// A failed flush does not poison the log: it is retried.
     RetryFailedFlush,
-    /// A start trusts the page cache after a failed flush.
+    /// Recovery trusts the page cache after a failed flush.
     TrustSuspect,
     /// A log that was truncated after a failed flush is treated as complete.
     TrustFlushedNote,
@@ -35,7 +35,7 @@ pub enum Mutation {
     NoDirectorySync,
     /// Producer snapshots above a truncation are kept.
     KeepSnapshotsAboveTruncation,
-    /// A start truncates the log at a corrupt segment although its extent is known.
+    /// Recovery truncates the log at a corrupt segment although its extent is known.
     TruncateAtCorruptSegment,
     /// A repair accepts any records from another replica.
     TakeAnyRepair,
@@ -43,17 +43,17 @@ pub enum Mutation {
     RepairNotFlushed,
     /// A repaired file replaces the corrupt one although the segment was truncated or deleted in the meantime.
     RepairTooLate,
-    /// Complete records behind a torn one stay in a journal.
+    /// Complete records after a torn one stay in a journal.
     JournalTailNotZeroed,
     /// Corruption of a journal is treated as a torn tail.
     TruncateCorruptJournal,
-    /// A journal goes on in a snapshot that is not durable.
+    /// A journal switches to a new snapshot file without flushing it.
     SnapshotNotFlushed,
-    /// A journal goes on in a snapshot whose name is not durable.
+    /// A journal switches to a new snapshot file without syncing the directory.
     SnapshotNameNotSynced,
     /// A truncation voids no epoch in the write-ahead log (rule T2).
     TruncVoidsNothing,
-    /// A start uses its number before that is durable.
+    /// A process uses its incarnation number before the number is durable.
     IncarnationNotFlushed,
 }
 

@@ -49,7 +49,7 @@ fn child_uses_up_its_descriptors() {
 
     let refused = append(&mut log).unwrap_err();
     assert!(refused.to_string().contains("ulimit -n") && !log.is_poisoned(), "{refused}");
-    // With one descriptor it appends, flushes, and rolls.
+    // With a single free descriptor, the log can append, flush and roll.
     others.pop();
     for offset in 0..3 {
         assert_eq!(append(&mut log).unwrap().base_offset, offset);

@@ -30,7 +30,7 @@ fn append(log: &mut Log, len: usize) {
     log.flushed(work.upto);
 }
 
-/// Descriptors of this process that lead to `file`.
+/// Counts this process's open file descriptors for `file`.
 fn handles(file: &Path) -> usize {
     let descriptors = std::fs::read_dir("/proc/self/fd").unwrap();
     descriptors.filter(|entry| std::fs::read_link(entry.as_ref().unwrap().path()).is_ok_and(|to| to == file)).count()
@@ -46,7 +46,7 @@ fn a_file_is_not_opened_again_while_space_is_allocated_for_it() {
     append(&mut log, 40_000);
     let ahead = log.prepare().expect("more than half is used");
 
-    // The pool has room for one open segment, and another log uses its own.
+    // Only one segment may be open, so appending to another log tries to evict this log's segment.
     (0..3).for_each(|_| append(&mut other, 10));
     append(&mut log, 10);
     assert_eq!(handles(&file), 1, "after the segment was idle");

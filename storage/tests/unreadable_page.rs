@@ -60,7 +60,7 @@ fn the_scrub_finds_unreadable_pages_and_a_repair_does_not_read_them() {
     assert_eq!(scrub(&mut log), None);
     let path = root.path().join(DIR).join("00000000000000000007.log");
     let good = std::fs::read(&path).unwrap();
-    // A load beyond the file's end faults like a load from a bad sector.
+    // Reading a mapped page beyond the end of the file faults just like reading a bad sector.
     let file = std::fs::File::options().write(true).open(&path).unwrap();
     file.set_len(3 * 4096).unwrap();
 
@@ -74,7 +74,7 @@ fn the_scrub_finds_unreadable_pages_and_a_repair_does_not_read_them() {
     assert_eq!(std::fs::read(&path).unwrap(), good);
     assert_eq!(scrub(&mut log), None);
 
-    // Corruption in front of another unreadable page: the repair copies the bytes that can be read.
+    // Corruption before another unreadable page: the repair copies the bytes that can be read.
     let corrupt = CorruptRange { to: 8, len: corrupt.position / 2, position: 0, from: 7, ..corrupt };
     let file = std::fs::File::options().write(true).open(&path).unwrap();
     file.set_len(3 * 4096).unwrap();

@@ -105,7 +105,7 @@ pub enum ErrorCode {
     DuplicateSequenceNumber = 46,
     /// The producer's epoch is older than the current one.
     InvalidProducerEpoch = 47,
-    /// The transaction is in a state that does not allow this.
+    /// The transaction is in a state that does not allow this operation.
     InvalidTxnState = 48,
     /// The producer id does not belong to the transactional id.
     InvalidProducerIdMapping = 49,
@@ -237,7 +237,7 @@ pub enum ErrorCode {
     InvalidRegistration = 119,
     /// The transaction has failed and must be aborted.
     TransactionAbortable = 120,
-    /// The state of the record does not allow this.
+    /// The state of the record does not allow this operation.
     InvalidRecordState = 121,
     /// The share session is not known.
     ShareSessionNotFound = 122,

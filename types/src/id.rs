@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Position of a record in a partition, counted in records from 0. Negative values are sentinels of the wire.
+/// Position of a record in a partition, counted in records from 0. Negative values are sentinels in the wire protocol.
 pub type Offset = i64;
 
 /// Number of a partition's leadership (Raft's term). It grows by at least one with each change of leader. The first
@@ -15,7 +15,7 @@ pub type LeaderEpoch = i32;
 /// Identity of an idempotent producer (KIP-98).
 pub type ProducerId = i64;
 
-/// Number of the process start of a broker's directory; it grows by one at each start.
+/// Counts the broker's process starts on one data directory; it grows by one at each start.
 pub type Incarnation = u64;
 
 /// Producer id of a batch whose producer is not idempotent.
@@ -50,7 +50,7 @@ pub struct TopicPartition {
 }
 
 impl DirectoryId {
-    /// The directory with this number. Hosts draw the number at random; tests choose it.
+    /// Creates a directory id from `number`. Brokers draw the number at random; tests choose it.
     #[must_use]
     pub const fn from_u128(number: u128) -> Self {
         Self(Uuid::from_u128(number))
@@ -58,7 +58,7 @@ impl DirectoryId {
 }
 
 impl TopicId {
-    /// The topic with this number; for tests.
+    /// Creates a topic id from `number`; for tests.
     #[must_use]
     pub const fn from_u128(number: u128) -> Self {
         Self(Uuid::from_u128(number))

@@ -5,8 +5,8 @@
 /// - `with_broken` breaks a rule on this thread while a closure runs.
 /// - `broken` is called by the code of a rule, and `any_broken` by checks of invariants.
 ///
-/// The crate declares a feature `mutations`. Without it, and outside the crate's own tests, `broken` is always false and
-/// `with_broken` does not exist.
+/// The crate declares a feature `mutations`. Without it, and outside the crate's own tests, `broken` is always false
+/// and `with_broken` does not exist.
 #[macro_export]
 macro_rules! mutation_switch {
     ($mutation:ty) => {
@@ -29,8 +29,8 @@ macro_rules! mutation_switch {
             body()
         }
 
-        /// Breaks each rule while its scenario runs, and asserts that the scenario fails. `finder` is the name of the test in the
-        /// table of all mutations.
+        /// Breaks each rule while its scenario runs, and asserts that the scenario fails. `finder` is the test name to
+        /// print for the report of which test catches which mutation.
         #[cfg(test)]
         #[allow(dead_code, reason = "not every crate tests its mutations with scenarios")]
         pub(crate) fn assert_noticed(finder: &str, scenarios: &[($mutation, fn())]) {
@@ -41,20 +41,20 @@ macro_rules! mutation_switch {
             }
         }
 
-        /// Whether `mutation` is broken on this thread.
+        /// Whether `mutation` is active on this thread.
         #[cfg(any(test, feature = "mutations"))]
         pub(crate) fn broken(mutation: $mutation) -> bool {
             BROKEN.get() == Some(mutation)
         }
 
-        /// Whether `mutation` is broken: never outside tests.
+        /// Whether `mutation` is active: always false outside tests.
         #[cfg(not(any(test, feature = "mutations")))]
         #[allow(dead_code, reason = "rules with an attribute do not call it")]
         pub(crate) const fn broken(_mutation: $mutation) -> bool {
             false
         }
 
-        /// Whether any rule is broken on this thread. If so, the state may violate its invariants.
+        /// Whether any rule is broken on this thread. If so, invariants may not hold.
         #[cfg(any(test, feature = "mutations"))]
         #[allow(dead_code, reason = "not every crate checks invariants that a broken rule breaks")]
         pub(crate) fn any_broken() -> bool {

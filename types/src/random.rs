@@ -2,29 +2,30 @@
 
 use std::time::Duration;
 
-/// Random numbers that depend on the seed alone, so they are the same on every machine (SplitMix64, Steele et al. 2014).
-/// They are not fit for secrets.
+/// Random numbers that depend on the seed alone, so they are the same on every machine (SplitMix64, Steele et al.
+/// 2014). They are not fit for secrets.
 #[derive(Debug, Clone)]
 pub struct Random {
     state: u64,
 }
 
 impl Random {
-    /// The sequence of `seed`. Seeds close to each other, or a multiple of the step apart, may give the same sequence with a
-    /// shift. A program that needs many sequences makes their seeds with [`Random::seed`].
+    /// Creates a generator from `seed`. Seeds close to each other, or a multiple of the SplitMix64 increment apart, may
+    /// give the same sequence with a shift. A program that needs many sequences makes their seeds with
+    /// [`Random::seed`].
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
-    /// A seed made from all of `parts`, in their order. Similar parts give unrelated sequences: each starts anywhere among
-    /// 2^64 numbers.
+    /// A seed made from all of `parts`, in their order. Similar parts give unrelated sequences: each starts anywhere
+    /// among 2^64 numbers.
     #[must_use]
     pub fn seed(parts: &[u64]) -> u64 {
         parts.iter().fold(0, |seed, part| Self::new(seed ^ part).number())
     }
 
-    /// The next number.
+    /// Returns the next random number.
     pub fn number(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.state;
@@ -33,13 +34,13 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`; 0 for a bound of 0.
+    /// A random number below `bound`; 0 for a bound of 0.
     pub fn below(&mut self, bound: usize) -> usize {
         let product = u128::from(self.number()) * (bound as u128);
         (product >> 64) as usize
     }
 
-    /// A delay below `limit`, in whole microseconds; zero for a limit of zero.
+    /// A random delay below `limit`, in whole microseconds; zero for a limit of zero.
     pub fn delay_below(&mut self, limit: Duration) -> Duration {
         let micros = u64::try_from(limit.as_micros()).unwrap_or(u64::MAX);
         Duration::from_micros(self.number().checked_rem(micros).unwrap_or(0))

@@ -43,7 +43,7 @@ impl Instant {
     }
 }
 
-/// The time of both clocks when a core is called.
+/// The monotonic time and the wall-clock time, passed to a state machine with each call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Now {
     /// Monotonic clock, for deadlines, time-outs and sessions.

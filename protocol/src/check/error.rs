@@ -39,7 +39,7 @@ pub enum BatchError {
         /// The topic's limit.
         limit: usize,
     },
-    /// The checksum in the header is not that of the bytes.
+    /// The checksum in the header does not match the batch's bytes.
     #[error("the checksum of the batch is {expected:#010x}, its bytes have {actual:#010x}")]
     Crc {
         /// The checksum in the header.
@@ -52,9 +52,9 @@ pub enum BatchError {
     Field {
         /// The field's name.
         field: &'static str,
-        /// Its value.
+        /// The field's value.
         value: i64,
-        /// The rule it breaks.
+        /// The rule that the value breaks.
         rule: &'static str,
     },
     /// A client sent a control batch.
@@ -66,7 +66,7 @@ pub enum BatchError {
     /// A record has no key, although the topic requires one.
     #[error("record {at} has no key; the topic is compacted")]
     MissingKey {
-        /// Its index in the batch, from 0.
+        /// The record's index in the batch, from 0.
         at: i32,
     },
     /// A timestamp is outside the allowed range.
@@ -82,7 +82,7 @@ pub enum BatchError {
     /// A client has set the timestamp type LogAppendTime, which only a leader may set.
     #[error("a producer may not set the timestamp type LogAppendTime")]
     TimestampType,
-    /// The version of the request is older than Zstandard in the protocol.
+    /// The batch uses Zstandard, which this version of the Produce request does not support.
     #[error("Zstandard needs Produce version 7 or later")]
     CodecNotAllowed,
 }

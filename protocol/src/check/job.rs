@@ -16,14 +16,14 @@ pub struct CheckJob {
 }
 
 impl CheckJob {
-    /// The check of `records` at the time `now`.
+    /// Creates a job that checks `records`, with `now` as the current time.
     #[must_use]
     pub const fn new(records: Bytes, limits: BatchLimits, now: Timestamp) -> Self {
         Self { records, limits, now }
     }
 
-    /// Whether the check has to decompress or compress records. For a batch of a megabyte that takes milliseconds to seconds, so
-    /// it must not run on a thread that serves connections.
+    /// Whether the check has to decompress or compress records. For a batch of a megabyte that takes milliseconds to
+    /// seconds, so it must not run on a thread that serves connections.
     #[must_use]
     pub fn is_slow(&self) -> bool {
         let Ok(header) = BatchHeader::parse(&self.records) else { return false };

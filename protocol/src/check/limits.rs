@@ -16,7 +16,8 @@ pub struct BatchLimits {
     pub timestamp_type: TimestampType,
     /// Maximum age of a timestamp in milliseconds (`message.timestamp.before.max.ms`); `i64::MAX` for no limit.
     pub before_max_ms: i64,
-    /// Milliseconds by which a timestamp may be in the future (`message.timestamp.after.max.ms`); `i64::MAX` for no limit.
+    /// Milliseconds by which a timestamp may be in the future (`message.timestamp.after.max.ms`); `i64::MAX` for no
+    /// limit.
     pub after_max_ms: i64,
     /// The topic's `compression.type`. `None` means `producer`: batches are stored with the producer's codec.
     pub compression: Option<Codec>,
@@ -24,7 +25,8 @@ pub struct BatchLimits {
     pub levels: Levels,
     /// Whether every record must have a key, as in compacted topics.
     pub require_key: bool,
-    /// Whether control batches and producer ids without a sequence are allowed. Only the broker's own writes allow them.
+    /// Whether control batches and producer ids without a sequence are allowed. Only the broker's own writes allow
+    /// them.
     pub allow_control: bool,
     /// Whether the request's version allows Zstandard (Produce 7 and later, KIP-110).
     pub allow_zstd: bool,
@@ -37,8 +39,8 @@ impl BatchLimits {
         self.require_key || bounded_below
     }
 
-    /// Whether the greatest timestamp has to be computed from the records, because that of the header cannot be right or would
-    /// be refused.
+    /// Whether the greatest timestamp has to be computed from the records, because the header's value is implausible or
+    /// would be refused.
     pub(super) fn distrust_max_timestamp(&self, header: &BatchHeader, now: Timestamp) -> bool {
         let is_plausible = || header.has_max_timestamp() && self.check_timestamp(header.max_timestamp, now).is_ok();
         self.timestamp_type == TimestampType::CreateTime && !is_plausible()

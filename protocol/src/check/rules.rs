@@ -61,8 +61,8 @@ pub(super) fn check_fields(header: &BatchHeader, limits: &BatchLimits) -> Result
     Ok(())
 }
 
-/// Checks the decompressed records of a batch and returns their greatest timestamp, or -1 if no record has one. Each record
-/// must be well-formed, offsets must count up from 0, and no bytes may follow the last record.
+/// Checks the decompressed records of a batch and returns their greatest timestamp, or -1 if no record has one. Each
+/// record must be well-formed, offsets must count up from 0, and no bytes may follow the last record.
 pub(super) fn check_records(
     header: &BatchHeader,
     records: &[u8],

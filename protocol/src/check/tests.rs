@@ -232,7 +232,7 @@ fn the_first_timestamp_counts_if_the_records_are_too_large_to_decompress() {
     assert!(valid.header().is_checksum_valid(&stored(&valid)));
 }
 
-/// The limit applies to decompressed records only.
+/// The decompression limit does not apply to uncompressed batches.
 #[test]
 fn an_uncompressed_batch_may_be_as_large_as_the_topic_allows() {
     let limits = BatchLimits { max_message_bytes: 100 << 20, ..BatchLimits::default() };

@@ -1,7 +1,7 @@
 //! Snappy as Kafka uses it: the stream header of the Java library snappy-java, then raw blocks.
 //!
-//! The layout is the 16 bytes of [`HEADER`], then blocks of (length of 4 bytes, raw snappy). Some clients write a single raw
-//! block without the header, so both are accepted.
+//! The layout is the 16 bytes of [`HEADER`], then blocks of (length of 4 bytes, raw snappy). Some clients write a
+//! single raw block without the header, so both are accepted.
 
 use super::{Codec, CodecError, malformed};
 

@@ -11,7 +11,7 @@ pub(super) static REQUESTS: LazyLock<Layouts> = LazyLock::new(|| read(include_st
 /// Layouts of the responses that the client reads.
 pub(super) static RESPONSES: LazyLock<Layouts> = LazyLock::new(|| read(include_str!("responses.txt")));
 
-/// The versions that have a field.
+/// The range of API versions in which a field exists.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Versions {
     pub(super) min: i16,

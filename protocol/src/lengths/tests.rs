@@ -22,7 +22,7 @@ fn is_unsupported(error: &impl std::fmt::Debug) -> bool {
 }
 
 proptest! {
-    /// The codec reads a request with the layout to its last byte, at every version of every API.
+    /// A request generated from our layout is decoded by the codec to its last byte, for every version of every API.
     #[test]
     fn request_layouts_agree_with_the_codec(bits in proptest::collection::vec(any::<u8>(), 0..200)) {
         for (key, versions) in apis(&REQUESTS) {
@@ -37,7 +37,7 @@ proptest! {
         }
     }
 
-    /// The same for responses.
+    /// A response generated from our layout is decoded by the codec to its last byte.
     #[test]
     fn response_layouts_agree_with_the_codec(bits in proptest::collection::vec(any::<u8>(), 0..200)) {
         for (key, versions) in apis(&RESPONSES) {

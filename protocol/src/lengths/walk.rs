@@ -1,4 +1,4 @@
-//! Reads a message along its layout, from length to length.
+//! Walks through a message according to its layout, reading the length fields and skipping the contents.
 
 use super::LengthError;
 use super::layout::{Layout, Struct, Type};
@@ -32,7 +32,7 @@ pub struct InvalidText {
     pub is_compact: bool,
 }
 
-/// Reads one message.
+/// A cursor that walks through one message and checks its length fields.
 pub(super) struct Walk<'a> {
     body: &'a [u8],
     rest: &'a [u8],
@@ -164,7 +164,7 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// A compact length is one more than the number; 0 is null.
+    /// Reads a compact length, which is encoded as the length plus one; 0 means null.
     fn compact_length(&mut self, name: &dyn Fn() -> String) -> Result<usize, LengthError> {
         Ok(self.varint(name)?.saturating_sub(1) as usize)
     }

@@ -12,7 +12,7 @@ use crate::disk::{Disk, DiskError};
 use crate::producer_state::decode_snapshot;
 use crate::segment::{FileKind, file_name, parse_file_name, read_whole};
 
-/// The files by kind, from their names.
+/// The files of a partition directory, grouped by the kind that their names indicate.
 #[derive(Debug, Default)]
 pub(super) struct Files {
     logs: BTreeSet<Offset>,
@@ -54,7 +54,7 @@ impl Files {
         Ok(scanned)
     }
 
-    /// Adds findings about the files that are no segments.
+    /// Adds findings about all files other than segments.
     pub(super) fn judge(&self, disk: &Arc<dyn Disk>, dir: &Path, check: &mut LogCheck) -> Result<(), DiskError> {
         let recovery = |name: &str, what: String, next_start: &str| Finding {
             severity: Severity::Recovery,

@@ -1,4 +1,4 @@
-//! Findings about a recovery and about segments.
+//! Turns the results of recovery and of the segment scans into findings for the log check.
 
 use std::path::Path;
 
@@ -79,7 +79,7 @@ fn damage(corruption: &Corruption, next_start: String) -> Finding {
 
 /// Adds findings about segments that the recovery has not reported, since it trusts flushed records.
 pub(super) fn segments(check: &mut LogCheck, known: &Known, recovery: &Recovery, segments: &[Scanned]) {
-    // From this offset on, the recovery has reported everything.
+    // Recovery has already reported all problems at or above this offset.
     let judged = if recovery.corruption.is_some() { known.flushed.unwrap_or(0) } else { check.end };
     for segment in segments.iter().filter(|segment| segment.base < judged) {
         let due = segment.following.unwrap_or(Offset::MAX).min(judged);
@@ -114,7 +114,7 @@ fn sidecar(segment: &Scanned) -> Option<Finding> {
         Sidecar::Good => return None,
         Sidecar::Missing => (Severity::Recovery, "the index of a sealed segment is missing", rebuilt),
         Sidecar::Unreadable(why) => (Severity::Recovery, why.as_str(), rebuilt),
-        // The sidecar of a corrupt segment holds its extent.
+        // Keep the sidecar of a corrupt segment: it records the segment's size and offset range.
         Sidecar::Wrong(why) if segment.following.is_some_and(|following| segment.next < following) => {
             (Severity::Corruption, why.as_str(), "relies on it; keep the file, since its segment is corrupt")
         }

@@ -20,16 +20,16 @@ use files::Files;
 /// How bad a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// The next start fixes it.
+    /// Recovery fixes the problem at the next startup.
     Recovery,
     /// Durable data is missing or changed. No start can fix that.
     Corruption,
 }
 
-/// A difference from the state after a clean stop.
+/// A problem found by the check: something that differs from the files that a clean stop leaves.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// Its severity.
+    /// How serious the problem is.
     pub severity: Severity,
     /// The file, relative to the data directory.
     pub file: PathBuf,
@@ -39,7 +39,7 @@ pub struct Finding {
     pub offset: Option<Offset>,
     /// Description of the error.
     pub what: String,
-    /// The action of the next start.
+    /// Describes how the broker will handle the problem at its next startup.
     pub next_start: String,
 }
 
@@ -54,12 +54,13 @@ pub struct LogCheck {
     pub segments: usize,
     /// Bytes of batches with matching checksums.
     pub bytes: u64,
-    /// The findings, for each kind of file in the order of the names.
+    /// The findings, grouped by kind of file and sorted by file name.
     pub findings: Vec<Finding>,
 }
 
 /// Reads every file of the log in `dir` and recovers it. `disk` should forget its changes, as that of
-/// [`DataDir::inspect`](crate::DataDir::inspect) does. `known` is the state that a start would pass.
+/// [`DataDir::inspect`](crate::DataDir::inspect) does. `known` is the hard state that the broker would pass to recovery
+/// at startup.
 ///
 /// # Errors
 /// The disk fails.

@@ -18,11 +18,11 @@ pub(super) struct Scanned {
     pub(super) base: Offset,
     /// The base offset of the next segment.
     pub(super) following: Option<Offset>,
-    /// Position behind the last good batch.
+    /// Position after the last good batch.
     pub(super) position: u64,
-    /// The offset after it.
+    /// The offset after the last good batch.
     pub(super) next: Offset,
-    /// The bad bytes behind it, if any.
+    /// The invalid bytes after the last good batch, if any.
     pub(super) bad: Option<Bad>,
     pub(super) sidecar: Sidecar,
 }
@@ -30,13 +30,13 @@ pub(super) struct Scanned {
 /// The state of the index sidecar of a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Sidecar {
-    /// It matches the segment.
+    /// The sidecar matches the segment.
     Good,
-    /// There is none.
+    /// The segment has no sidecar.
     Missing,
-    /// It cannot be read.
+    /// The sidecar cannot be read.
     Unreadable(String),
-    /// It can be read and contradicts the segment.
+    /// The sidecar is readable but contradicts the segment.
     Wrong(String),
 }
 
@@ -50,7 +50,7 @@ struct Comparison {
 }
 
 impl Comparison {
-    /// A batch begins at the end of the content: compares it with the next entry.
+    /// Compares the segment's next batch, which starts at `base_offset`, with the next index entry of the sidecar.
     fn compare(&mut self, base_offset: Offset) {
         let Some(entry) = self.index.entries().get(self.matched) else { return };
         let here = u64::from(entry.position) == self.content.used()

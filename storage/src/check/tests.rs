@@ -1,4 +1,4 @@
-//! Logs with each kind of corruption: the findings of the check, and that a start behaves as they predict.
+//! Tests each kind of corruption: the check must report it, and recovery must behave as the findings predict.
 
 use std::path::PathBuf;
 
@@ -57,7 +57,7 @@ fn contents(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
     entries.into_iter().map(|entry| (entry.name.clone(), read(&entry.name))).collect()
 }
 
-/// Checks the log. Asserts that the check changed nothing and that a start ends the log where the check expects it.
+/// Checks the log. Asserts that the check changed nothing and that recovery ends the log where the check expects it.
 fn check(disk: &SimDisk, known: &Known) -> LogCheck {
     let before = contents(disk);
     let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::new(disk.clone())));
@@ -107,12 +107,12 @@ fn a_flipped_bit_above_the_flushed_offset_would_be_truncated() {
 #[test]
 fn a_flipped_bit_below_the_flushed_offset_is_corruption() {
     let (disk, known) = written();
-    // A start does not read this segment, since it is sealed and flushed.
+    // Recovery does not read this segment, since it is sealed and flushed.
     disk.flip_bit(&file(3, "log"), 200, 1).unwrap();
     let finding = only(check(&disk, &known));
     assert_eq!((finding.severity, finding.file, finding.position), (Severity::Corruption, file(3, "log"), Some(0)));
     assert_eq!(finding.offset, Some(3));
-    // A start after a crash of the machine reads this one.
+    // Recovery does read the last segment after a machine crash.
     let (disk, known) = written();
     disk.flip_bit(&file(9, "log"), 200, 1).unwrap();
     let finding = only(check(&disk, &Known { clean: false, ..known }));

@@ -35,7 +35,7 @@ pub struct Space {
 /// A directory tree. Paths are relative to its root and contain neither `..` nor a leading `/`.
 pub trait Disk: Send + Sync + std::fmt::Debug {
     /// Creates the file `path` with `len` allocated zero bytes, never sparse. Its mapping will have the length
-    /// `map_len`, so that the file can grow up to that without another one.
+    /// `map_len`, so that the file can grow to that length without being remapped.
     ///
     /// # Errors
     /// [`DiskError::Exists`], [`DiskError::Full`] (then there is no file), [`DiskError::NotFound`] without its parent.
@@ -84,8 +84,8 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError>;
 
     /// Makes everything on the filesystem durable (`syncfs`), files and names alike. It reports write-back errors of
-    /// any file on the filesystem since the last call (Linux 5.8 and later), once; after a failure the next flush of
-    /// each file concerned reports it too, another call of this does not.
+    /// any file on the filesystem since the last call (Linux 5.8 and later), but only once. The next flush of each
+    /// affected file reports the error too; a second `sync_all` does not.
     ///
     /// # Errors
     /// [`DiskError::Io`].
@@ -97,8 +97,8 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
         true
     }
 
-    /// Sets how many files may be open at a time, of those that [may be closed](File::allow_closing). Further ones are
-    /// closed, and opened again at their next use.
+    /// Limits how many [closable](File::allow_closing) files are open at a time. Files over the limit are closed and
+    /// reopened on their next use.
     fn set_open_files(&self, _most: usize) {}
 
     /// The space on the filesystem.
@@ -122,8 +122,8 @@ pub trait File: Send + Sync + std::fmt::Debug {
     }
 
     /// Grows the file to `len` bytes, filled with zeros. No effect if it is that long already. The length must not be
-    /// changed through another handle in the meantime: bytes beyond the length that this one knows are treated as free
-    /// space.
+    /// changed through another handle in the meantime: bytes beyond the length that this handle knows are treated as
+    /// free space.
     ///
     /// # Errors
     /// [`DiskError::Full`]: the file is unchanged, and a later call may succeed.
@@ -145,7 +145,7 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// A copy of `range`. For a few bytes or a small file that is cheaper than a mapping. It waits for the device.
     ///
     /// # Errors
-    /// [`DiskError::OutOfRange`], [`DiskError::Io`] if the device does not deliver the bytes.
+    /// [`DiskError::OutOfRange`], [`DiskError::Io`] if the device cannot read the bytes.
     fn copy(&self, range: Range<u64>) -> Result<Bytes, DiskError> {
         self.warm(range.clone())?;
         let len = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(usize::MAX);
@@ -182,7 +182,7 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// Reads `range` into memory. It may block on the device, so call it on a storage thread only.
     ///
     /// # Errors
-    /// [`DiskError::Io`] if the device does not deliver the bytes.
+    /// [`DiskError::Io`] if the device cannot read the bytes.
     fn warm(&self, range: Range<u64>) -> Result<(), DiskError>;
 
     /// Whether `range` is in memory. On the simulated disk it always is.

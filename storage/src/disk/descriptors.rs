@@ -22,28 +22,28 @@ use rustix::process::{Resource, getrlimit};
 use super::mmap::OldDescription;
 use super::real::retry;
 
-/// Least number of files that are checked when some have to be closed. It is bounded, so that opening a file is cheap
-/// even while many are in use.
+/// Minimum scan budget, in files, when looking for files to close. The scan is bounded so that opening a file stays
+/// cheap even while many are in use.
 const CHECKS_MIN: usize = 64;
-/// Files closed at once when the process has reached its limit.
+/// Number of files to close at once when the process runs out of file descriptors.
 const GIVE_UP: usize = 16;
-/// The share of the process's descriptors for segments, until the broker sets the number: 1 of so many.
+/// Segments may use `1 / PART` of the process's file descriptors, until the broker sets an explicit capacity.
 const PART: u64 = 4;
 /// Number of attempts to free a descriptor for one file. Other threads may take the freed ones.
 const TRIES: usize = 8;
-/// Files that may be open even if the process has very few descriptors.
+/// Minimum capacity of the cache, even if the process has a very low limit of open files.
 const CAPACITY_MIN: usize = 16;
 
 /// The open files that can be closed when others need their descriptors.
 #[derive(Debug)]
 pub(super) struct Descriptors {
     capacity: AtomicUsize,
-    /// In the order in which they were opened. Some may be closed already.
+    /// The cached files, in the order in which they were opened. Some may be closed already.
     open: Mutex<VecDeque<Weak<Descriptor>>>,
     /// Number of open files.
     count: AtomicUsize,
-    /// The root of the disk. By it, all files can be made durable when none can be opened. Failures reported to it are
-    /// also reported to other descriptors.
+    /// The disk's root directory, kept open for `syncfs` when no file can be opened. Errors reported on this descriptor
+    /// are still reported on the others.
     root: fs::File,
     /// Whether the lack of descriptors was logged.
     reported: AtomicBool,
@@ -69,7 +69,7 @@ impl Descriptors {
         self.trim();
     }
 
-    /// Opens something. If the process has reached its limit of open files, files of segments are closed for it.
+    /// Calls `open`. If the process is out of file descriptors, closes some segment files and retries.
     pub(super) fn with_room<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         for _ in 0..TRIES {
             match open() {
@@ -93,12 +93,12 @@ impl Descriptors {
         let limit = getrlimit(Resource::Nofile).current;
         tracing::error!(
             %error, ?limit,
-            "cannot open files, and records are refused: the process has reached its limit of open files and connections. \
+            "cannot open files, so appends are refused: the process has reached its limit of open files and connections. \
              Raise the limit (ulimit -n, LimitNOFILE= of systemd, --ulimit nofile= of a container) or close connections"
         );
     }
 
-    /// Adds `file`, which was opened, and closes others beyond the capacity.
+    /// Registers the newly opened `file`, and closes other files if the cache is over capacity.
     fn opened(&self, file: &Arc<Descriptor>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
         {
@@ -111,7 +111,7 @@ impl Descriptors {
         self.trim();
     }
 
-    /// Closes files beyond the capacity.
+    /// Closes idle files if the cache is over capacity.
     fn trim(&self) {
         let surplus = self.count.load(Ordering::Relaxed).saturating_sub(self.capacity.load(Ordering::Relaxed));
         if surplus > 0 {
@@ -119,12 +119,12 @@ impl Descriptors {
         }
     }
 
-    /// Closes up to `most` files that are not in use, beginning with those that were not used lately. Checks no more
+    /// Closes up to `most` files that are not in use, beginning with those that were not used recently. Checks no more
     /// than `checks` files. Returns how many were closed.
     fn close(&self, most: usize, checks: usize) -> usize {
         let mut open = self.open.lock();
         let mut closed = 0;
-        // Two rounds at most: the first one clears the marks of use, the second one finds files without a mark.
+        // Clock eviction, at most two passes: the first clears the `touched` flags, the second finds untouched files.
         for _ in 0..(open.len() * 2).min(checks) {
             if closed >= most {
                 break;
@@ -145,8 +145,8 @@ pub(super) fn lacks_descriptors(error: &io::Error) -> bool {
     [Errno::MFILE, Errno::NFILE].iter().any(|lacking| error.raw_os_error() == Some(lacking.raw_os_error()))
 }
 
-/// The file behind a path. It is open during an operation. Between two operations it may be closed, if that was
-/// [allowed](Self::allow_closing).
+/// A file descriptor that is reopened on demand. It is open during an operation. Between two operations it may be
+/// closed, if that was [allowed](Self::allow_closing).
 #[derive(Debug)]
 pub(super) struct Descriptor {
     /// The operating system's path.
@@ -157,7 +157,7 @@ pub(super) struct Descriptor {
     slot: Mutex<Slot>,
     /// Whether the file was used since the cache last checked.
     touched: AtomicBool,
-    /// Whether there may be bytes that were not flushed by this value.
+    /// Whether the file may have dirty bytes that this handle has not flushed.
     changed: AtomicBool,
 }
 
@@ -185,14 +185,14 @@ impl Descriptor {
         })
     }
 
-    /// Allows that the file is closed between two operations.
+    /// Lets the cache close the file between operations.
     pub(super) fn allow_closing(self: &Arc<Self>) {
         if !self.closable.swap(true, Ordering::Relaxed) {
             self.all.opened(self);
         }
     }
 
-    /// The open file.
+    /// Returns the open file, reopening it if the cache has closed it.
     pub(super) fn file(self: &Arc<Self>) -> io::Result<Arc<fs::File>> {
         self.touched.store(true, Ordering::Relaxed);
         let mut slot = self.slot.lock();
@@ -210,12 +210,12 @@ impl Descriptor {
         Ok(file)
     }
 
-    /// Changes the file.
+    /// Runs `operation`, which modifies the file, and marks the file as dirty.
     pub(super) fn change<T>(self: &Arc<Self>, operation: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
         let file = self.file()?;
         let result = operation(&file);
-        // Set after the operation, since a concurrent flush may have covered a part of it, and before the file can be
-        // closed.
+        // Set the flag after the operation, since a concurrent flush may have covered only part of it, but before the
+        // file can be closed.
         self.changed.store(true, Ordering::Release);
         result
     }
@@ -229,7 +229,8 @@ impl Descriptor {
             }
         }
         let file = match self.file() {
-            // A failed flush is final, but nothing is lost because of a missing descriptor.
+            // Running out of descriptors loses no data, so it must not count as a failed flush, which would poison the
+            // log.
             Err(error) if lacks_descriptors(&error) => None,
             // A removed file need not be durable.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -242,15 +243,15 @@ impl Descriptor {
         flushed.inspect_err(|_| self.changed.store(true, Ordering::Release))
     }
 
-    /// Closes the file, unless it was used lately or an operation is under way. Returns whether it was closed.
+    /// Closes the file, unless it was used recently or an operation is under way. Returns whether it was closed.
     fn close_if_idle(&self) -> bool {
         if self.touched.swap(false, Ordering::Relaxed) {
             return false;
         }
-        // The slot is locked while the file is being opened, also by the thread that frees a descriptor for that.
+        // Use `try_lock`: this very thread may hold the lock, if it is freeing a descriptor in order to open this file.
         let Some(mut slot) = self.slot.try_lock() else { return false };
         let Slot { file, identity: known, old } = &mut *slot;
-        // New references come from the slot, so while it is locked, the only reference stays the only one.
+        // References are only cloned from the slot, so a count of 1 cannot grow while the slot is locked.
         let Some(open) = file.as_ref().filter(|open| Arc::strong_count(open) == 1) else { return false };
         if self.changed.load(Ordering::Acquire) && old.is_none() {
             *old = OldDescription::of(open).ok();

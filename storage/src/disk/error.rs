@@ -42,7 +42,8 @@ pub enum DiskError {
         /// Allocated length of the file.
         file_len: u64,
     },
-    /// The process or the system has reached its limit of open files. No operation was tried, so none has failed.
+    /// The process or the system has reached its limit of open files. No I/O was attempted, so this is not a disk
+    /// failure.
     #[error("{}: not opened: as many files and connections are open as the limit on them allows (ulimit -n)", path.display())]
     NoDescriptor {
         /// The file that could not be opened.
@@ -69,7 +70,7 @@ pub enum DiskError {
 }
 
 impl DiskError {
-    /// Whether only space is missing, so that the same call can succeed once some was freed.
+    /// Whether the error is a full disk, so that the same call can succeed once space is freed.
     #[must_use]
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Full { .. })

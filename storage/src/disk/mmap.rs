@@ -5,7 +5,7 @@
 //! change. That is sound because of the contract of [`super::File::read`]: bytes are only read when no thread writes to
 //! them any more, and the file is never truncated below bytes that a reader holds.
 //!
-//! A page that the device does not deliver raises SIGBUS in the reading thread. A load cannot return an error, so the
+//! A page that the device cannot read raises SIGBUS in the reading thread. A load cannot return an error, so the
 //! handler writes the name of the file to standard error and ends the process. It finds the name in a static table of
 //! mapped ranges. It only loads atomics and calls `write(2)`, which is async-signal-safe.
 
@@ -25,12 +25,12 @@ use parking_lot::Mutex;
 
 /// Number of mappings in the table: more than the default limit of Linux, 65,530 per process.
 const SLOTS: usize = 1 << 16;
-/// Greatest length of a name in the table, in bytes. Of a longer path the end is kept.
+/// Maximum bytes of a file name in the mapping table. A longer path keeps only its end.
 const NAME_BYTES: usize = 256;
 /// Exit status after a read fault: the one that a shell shows for a process killed by SIGBUS.
 const EXIT_STATUS: i32 = 128 + libc::SIGBUS;
 
-/// A path in a form that the handler can write.
+/// A file path in a fixed buffer, which the SIGBUS handler can print.
 struct Name {
     bytes: [u8; NAME_BYTES],
     len: usize,
@@ -46,9 +46,9 @@ struct Slot {
 static TABLE: [Slot; SLOTS] = [const {
     Slot { start: AtomicUsize::new(0), end: AtomicUsize::new(0), name: AtomicPtr::new(std::ptr::null_mut()) }
 }; SLOTS];
-/// Only slots below this one were ever used; the handler stops there.
+/// Slots at or above this index were never used, so the SIGBUS handler stops its search here.
 static USED: AtomicUsize = AtomicUsize::new(0);
-/// Slots that are free again.
+/// Indexes of released slots in the mapping table, ready for reuse.
 static FREE: Mutex<Vec<usize>> = Mutex::new(Vec::new());
 /// Number of mappings, including those that did not fit into the table.
 static MAPPED: AtomicUsize = AtomicUsize::new(0);
@@ -62,7 +62,8 @@ pub fn mapped_count() -> usize {
     MAPPED.load(Ordering::Relaxed)
 }
 
-/// Takes a slot for `range`. `None` when the table is full: then this mapping has no name.
+/// Records `range` and its file name for the SIGBUS handler. Returns the slot, or `None` if the table is full; the
+/// handler then cannot name this file.
 fn register(range: Range<usize>, path: &Path) -> Option<usize> {
     let slot = FREE.lock().pop().or_else(|| {
         USED.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| (used < SLOTS).then_some(used + 1)).ok()
@@ -84,7 +85,8 @@ fn release(slot: usize) {
     let name = TABLE[slot].name.swap(std::ptr::null_mut(), Ordering::AcqRel);
     if !name.is_null() {
         // SAFETY: the pointer came from `Box::into_raw` in `register` and the swap took it out exactly once. The
-        // handler reads a name only for a fault in its own mapping, whose owner is then still alive, not here.
+        // handler reads a name only for a fault in its own mapping, whose owner is then still alive and so cannot be
+        // running this function.
         drop(unsafe { Box::from_raw(name) });
     }
     FREE.lock().push(slot);
@@ -135,8 +137,8 @@ impl Mapping {
         let mut pages = [0_u8; CHUNK_PAGES];
         while at < end {
             let len = (end - at).min(CHUNK_PAGES * page);
-            // SAFETY: `at` is page aligned and `at + len` is inside the mapping, which `self` keeps alive; the
-            // vector has a byte for each of the at most CHUNK_PAGES pages of `len` bytes.
+            // SAFETY: `at` is page aligned and `at + len` is inside the mapping, which `self` keeps alive; the vector
+            // has a byte for each of the at most CHUNK_PAGES pages of `len` bytes.
             let result = unsafe { libc::mincore(self.raw.as_mut_ptr().add(at).cast(), len, pages.as_mut_ptr().cast()) };
             if result != 0 {
                 return Err(io::Error::last_os_error());
@@ -159,19 +161,19 @@ impl Drop for Mapping {
     }
 }
 
-/// Keeps an open file description alive after its descriptor was closed. By it, the kernel knows which write-back
-/// errors were reported.
+/// Keeps an open file description alive after its descriptor was closed. The kernel tracks per description which
+/// write-back errors it has reported.
 #[derive(Debug)]
 pub(super) struct OldDescription(MmapRaw);
 
 impl OldDescription {
-    /// The description of `file`, which is open for writing.
+    /// Keeps the open file description of `file` alive. `file` must be open for writing.
     pub(super) fn of(file: &fs::File) -> io::Result<Self> {
         MmapOptions::new().len(1).map_raw_read_only(file).map(Self)
     }
 
-    /// Flushes the first page of the file by that description (`msync`). This reports every failure since it was opened
-    /// or last flushed.
+    /// Flushes the file's first page through the old description (`msync`). This reports any write-back error since the
+    /// description was opened or last flushed.
     pub(super) fn flush(&self) -> io::Result<()> {
         self.0.flush_range(0, 1)
     }
@@ -195,8 +197,8 @@ struct MappedSlice {
 
 impl AsRef<[u8]> for MappedSlice {
     fn as_ref(&self) -> &[u8] {
-        // SAFETY: `Mapping::bytes` checked that the range is inside the mapping, and the `Arc` keeps it mapped. By
-        // the contract of `File::read` nobody writes to these bytes any more and the file is not truncated below them.
+        // SAFETY: `Mapping::bytes` checked that the range is inside the mapping, and the `Arc` keeps it mapped. By the
+        // contract of `File::read` nobody writes to these bytes any more and the file is not truncated below them.
         unsafe { std::slice::from_raw_parts(self.mapping.raw.as_ptr().add(self.range.start), self.range.len()) }
     }
 }
@@ -206,8 +208,8 @@ pub(crate) fn install_fault_handler() -> io::Result<()> {
     let mut outcome = Ok(());
     INSTALL.call_once(|| {
         // SAFETY: both structures are plain data for which zero is a valid value; `on_fault` has the signature that
-        // SA_SIGINFO demands and calls only async-signal-safe functions. The old action is stored before the new
-        // one can need it, because `PREVIOUS` is set from a first call that only asks.
+        // SA_SIGINFO demands and calls only async-signal-safe functions. The old action is stored before the new one
+        // can need it, because `PREVIOUS` is set from a first call that only queries the action.
         unsafe {
             let mut previous: libc::sigaction = std::mem::zeroed();
             if libc::sigaction(libc::SIGBUS, std::ptr::null(), &raw mut previous) != 0 {
@@ -228,7 +230,7 @@ pub(crate) fn install_fault_handler() -> io::Result<()> {
     outcome
 }
 
-/// Greatest time that the handler waits for space in the pipe behind standard error, in milliseconds.
+/// Maximum time that the handler waits for space in the pipe after standard error, in milliseconds.
 const PATIENCE: libc::c_int = 1000;
 
 /// Writes `text` to standard error. Failures are ignored, and a reader that hangs must not keep the process alive.
@@ -253,8 +255,8 @@ extern "C" fn on_fault(signal: libc::c_int, info: *mut libc::siginfo_t, context:
         if start == 0 || address < start || address >= slot.end.load(Ordering::Relaxed) {
             continue;
         }
-        // SAFETY: the thread that faulted reads through this mapping, so its owner is alive and `release` has not
-        // run for the slot: the name, set before `start` was published, is valid.
+        // SAFETY: the thread that faulted reads through this mapping, so its owner is alive and `release` has not run
+        // for the slot: the name, set before `start` was published, is valid.
         if let Some(name) = unsafe { slot.name.load(Ordering::Acquire).as_ref() } {
             write_stderr(b"millrace: read fault (SIGBUS) in ");
             write_stderr(&name.bytes[..name.len]);

@@ -1,14 +1,13 @@
-//! Reading ahead in a mapped file, so that a page that the device does not deliver is an error and does not end the
-//! process.
+//! Reads ahead in a mapped file, so that an unreadable page causes an error instead of a fatal SIGBUS.
 
 use std::cell::Cell;
 use std::ops::Range;
 
 use super::{DiskError, FileRef};
 
-/// Bytes that are read at once.
+/// Size of one read-ahead, in bytes.
 const STEP: u64 = 128 << 10;
-/// Bytes that a device delivers together, or not at all.
+/// Page size in bytes. A read error affects a whole page.
 const PAGE: u64 = 4096;
 
 /// Reads a file into memory ahead of a scan.
@@ -17,8 +16,8 @@ pub(crate) struct ReadAhead {
     file: FileRef,
     /// The range that is in memory.
     ready: Cell<(u64, u64)>,
-    /// Whether a step has failed. Then only the requested pages are read, since each attempt with a bad one may take
-    /// seconds.
+    /// Whether a read-ahead has failed. From then on only the requested pages are read, since each attempt on a bad
+    /// page may take seconds.
     careful: Cell<bool>,
 }
 
@@ -27,7 +26,7 @@ impl ReadAhead {
         Self { file, ready: Cell::new((0, 0)), careful: Cell::new(false) }
     }
 
-    /// Whether the device delivers `range`, which is then in memory.
+    /// Reads `range` into memory and returns whether that succeeded.
     pub(crate) fn delivers(&self, range: Range<u64>) -> bool {
         self.read_in(range).is_ok()
     }
@@ -35,7 +34,7 @@ impl ReadAhead {
     /// Reads `range` into memory.
     ///
     /// # Errors
-    /// The device does not deliver it.
+    /// The device cannot read the range.
     pub(crate) fn read_in(&self, range: Range<u64>) -> Result<(), DiskError> {
         let (from, to) = self.ready.get();
         if range.is_empty() || (from <= range.start && range.end <= to) {

@@ -16,7 +16,8 @@ use super::{DirEntry, Disk, DiskError, FileRef, Space, mmap};
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
-    /// Open for as long as the disk: `syncfs` reports write-back errors since this descriptor's last call.
+    /// The root directory, kept open because `syncfs` reports the write-back errors since the last call on the same
+    /// descriptor.
     root_dir: fs::File,
     descriptors: Arc<Descriptors>,
     /// Whether files are opened for reading alone.
@@ -41,7 +42,7 @@ impl RealDisk {
     }
 
     /// As [`RealDisk::open`], but opens files for reading only. So no permission to write is needed, and no write
-    /// succeeds. Names can still be changed: put an [`OverlayDisk`](super::OverlayDisk) over it.
+    /// succeeds. Files can still be renamed or removed: put an [`OverlayDisk`](super::OverlayDisk) over it.
     ///
     /// # Errors
     /// As [`RealDisk::open`].
@@ -60,7 +61,7 @@ impl RealDisk {
 }
 
 /// Whether `syncfs` of this release of Linux reports write-back errors. That is so from 5.8 on; earlier releases always
-/// report success. An unreadable release counts as an old one.
+/// report success. A release string that cannot be parsed counts as an old one.
 fn syncfs_reports(release: &str) -> bool {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse::<u32>().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= (5, 8)
@@ -84,7 +85,7 @@ impl Disk for RealDisk {
         let descriptor = Descriptor::new(full.clone(), false, handle, &self.descriptors);
         let file = RealFile::new(path, descriptor, 0, map_len);
         if let Err(error) = super::File::allocate(&file, len) {
-            // The next start would report a file without its bytes as corrupt.
+            // Remove the file: without its allocated bytes, the next startup would report it as corrupt.
             let _ = fs::remove_file(&full);
             return Err(error);
         }
@@ -109,7 +110,7 @@ impl Disk for RealDisk {
             let Ok(name) = entry.file_name().into_string() else { continue };
             let metadata = match entry.metadata() {
                 Ok(metadata) => metadata,
-                // Removed by another thread in the meantime.
+                // Another thread removed the entry during the listing.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(failed(error)),
             };
@@ -143,8 +144,8 @@ impl Disk for RealDisk {
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError> {
         let full = self.full(dir)?;
         let synced = match self.descriptors.with_room(|| fs::File::open(&full)) {
-            // A failed flush is final, but nothing is lost because of a missing descriptor: `syncfs` makes all names
-            // durable without a new one.
+            // Running out of descriptors loses no data, so it must not count as a failed flush, which is permanent.
+            // `syncfs` makes all directory entries durable without a new descriptor.
             Err(error) if lacks_descriptors(&error) && self.sync_all_reports => self.descriptors.sync_all(),
             opened => opened.and_then(|handle| retry(|| sys::fsync(&handle))),
         };

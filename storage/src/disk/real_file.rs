@@ -20,9 +20,9 @@ use super::mmap::{self, Mapping};
 use super::real::retry;
 use super::{DiskError, File};
 
-/// Most slices in one `pwritev` (`UIO_MAXIOV`).
+/// Maximum number of slices in one `pwritev` (`UIO_MAXIOV`).
 const MAX_PARTS: usize = 1024;
-/// Zeros for one write, where the filesystem does not support allocating or zeroing.
+/// A buffer of zeros to write when the filesystem does not support allocating or zeroing a range.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 #[derive(Debug)]
@@ -107,7 +107,7 @@ fn write_zeros(file: &fs::File, range: Range<u64>) -> io::Result<()> {
     Ok(())
 }
 
-/// Allocates or zeroes `range` by the filesystem. Without its support, writes zeros, as posix_fallocate does.
+/// Allocates or zeroes `range` with `fallocate`. If that is unsupported, writes zeros, as posix_fallocate does.
 fn allocate_or_zero(file: &fs::File, flags: FallocateFlags, range: Range<u64>) -> io::Result<()> {
     match retry(|| fallocate(file, flags, range.start, range.end - range.start)) {
         Err(error) if error.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error()) => write_zeros(file, range),
@@ -132,8 +132,8 @@ impl File for RealFile {
         }
         let allocated = self.descriptor.change(|file| {
             allocate_or_zero(file, FallocateFlags::empty(), old..len).inspect_err(|_| {
-                // A failed call may have grown the file by a part of that, which other files need now. No record is
-                // there, since the file has no other handle.
+                // A failed allocation may have grown the file partway; free that space for other files. It holds no
+                // records, since the file has no other handle.
                 let _ = file.set_len(old);
             })
         });
@@ -183,7 +183,8 @@ impl File for RealFile {
         if len >= self.len() {
             return Ok(());
         }
-        // First the length that reads are checked against, then the file, so that no read in between causes a fault.
+        // Lower `len`, which reads are checked against, before shrinking the file, so that a concurrent read cannot
+        // fault.
         let old = self.len.swap(len, Ordering::AcqRel);
         self.descriptor.change(|file| file.set_len(len)).map_err(|error| {
             self.len.store(old, Ordering::Release);
@@ -196,7 +197,7 @@ impl File for RealFile {
     }
 
     fn write_back(&self, range: Range<u64>) {
-        // The next flush reports a failure.
+        // Errors are ignored here; the next flush reports them.
         if let Ok(file) = self.descriptor.file() {
             mmap::write_back(&file, &range);
         }

@@ -16,17 +16,18 @@ use super::stats::StorageStats;
 use super::wal::SharedWal;
 use crate::disk::{Disk, DiskError, FileRef};
 
-/// Most jobs in one group; further ones wait for the next.
+/// Maximum number of jobs in one group; further ones wait for the next.
 const MAX_GROUP: usize = 16_384;
-/// How long a flushed offset may wait in the write-ahead log before that is flushed too. A start after a power loss has
-/// to check the records flushed in that time. To avoid that, each group would need a second flush.
+/// How long a flushed offset may sit in the write-ahead log before the WAL itself is flushed. After a power loss,
+/// recovery must check the records flushed in that window. Avoiding that would cost a second flush per group.
 const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(10);
-/// Most files that wait for helper threads; the thread of the group commit flushes further ones itself.
+/// Maximum number of files that wait for helper threads; the thread of the group commit flushes further ones itself.
 const MAX_TASKS: usize = 1024;
 
 /// A message in the flush queue.
 pub(super) enum FlushMessage {
-    /// A job and its ticket. The job is boxed so that the preallocated slots of the queue stay small.
+    /// A job and its ticket (submission number). The job is boxed so that the preallocated slots of the queue stay
+    /// small.
     Job(Box<FlushJob>, u64),
     Stop,
 }
@@ -38,7 +39,7 @@ pub(super) struct GroupCommit {
     pub(super) wal: Arc<SharedWal>,
     pub(super) stats: Arc<StorageStats>,
     pub(super) helpers: Helpers,
-    /// Groups of more files are flushed by one `syncfs`.
+    /// A group with more files than this is flushed by one `syncfs`.
     pub(super) sync_all_above: usize,
     pub(super) wal_flush: WalFlushTimer,
 }
@@ -48,7 +49,7 @@ pub(super) struct GroupCommit {
 pub(super) struct WalFlushTimer(Option<Instant>);
 
 impl WalFlushTimer {
-    /// Whether the next request is due. The timer then starts again.
+    /// Whether the next WAL flush is due. If so, restarts the timer.
     fn is_due(&mut self, now: Instant) -> bool {
         let due = self.0.is_none_or(|requested| now.duration_since(requested) >= WAL_FLUSH_INTERVAL);
         self.0 = if due { Some(now) } else { self.0 };
@@ -106,7 +107,7 @@ impl GroupCommit {
             Ok(()) => self.wal.record_flushed(recorded),
             Err(error) => self.wal.record_failed(&recorded, &error),
         }
-        // Not earlier: at 0 the log's thread assumes that no flushed offset is on its way.
+        // Decrement only now: at 0, the WAL thread assumes that no more flushed offsets are about to be recorded.
         self.stats.flushes_waiting.fetch_sub(jobs, Ordering::Release);
     }
 
@@ -126,13 +127,13 @@ impl GroupCommit {
 /// Threads that flush files side by side. They end when this value is dropped.
 pub(super) struct Helpers {
     tasks: Sender<FileRef>,
-    /// The thread of the group commit takes tasks as well.
+    /// Files waiting to be flushed. The group commit thread takes from this queue too.
     waiting: Receiver<FileRef>,
     results: Receiver<Result<(), DiskError>>,
 }
 
 impl Helpers {
-    /// The channels, and the work of `threads` helper threads, which the caller starts.
+    /// Creates the channels and one closure per helper thread. The caller spawns the threads.
     pub(super) fn new(threads: usize) -> (Self, Vec<impl FnOnce() + Send + 'static>) {
         let (tasks, waiting) = bounded::<FileRef>(MAX_TASKS);
         let (report, results) = bounded(MAX_TASKS);

@@ -14,13 +14,13 @@ use super::wal::WalMessage;
 use crate::disk::DiskError;
 use crate::wal;
 
-/// A message in the queues of other jobs.
+/// A message in the queue of the disk threads or the background threads.
 pub(super) enum JobMessage {
     Job(StorageJob),
     Stop,
 }
 
-/// Orders the jobs of all queues: a job that was sent earlier has the lower ticket.
+/// Hands out tickets, which order jobs across all queues: a job that was sent earlier has a lower ticket.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     closed: bool,
@@ -88,7 +88,7 @@ impl StorageHandle {
             if job.is_background() { ("background", &self.0.background) } else { ("disk", &self.0.jobs) };
         match self.offer(queue, sender, &self.0.stats.jobs_waiting, |_| JobMessage::Job(job)) {
             Err((error, JobMessage::Job(job))) => Err((error, job)),
-            // Nothing but the job was offered.
+            // `Stop` cannot come back here, since the message sent was a job.
             Ok(()) | Err((_, JobMessage::Stop)) => Ok(()),
         }
     }

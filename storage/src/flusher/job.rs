@@ -14,16 +14,15 @@ pub type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 /// The files of one partition that must be durable before its log is flushed up to an offset.
 #[derive(Debug, Clone)]
 pub struct FlushWork {
-    /// Files written to since the last work was taken.
+    /// Files written since the previous `FlushWork` was created.
     pub files: SmallVec<[FileRef; 2]>,
-    /// The log end offset when the work was taken.
+    /// The log end offset when the flush was requested.
     pub upto: Offset,
-    /// The leader epoch when the work was taken.
+    /// The leader epoch when the flush was requested.
     pub epoch: LeaderEpoch,
-    /// Whether the process start has written these records again, as the next start will. When the flush fails then, no
-    /// page is left that a later flush would miss. So the failure is not recorded as
-    /// [`Suspect`](crate::wal::Record::Suspect): the next start would truncate records that were acknowledged before
-    /// this one and whose flushed offset got lost.
+    /// Whether recovery rewrote these records at startup, as the next recovery would too. A failed flush then leaves no
+    /// page that a later flush would miss, so it is not recorded as [`Suspect`](crate::wal::Record::Suspect). Otherwise
+    /// the next recovery would truncate records that an earlier process acknowledged but whose flushed offset was lost.
     pub rewritten: bool,
 }
 
@@ -31,7 +30,7 @@ impl FlushWork {
     /// Flushes each file.
     ///
     /// # Errors
-    /// The first failure. The files behind it are not flushed; their log is poisoned in any case.
+    /// The first failure. The files after it are not flushed; their log is poisoned in any case.
     pub fn run(&self) -> Result<(), DiskError> {
         self.files.iter().try_for_each(|file| file.flush())
     }
@@ -77,7 +76,7 @@ impl StorageJob {
     }
 
     /// A job that removes files on a background thread, with other jobs in between. Each call of `step` removes a few
-    /// files and returns whether there are more. The job ends early when the threads stop: the next start removes the
+    /// files and returns whether there are more. The job ends early when the threads stop: the next startup removes the
     /// rest.
     pub fn removal(name: &'static str, step: impl FnMut() -> bool + Send + 'static) -> Self {
         Self { name, work: Work::Removal(Box::new(step)) }
@@ -99,7 +98,7 @@ impl StorageJob {
         matches!(self.work, Work::Removal(_))
     }
 
-    /// Does the work.
+    /// Runs the job to completion on the calling thread.
     pub fn run(self) {
         let mut rest = Some(self);
         while let Some(job) = rest {
@@ -107,7 +106,7 @@ impl StorageJob {
         }
     }
 
-    /// Does the work, or one step of a removal. Returns the rest.
+    /// Runs the job, or one step of it if it removes files. Returns the job if steps remain.
     pub(super) fn step(mut self) -> Option<Self> {
         match self.work {
             Work::Once(work) | Work::Background(work) => work(),
@@ -131,7 +130,7 @@ pub enum QueueFull {
     Full {
         /// Name of the queue.
         queue: &'static str,
-        /// Its capacity.
+        /// The queue's capacity.
         capacity: usize,
     },
     /// The threads are being stopped.

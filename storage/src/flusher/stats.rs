@@ -27,15 +27,15 @@ pub struct StatsSnapshot {
     pub flushes_waiting: usize,
     /// Writes to the write-ahead log that are queued or being written.
     pub wal_writes_waiting: usize,
-    /// Other jobs queued or running.
+    /// Queued or running jobs other than flushes and WAL writes.
     pub jobs_waiting: usize,
-    /// Groups flushed.
+    /// Number of group flushes.
     pub groups: u64,
-    /// Flush jobs in them.
+    /// Total flush jobs in all group flushes.
     pub grouped_jobs: u64,
-    /// Files in them, each counted once per group.
+    /// Total files in all group flushes, each counted once per group.
     pub grouped_files: u64,
-    /// Most jobs in one group.
+    /// Maximum number of jobs in one group.
     pub largest_group: u64,
     /// Groups flushed by one `syncfs` instead of a flush of each file.
     pub whole_syncs: u64,
@@ -45,7 +45,7 @@ pub struct StatsSnapshot {
     pub flush_micros: u64,
     /// Flushes of the write-ahead log.
     pub wal_flushes: u64,
-    /// Writes made durable by them.
+    /// Number of writes made durable by flushes of the write-ahead log.
     pub wal_writes_flushed: u64,
     /// Whether the write-ahead log is closed for writing after a failed flush.
     pub wal_closed: bool,

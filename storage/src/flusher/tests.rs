@@ -72,7 +72,7 @@ fn open(disk: &SimDisk) -> Wal {
     Wal::open(&disk, Path::new("qstate"), options, start).unwrap()
 }
 
-/// Threads over a simulated disk, and a queue of results.
+/// Test fixture: storage threads on a simulated disk, and a queue of job results.
 struct Stage {
     disk: SimDisk,
     handle: StorageHandle,
@@ -279,7 +279,7 @@ fn a_flushed_offset_is_durable_with_the_next_flush_of_the_write_ahead_log() {
     for upto in 1..=100 {
         stage.flush(0, upto, stage.dirty_file(&upto.to_string()));
         stage.outcome().1.unwrap();
-        // The flush of this write includes the flushed offset, unless that is still being recorded.
+        // This WAL write also makes the flushed offset durable, unless the group commit is still recording that offset.
         stage.handle.write_wal(vec![wal::Record::Epoch { tp: tp(1), epoch: 1, start: 0 }], stage.done(0)).unwrap();
         stage.outcome().1.unwrap();
         assert!(stage.flushed(0).unwrap_or(0) >= upto - 1);
@@ -413,7 +413,7 @@ fn a_stop_finishes_waiting_jobs_and_refuses_later_ones() {
     }
     let handle = stage.handle.clone();
     let stopping = std::thread::spawn(move || handle.stop());
-    // The first flush goes on only after the stop has closed the queues, so the stop drains all jobs above.
+    // Hold the first flush until `stop` has closed the queues, so that `stop` has to drain all the jobs above.
     while stage.handle.run(StorageJob::new("probe", || {})) != Err(QueueFull::Stopped) {
         std::thread::yield_now();
     }
@@ -472,7 +472,7 @@ fn nothing_waits_for_removals() {
     let dir = crate::layout::partition_dir(tp(1));
     stage.disk.create_dir(&dir).unwrap();
     let disk: Arc<dyn Disk> = Arc::new(stage.disk.clone());
-    // All threads that remove files are busy.
+    // Occupy all background threads with file removals.
     for _ in 0..BACKGROUND_THREADS {
         let (began, go) = stage.gate.clone();
         let wait = move || {
@@ -501,7 +501,7 @@ fn nothing_waits_for_removals() {
 fn a_stop_does_not_wait_for_the_end_of_a_removal() {
     let stage = Stage::new(StorageOptions::default());
     let (began, go) = stage.gate.clone();
-    // There is always one more file to remove.
+    // This removal job never finishes: each step reports that more files remain.
     let step = move || {
         began.send(()).unwrap();
         go.recv().unwrap();

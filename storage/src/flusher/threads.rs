@@ -113,7 +113,7 @@ impl StorageThreads {
         Ok(Self { handle: StorageHandle(Arc::new(queues)) })
     }
 
-    /// A handle to send jobs by.
+    /// Returns a handle for submitting jobs.
     #[must_use]
     pub fn handle(&self) -> StorageHandle {
         self.handle.clone()
@@ -154,8 +154,8 @@ fn run_jobs(queue: &Receiver<JobMessage>, stats: &StorageStats) {
     }
 }
 
-/// Runs jobs as they come, and the removals between them, one after the other and step by step. A stop leaves the rest
-/// of the removals to the next start.
+/// Runs background jobs as they arrive. In between, works through the file removals in order, one step at a time.
+/// Removals still pending at shutdown are left to the next startup.
 fn run_background(queue: &Receiver<JobMessage>, stats: &StorageStats) {
     let mut removals = VecDeque::new();
     loop {

@@ -17,38 +17,38 @@ use super::stats::StorageStats;
 use crate::disk::DiskError;
 use crate::wal::{Record, Wal};
 
-/// Most writes made durable by one flush; further ones wait for the next.
+/// Maximum number of writes made durable by one flush; further ones wait for the next.
 const MAX_WRITES: usize = 16_384;
 
-/// A message in the queue of the log's thread.
+/// A message in the queue of the WAL thread.
 pub(super) enum WalMessage {
     Write { records: Vec<Record>, done: Done, ticket: u64 },
     Stop,
 }
 
-/// A truncation or removal of a log: earlier flushed offsets do not apply to the log after it.
+/// A truncation or removal of a partition's log. It invalidates the flushed offsets of earlier flush jobs.
 #[derive(Clone, Copy)]
 struct Voided {
     ticket: u64,
     removed: bool,
 }
 
-/// Flushed offsets that are not appended yet, with the tickets of their jobs; one per partition.
+/// Flushed offsets not yet appended to the WAL, one per partition, each with the ticket of its flush job.
 type FlushedOffsets = BTreeMap<TopicPartition, (Offset, u64)>;
 
 fn flushed_records(offsets: &FlushedOffsets) -> Vec<Record> {
     offsets.iter().map(|(tp, (upto, _))| Record::Flushed { tp: *tp, upto: *upto }).collect()
 }
 
-/// The log, and which flushed offsets may still be appended to it.
+/// The write-ahead log, and the state that decides which flushed offsets are still valid to append.
 struct Inner {
     wal: Wal,
     /// The latest truncation or removal of each partition. An entry is needed only while a flush that was requested
     /// before it may be under way.
     voided: BTreeMap<TopicPartition, Voided>,
-    /// The first failure of a group.
+    /// The error of the first group flush that failed.
     failure: Option<DiskError>,
-    /// Whether it was logged that flushed offsets wait for room.
+    /// Whether the warning that the WAL has no space for flushed offsets has been logged.
     warned_of_full_disk: bool,
 }
 
@@ -73,11 +73,11 @@ impl Inner {
 /// The write-ahead log as the storage threads share it.
 pub(super) struct SharedWal {
     inner: Mutex<Inner>,
-    /// Locked after `inner`.
+    /// Flushed offsets waiting to be appended. Lock order: `inner` first, then this mutex.
     flushed: Mutex<FlushedOffsets>,
     /// Whether something was appended since the last flush. Changed under the lock of `inner`.
     dirty: AtomicBool,
-    /// Wakes the log's thread; holds at most one wake-up.
+    /// Wakes the WAL thread; holds at most one wake-up.
     wake: Sender<()>,
     stats: Arc<StorageStats>,
 }
@@ -88,46 +88,48 @@ impl SharedWal {
         Self { inner: Mutex::new(inner), flushed: Mutex::default(), dirty: AtomicBool::new(false), wake, stats }
     }
 
-    /// Asks the log's thread to make everything appended so far durable.
+    /// Asks the WAL thread to make everything appended so far durable.
     pub(super) fn request_flush(&self) {
         if !self.dirty.load(Ordering::Acquire) {
             return;
         }
         match self.wake.try_send(()) {
-            // One wake-up is enough for all requests. Without a thread nothing is acknowledged any more.
+            // Full: one pending wake-up serves all requests. Disconnected: the WAL thread is gone, so nothing is
+            // acknowledged any more.
             Ok(()) | Err(TrySendError::Full(()) | TrySendError::Disconnected(())) => {}
         }
     }
 
     /// Records the offsets that a group has flushed: (partition, upto, ticket of the job). They are appended here or,
-    /// when the log is busy, by its thread, and become durable with its next flush.
+    /// if the WAL is busy, by the WAL thread, and become durable with its next flush.
     pub(super) fn record_flushed(&self, jobs: Vec<(TopicPartition, Offset, u64)>) {
         let last_ticket = jobs.iter().map(|job| job.2).max().unwrap_or(0);
         let mut flushed = self.flushed.lock();
         for (tp, upto, ticket) in jobs {
-            // The later job counts, also when a truncation between the two has lowered the offset.
+            // The later flush job wins, even if a truncation in between has lowered the offset.
             let latest = flushed.entry(tp).or_insert((upto, ticket));
             if ticket > latest.1 {
                 *latest = (upto, ticket);
             }
         }
         drop(flushed);
-        // A flushed offset must not overtake a write. The start of an epoch is written before the flush of its first
-        // batch, and a start that finds a flushed batch of an epoch that has not begun reports it as corrupt.
+        // A flushed offset must not overtake a queued WAL write. That write may begin the epoch of a flushed batch, and
+        // recovery reports a flushed batch of an unrecorded epoch as corrupt.
         if self.has_writes_waiting() {
             return;
         }
         if let Some(mut inner) = self.inner.try_lock() {
             self.append_flushed(&mut inner, self.take_flushed(|| false));
-            // Jobs come in the order of their tickets: none with a lower one is under way.
+            // Flush jobs arrive in ticket order, so no older job is in flight and older `voided` entries can be
+            // dropped.
             if self.flushed.lock().is_empty() {
                 inner.voided.retain(|_, voided| voided.ticket > last_ticket + 1);
             }
         }
     }
 
-    /// Records that the flush of a group failed, so that a start does not trust its records when it finds them in the
-    /// page cache. Flushed offsets from before the failure are recorded in front of it.
+    /// Records that the flush of a group failed, so that recovery does not trust its records when it finds them in the
+    /// page cache. Flushed offsets from before the failure are recorded first.
     pub(super) fn record_failed(&self, jobs: &[(TopicPartition, Offset, u64)], error: &DiskError) {
         let mut inner = self.inner.lock();
         inner.failure.get_or_insert_with(|| error.clone());
@@ -137,7 +139,7 @@ impl SharedWal {
         match inner.wal.write_suspects(suspects) {
             Ok(()) => self.dirty.store(true, Ordering::Release),
             Err(error) => {
-                tracing::error!(%error, "cannot record a failed flush in the write-ahead log; it is tried again");
+                tracing::error!(%error, "cannot record a failed flush in the write-ahead log; will retry");
             }
         }
         self.append_flushed(&mut inner, flushed);
@@ -145,8 +147,8 @@ impl SharedWal {
         self.request_flush();
     }
 
-    /// Takes the flushed offsets that may be appended: none of them while an earlier write waits. `waits` is asked
-    /// after they were taken.
+    /// Takes the pending flushed offsets, or none if an earlier WAL write is still queued. `waits` checks for such a
+    /// write, and is called after the offsets are taken.
     fn take_flushed(&self, waits: impl FnOnce() -> bool) -> FlushedOffsets {
         let taken = std::mem::take(&mut *self.flushed.lock());
         if taken.is_empty() || !waits() {
@@ -156,7 +158,7 @@ impl SharedWal {
         FlushedOffsets::new()
     }
 
-    /// Gives back flushed offsets that could not be appended. Those that came in the meantime are later.
+    /// Puts back flushed offsets that could not be appended. Offsets that arrived in the meantime are newer and win.
     fn give_back(&self, taken: FlushedOffsets) {
         let mut flushed = self.flushed.lock();
         for (tp, offset) in taken {
@@ -178,11 +180,11 @@ impl SharedWal {
                 inner.warned_of_full_disk = false;
                 self.dirty.store(true, Ordering::Release);
             }
-            // Without these records a start checks more of the log than necessary, and truncates more of it when a
-            // later flush has failed.
+            // Keep the offsets for a retry. Without them, recovery scans more of the log than necessary, and truncates
+            // more of it after a later failed flush.
             Err(error) => {
                 if !std::mem::replace(&mut inner.warned_of_full_disk, true) {
-                    tracing::warn!(%error, "cannot record flushed offsets in the write-ahead log; it is tried again");
+                    tracing::warn!(%error, "cannot record flushed offsets in the write-ahead log; will retry");
                 }
                 self.give_back(valid);
             }
@@ -201,10 +203,11 @@ impl SharedWal {
                 },
                 recv(woken) -> _ => {}
             }
-            // Locked before the flushed offsets are taken, so that none of them can follow the record of a later failed
-            // flush.
+            // Lock before taking the flushed offsets, so that none of them is appended after the record of a later
+            // failed flush.
             let inner = self.inner.lock();
-            // Taken before the writes, so that every write that was sent before these flushes ended is appended first.
+            // Take the offsets before draining the queue, so that every write sent before those flushes ended is
+            // appended first.
             let flushed = self.take_flushed(|| queue.len() >= MAX_WRITES);
             while writes.len() <= MAX_WRITES {
                 match queue.try_recv() {
@@ -246,7 +249,7 @@ impl SharedWal {
         if has_work {
             self.after_flush();
         }
-        // Flushed offsets that came while the log was locked, or while writes waited, rely on this thread.
+        // This thread must append the flushed offsets that arrived while the WAL was locked or writes were queued.
         if !self.flushed.lock().is_empty() {
             let mut inner = self.inner.lock();
             let flushed = self.take_flushed(|| self.has_writes_waiting());

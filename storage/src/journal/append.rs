@@ -23,7 +23,7 @@ pub struct Journal {
     pub(super) writer: Writer,
     /// Sequence of the next record. Records are counted from 0 over all generations.
     pub(super) next_sequence: u64,
-    /// Bytes behind the snapshot above which the next one is due; raised after a failed one.
+    /// The next snapshot is due once more than this many bytes follow the current one. Raised after a failed snapshot.
     snapshot_at: u64,
     poison: Poison,
 }
@@ -98,8 +98,8 @@ impl Journal {
         Ok((found.scan.records, report))
     }
 
-    /// Appends `records` to the page cache; they are durable after the next successful flush. Returns the sequence of
-    /// the last one; without records, that of the next one.
+    /// Appends `records` to the page cache; they are durable after the next successful flush. Returns the last record's
+    /// sequence number, or the next sequence number if `records` is empty.
     ///
     /// # Errors
     /// [`JournalError::TooLarge`] or a full disk: nothing was appended. Any other failure closes the journal for
@@ -120,7 +120,7 @@ impl Journal {
         Ok(self.next_sequence - 1)
     }
 
-    /// The flush of everything appended so far, to be run on any thread.
+    /// Returns a job that flushes everything appended so far. It can run on any thread.
     #[must_use]
     pub fn flush_work(&self) -> JournalFlush {
         JournalFlush {
@@ -158,7 +158,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether the records behind the snapshot have outgrown it, so that [`Journal::snapshot`] is due.
+    /// Whether the records after the snapshot have outgrown it, so that [`Journal::snapshot`] is due.
     #[must_use]
     pub fn needs_snapshot(&self) -> bool {
         !self.poison.is_set() && self.writer.tail_len() > self.snapshot_at
@@ -176,7 +176,8 @@ impl Journal {
         let next = self.writer.generation + 1;
         let mut writer =
             file::write_snapshot(&*self.disk, &self.names, next, self.next_sequence, records, &self.options)?;
-        // From here on a start may find either file, so after a failure none of them is safe to append to.
+        // From here on, recovery may find either the old or the new file, so after a failure neither is safe to append
+        // to.
         let published = self.names.publish(&*self.disk, next, writer.file);
         writer.file = published.inspect_err(|error| self.poison.set(error))?;
         let old = std::mem::replace(&mut self.writer, writer);
@@ -201,7 +202,7 @@ impl Journal {
         self.writer.file.path()
     }
 
-    /// Bytes behind the snapshot.
+    /// Bytes appended since the snapshot.
     #[must_use]
     pub fn tail_len(&self) -> u64 {
         self.writer.tail_len()

@@ -9,11 +9,11 @@ use crate::disk::DiskError;
 /// Settings of a journal.
 #[derive(Debug, Clone)]
 pub struct JournalOptions {
-    /// Bytes allocated for records behind the snapshot.
+    /// Bytes allocated for records after the snapshot.
     pub room: u64,
     /// When fewer bytes than this are left, the file grows, before an append needs the space.
     pub reserve: u64,
-    /// Bytes that a record may have.
+    /// Maximum size of a record, in bytes.
     pub max_record: usize,
     /// Whether a missing journal is created; otherwise it is an error.
     pub create: bool,
@@ -50,7 +50,7 @@ pub enum JournalError {
     /// There is no journal, and none may be created.
     #[error("{}: the journal is missing", path.display())]
     Missing {
-        /// Path that its first file would have.
+        /// Path that the journal's first file would have.
         path: PathBuf,
     },
     /// Bytes that were durable do not read back as written.
@@ -68,7 +68,7 @@ pub enum JournalError {
     UnknownVersion {
         /// The file.
         path: PathBuf,
-        /// Its format version.
+        /// The file's format version.
         found: u32,
         /// The format version that this program reads and writes.
         known: u32,

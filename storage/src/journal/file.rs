@@ -10,7 +10,7 @@ use super::frame::{FRAME_LEN, Frame, HEADER_LEN, Header, Kind, padded_len, total
 use super::recover::Names;
 use crate::disk::{Disk, DiskError, FileRef};
 
-/// Most records written by one call. So a large snapshot needs no large buffer.
+/// Maximum number of records written by one call. So a large snapshot needs no large buffer.
 const CHUNK_RECORDS: usize = 256;
 const PADDING: [u8; 8] = [0; 8];
 
@@ -22,14 +22,14 @@ pub(super) struct Writer {
     pub(super) snapshot_end: u64,
     /// Position of the next frame.
     pub(super) end: u64,
-    /// Everything below this offset is durable. Shared with flushes on other threads.
+    /// Everything below this file position is durable. Shared with flushes on other threads.
     pub(super) durable: Arc<AtomicU64>,
-    /// The durable position in the latest frame.
+    /// The value of `durable` that was stored in the most recently written frame.
     marked: u64,
 }
 
 impl Writer {
-    /// A writer behind the last good frame. Nothing behind the snapshot is known to be durable.
+    /// Creates a writer that appends after the last good frame. Nothing after the snapshot is known to be durable.
     pub(super) fn new(file: FileRef, generation: u64, snapshot_end: u64, end: u64) -> Self {
         let durable = Arc::new(AtomicU64::new(snapshot_end));
         Self { file, generation, snapshot_end, end, durable, marked: 0 }
@@ -45,7 +45,7 @@ impl Writer {
         self.end.saturating_sub(self.snapshot_end)
     }
 
-    /// Whether the latest frame holds the durable position.
+    /// Whether the last written frame already records the current durable position.
     pub(super) fn is_marked(&self) -> bool {
         self.marked >= self.durable.load(Ordering::Acquire)
     }
@@ -84,7 +84,8 @@ impl Writer {
     }
 }
 
-/// Writes the snapshot of `generation` into the spare file and makes it durable. It gets its name later.
+/// Writes the snapshot of `generation` into the spare file and makes it durable. The caller renames the file
+/// afterwards.
 pub(super) fn write_snapshot(
     disk: &dyn Disk,
     names: &Names,
@@ -112,7 +113,7 @@ pub(super) fn write_snapshot(
     written.inspect_err(|_: &DiskError| names.discard_spare(disk)).map_err(JournalError::Disk)
 }
 
-/// A snapshot is durable before it takes the place of the older file.
+/// Flushes a snapshot, which must be durable before it replaces the previous journal file.
 #[mutation(SnapshotNotFlushed => Ok(()))]
 fn flush_snapshot(file: &FileRef) -> Result<(), DiskError> {
     file.flush()

@@ -14,9 +14,9 @@
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// Bytes in front of the first frame.
+/// Bytes before the first frame.
 pub(super) const HEADER_LEN: u64 = 4096;
-/// Bytes of a frame in front of its payload.
+/// Bytes of a frame before its payload.
 pub(super) const FRAME_LEN: usize = 32;
 /// The format version that this program reads and writes.
 pub(super) const VERSION: u32 = 1;
@@ -79,7 +79,7 @@ pub(super) fn total_len(records: &[&[u8]]) -> u64 {
     records.iter().map(|record| padded_len(record.len())).sum()
 }
 
-/// The tag of every frame of a generation. A search skips all other bytes quickly by it.
+/// The tag that starts every frame of a generation. It lets a search for frames skip other bytes quickly.
 pub(super) fn tag(generation: u64) -> u32 {
     crc(&[&generation.to_le_bytes()])
 }
@@ -121,7 +121,7 @@ impl Header {
 }
 
 impl<'a> Frame<'a> {
-    /// The bytes in front of the payload, for a frame at `position` in a file of `generation`.
+    /// Encodes the frame header, for a frame at `position` in a file of `generation`.
     pub(super) fn encode(&self, generation: u64, position: u64) -> [u8; FRAME_LEN] {
         let mut bytes = [0; FRAME_LEN];
         bytes[..4].copy_from_slice(&tag(generation).to_le_bytes());

@@ -46,8 +46,8 @@ impl Names {
         Ok(disk.list(&self.dir)?.iter().filter_map(|entry| self.generation(&entry.name)).collect())
     }
 
-    /// The greatest generation that has a file. The file got its name when it was complete, so an older one is never
-    /// used in its place.
+    /// The highest generation that has a file. A file is renamed into place only when complete, so recovery never
+    /// decreases back to an older generation.
     pub(super) fn newest(&self, disk: &dyn Disk) -> Result<Option<u64>, DiskError> {
         Ok(self.generations(disk)?.into_iter().max())
     }
@@ -76,8 +76,8 @@ impl Names {
         }
     }
 
-    /// Renames the spare file, which is open as `file`, to that of `generation`, durably, and opens it under that name.
-    /// If that fails, `file` is used further.
+    /// Durably renames the spare file, open as `file`, to the name of `generation`, and reopens it. If reopening fails,
+    /// keeps using `file`.
     pub(super) fn publish(&self, disk: &dyn Disk, generation: u64, file: FileRef) -> Result<FileRef, DiskError> {
         let path = self.file(generation);
         disk.rename(&self.spare_path(), &path)?;
@@ -85,21 +85,21 @@ impl Names {
         Ok(disk.open(&path, 0).unwrap_or(file))
     }
 
-    /// The name of a snapshot is durable before the journal goes on in its file.
+    /// Syncs the directory: a snapshot's rename must be durable before the journal appends to the new file.
     #[mutation(SnapshotNameNotSynced => Ok(()))]
     fn sync_name(&self, disk: &dyn Disk) -> Result<(), DiskError> {
         disk.sync_dir(&self.dir)
     }
 
-    /// Makes the file of a replaced generation the next spare. After a failure it only takes space, until the next
-    /// start.
+    /// Makes the file of a replaced generation the next spare. If that fails, the file merely wastes space until the
+    /// next startup.
     pub(super) fn recycle(&self, disk: &dyn Disk, generation: u64) {
         if let Err(error) = disk.rename(&self.file(generation), &self.spare_path()) {
-            tracing::warn!(%error, "cannot keep a replaced journal file as the spare one");
+            tracing::warn!(%error, "cannot recycle an old journal file as the spare file");
         }
     }
 
-    /// Ensures at a start that there is one file beside the current one: the spare.
+    /// At startup, ensures that exactly one file exists besides the current journal file: the spare.
     pub(super) fn keep_a_spare(
         &self,
         disk: &dyn Disk,
@@ -112,7 +112,7 @@ impl Names {
         let len = HEADER_LEN + options.room;
         match self.spare(disk, len, len) {
             Err(error) if error.is_full() => {
-                tracing::warn!(%error, "no space for the spare file of a journal; its snapshots wait until there is some");
+                tracing::warn!(%error, "no space for a journal's spare file; snapshots are delayed until space is freed");
                 Ok(())
             }
             result => result.map(drop),
@@ -159,8 +159,8 @@ impl Found {
         }
     }
 
-    /// Complete records behind the first bad one are zeroed, durably. Otherwise they would follow the next record that
-    /// has the length of the bad one.
+    /// Durably zeroes the intact records after the first bad one. Otherwise they would become readable again if a new
+    /// record of the same length overwrote the bad one.
     #[mutation(JournalTailNotZeroed => Ok(()))]
     fn zero_tail(&self) -> Result<(), DiskError> {
         let Some(end) = self.beyond.end else { return Ok(()) };
@@ -211,7 +211,7 @@ pub(super) struct Scan {
     snapshot_records: u64,
     next_sequence: u64,
     end: u64,
-    /// The greatest position that one of them calls durable.
+    /// The highest durable position recorded in any of the good frames.
     durable: u64,
 }
 
@@ -242,11 +242,11 @@ impl Scan {
     }
 }
 
-/// Complete frames behind the first bad one.
+/// Complete frames after the first bad one.
 struct Beyond {
-    /// The greatest position that one of them calls durable; 0 if there is none.
+    /// The highest durable position recorded in a frame after the bad one; 0 if there is none.
     durable: u64,
-    /// Position behind the last of them.
+    /// The end position of the last complete frame.
     end: Option<u64>,
 }
 
@@ -267,7 +267,7 @@ impl Beyond {
         beyond
     }
 
-    /// A bad frame is corrupt if a later frame calls its position durable; otherwise it is a torn tail.
+    /// A bad frame is corrupt if a later frame records its position as durable; otherwise it is a torn tail.
     #[mutation(TruncateCorruptJournal => false)]
     fn proves_corruption_at(&self, bad: u64) -> bool {
         self.durable > bad

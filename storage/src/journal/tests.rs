@@ -347,7 +347,7 @@ fn records_left_in_the_page_cache_by_a_failed_flush_are_written_again() {
         let (mut journal, _, _) = open(&disk).unwrap();
         journal.append(&[b"first"]).unwrap();
         journal.flush().unwrap();
-        // More than a page, so that the next record does not dirty all of it again.
+        // Write more than a page, so that the next append does not dirty all of these pages again.
         journal.append(&[&record(1, 3900), &record(2, 3900)]).unwrap();
         disk.inject(Fault::new(Operation::Flush, 1).on("j/"));
         journal.flush().unwrap_err();
@@ -362,7 +362,8 @@ fn records_left_in_the_page_cache_by_a_failed_flush_are_written_again() {
     }
 }
 
-/// A process that is killed between a rename and the sync of the directory leaves a name that only the cache has.
+/// A process that is killed between a rename and the sync of the directory leaves a directory entry that is not
+/// durable.
 #[test]
 fn the_name_of_the_newest_file_is_durable_before_it_is_relied_upon() {
     for seed in 0..100 {
@@ -418,7 +419,7 @@ proptest! {
         let durable = journal.writer.durable.load(Ordering::Acquire);
         disk.flip_bit(journal.path(), at % durable, bit).unwrap();
         match open(&disk) {
-            // The unused part of the header and the padding mean nothing.
+            // Corruption in the padding or in the unused part of the header is harmless.
             Ok((_, found, _)) => prop_assert_eq!(found, model.records),
             Err(JournalError::Corrupt { path, position, .. }) => {
                 prop_assert_eq!(path.as_path(), journal.path());
@@ -443,7 +444,7 @@ proptest! {
     }
 }
 
-/// Whether any of many cases fails when the rule is broken.
+/// Whether at least one of many test cases fails while `mutation` is on.
 #[cfg(feature = "mutations")]
 fn is_caught(mutation: crate::mutation::Mutation, case: impl Fn(u64, &[(Vec<Step>, u64)]) -> bool) -> bool {
     use proptest::strategy::ValueTree;
@@ -476,7 +477,7 @@ fn breaking_a_rule_of_the_journal_is_noticed() {
     println!("noticed TruncateCorruptJournal: breaking_a_rule_of_the_journal_is_noticed");
 }
 
-/// Any bytes in place of a journal: an error or records, never a panic, and no memory beyond the file's size.
+/// Recovering arbitrary bytes returns an error or records. It never panics or allocates more than the file's size.
 #[test]
 fn fuzz_recovery() {
     bolero::check!().with_type::<(bool, Vec<u8>)>().for_each(|(header, bytes)| {

@@ -19,7 +19,7 @@ const LOCK: &str = "LOCK";
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum DataDirError {
-    /// Another process uses it.
+    /// Another process has locked the data directory.
     #[error("{}: the data directory is in use by another process", root.display())]
     Locked {
         /// The directory.
@@ -33,10 +33,10 @@ pub enum DataDirError {
     Missing {
         /// The directory.
         root: PathBuf,
-        /// The file that every data directory has.
+        /// The missing file, which every data directory must have.
         file: &'static str,
     },
-    /// The directory belongs to something else.
+    /// The directory holds unrelated files and is not a Millrace data directory.
     #[error("{}: holds {found} and is no data directory: name an empty directory, or one that does not exist", root.display())]
     Foreign {
         /// The directory.
@@ -52,7 +52,7 @@ pub enum DataDirError {
     LostIdentity {
         /// The file.
         file: &'static str,
-        /// The data in the directory.
+        /// Describes the data found in the directory.
         held: &'static str,
     },
     /// A file was written by a later version of this program.
@@ -60,7 +60,7 @@ pub enum DataDirError {
     UnknownVersion {
         /// The file.
         file: &'static str,
-        /// Its format version.
+        /// The file's format version.
         found: u64,
         /// The format version that this program reads and writes.
         known: u64,
@@ -83,7 +83,7 @@ pub struct DataDir {
     boot_id: String,
     clean: bool,
     fresh: bool,
-    /// The lock ends with the descriptor. A simulated directory has none.
+    /// The lock file; closing it releases the lock. `None` for a simulated directory.
     _lock: Option<fs::File>,
 }
 
@@ -124,13 +124,13 @@ impl DataDir {
             return Err(DataDirError::Missing { root: root.to_owned(), file });
         }
         let failed = |operation| move |error| DiskError::io(root, operation, error);
-        // Without LOCK no broker is running, and another file can be locked.
+        // If the LOCK file is missing, no broker is running, so lock the identity file instead.
         let lock = fs::File::open(root.join(LOCK)).or_else(|_| fs::File::open(root.join(file)));
         let lock = lock.map_err(failed("open"))?;
         take(&lock, root, FlockOperation::NonBlockingLockShared)?;
         let boot_id = boot_id(&lock).map_err(failed("read the boot id of"))?;
         let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk::open_read_only(root)?)));
-        // The directory has an identity already, so this one is not used.
+        // A placeholder that is never used, since the directory already has an identity.
         let new = NewIdentity { directory_id: DirectoryId(uuid::Uuid::nil()), cluster_id: String::new() };
         Ok(Self { _lock: Some(lock), ..Self::open_on(disk, new, boot_id)? })
     }
@@ -173,7 +173,7 @@ impl DataDir {
     }
 
     /// Whether the directory holds no state yet, so that a write-ahead log may be created in it. Otherwise a missing
-    /// one was lost and must not be replaced by an empty one.
+    /// WAL was lost and must not be replaced by an empty one.
     #[must_use]
     pub fn is_fresh(&self) -> bool {
         self.fresh
@@ -182,14 +182,14 @@ impl DataDir {
     /// Records durably that everything is flushed, as the last step of a clean stop.
     ///
     /// # Errors
-    /// [`DiskError`]; the next start then recovers as after a crash.
+    /// [`DiskError`]; the next startup then recovers as after a crash.
     pub fn mark_clean(&self) -> Result<(), DiskError> {
         identity::write_clean_marker(&*self.disk, &self.identity)
     }
 }
 
-/// The name of a file that belongs to something else: in a directory without an identity, one that neither an
-/// interrupted start nor a new filesystem has created.
+/// Returns the name of an unrelated file in `root`, if `root` is not a data directory yet. Files left by an interrupted
+/// startup or by a new filesystem do not count.
 fn foreign(root: &Path) -> io::Result<Option<String>> {
     let own = [identity::IDENTITY, names::WAL_DIR, names::METADATA_DIR, names::TOPICS_DIR];
     if !root.exists() || own.iter().any(|name| root.join(name).exists()) {

@@ -11,7 +11,7 @@ use crate::disk::{Disk, DiskError};
 pub(super) const IDENTITY: &str = "directory.json";
 const CLEAN: &str = "clean";
 const VERSION: u64 = 1;
-/// Greatest length of a file that is read, in bytes.
+/// Maximum length of a file that is read, in bytes.
 const MAX_LEN: u64 = 64 << 10;
 
 /// The identity of a data directory.
@@ -40,8 +40,8 @@ struct CleanMarker {
     directory_id: DirectoryId,
 }
 
-/// The identity, and whether this call has created it. A directory with data never gets a new one: the data belongs to
-/// the cluster in the lost one.
+/// Returns the directory's identity, and whether this call created it. A directory with data never gets a new identity,
+/// since the data belongs to the cluster named in the lost one.
 pub(super) fn load_or_create(disk: &dyn Disk, new: NewIdentity) -> Result<(Identity, bool), DataDirError> {
     match read(disk, IDENTITY) {
         Ok(bytes) => parse(&bytes).map(|identity| (identity, false)),
@@ -73,8 +73,8 @@ pub(super) fn write_clean_marker(disk: &dyn Disk, identity: &Identity) -> Result
     write(disk, CLEAN, &CleanMarker { format_version: VERSION, directory_id: identity.directory_id })
 }
 
-/// Returns whether there is a valid marker, and removes any marker durably, so that the start after a crash of this
-/// process does not find it.
+/// Returns whether there is a valid clean-stop marker, and removes any marker durably, so that the start after a crash
+/// of this process does not find it.
 pub(super) fn consume_clean_marker(disk: &dyn Disk, identity: &Identity) -> Result<bool, DataDirError> {
     let bytes = match read(disk, CLEAN) {
         Err(DataDirError::Disk(error)) if error.is_not_found() => return Ok(false),
@@ -95,7 +95,7 @@ fn read(disk: &dyn Disk, file: &'static str) -> Result<Vec<u8>, DataDirError> {
     Ok(handle.read(0, handle.len() as usize)?.to_vec())
 }
 
-/// Writes a complete file. After a crash there is the old file, or none, or the new one.
+/// Writes a file atomically. A crash leaves either the previous state (old file or none) or the complete new file.
 fn write(disk: &dyn Disk, file: &str, content: &impl Serialize) -> Result<(), DiskError> {
     let bytes =
         serde_json::to_vec_pretty(content).map_err(|error| DiskError::io(Path::new(file), "encode", error.into()))?;

@@ -24,7 +24,7 @@ pub fn partition_dir(tp: TopicPartition) -> PathBuf {
 /// Removes the directory of a partition's log, if there is one.
 ///
 /// # Errors
-/// It exists and cannot be removed.
+/// The directory exists and cannot be removed.
 pub fn remove_partition_dir(disk: &dyn Disk, tp: TopicPartition) -> Result<(), DiskError> {
     match disk.remove_dir_all(&partition_dir(tp)) {
         Err(error) if !error.is_not_found() => Err(error),
@@ -41,7 +41,7 @@ pub struct PartitionRemoval {
 }
 
 impl PartitionRemoval {
-    /// A removal that has not begun.
+    /// Prepares the removal of the directory of `tp`. Nothing is removed yet.
     #[must_use]
     pub const fn new(disk: Arc<dyn Disk>, tp: TopicPartition) -> Self {
         Self { disk, tp, files: None }
@@ -52,7 +52,7 @@ impl PartitionRemoval {
         let dir = partition_dir(self.tp);
         let files = self.files.get_or_insert_with(|| self.disk.list(&dir).unwrap_or_default());
         let Some(file) = files.pop() else { return Some(remove_partition_dir(&*self.disk, self.tp)) };
-        // The removal of the directory reports a file that cannot be removed.
+        // Ignore the error: if the file remains, removing the directory reports it.
         let _reported_later = self.disk.remove_file(&dir.join(file.name));
         None
     }
@@ -63,12 +63,12 @@ impl PartitionRemoval {
 pub fn parse_partition_dir(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
     let tp = TopicPartition::new(TopicId(Uuid::try_parse(topic).ok()?), partition.parse().ok()?);
-    // Only the spelling that is written is accepted, not "+1", "01" or a topic id in capitals.
+    // Only the canonical spelling is accepted, not "+1", "01" or a topic id in capitals.
     (tp.partition >= 0 && tp.to_string() == name).then_some(tp)
 }
 
-/// Describes the data in the directories. `None` when there is none: the process that created them ended before it
-/// created a journal.
+/// Describes the journals or logs on the disk, for an error message. `None` if there are none: the process that created
+/// the directories ended before it created a journal.
 pub(super) fn held(disk: &dyn Disk) -> Result<Option<&'static str>, DiskError> {
     let holds = |dir: &str, suffix: &str| match disk.list(Path::new(dir)) {
         Err(error) if error.is_not_found() => Ok(false),

@@ -15,23 +15,25 @@ use super::roll::GROWTH_MAX;
 use crate::disk::{DiskError, FileRef};
 use crate::segment::{Home, SPARE, Segment, remove_if_there};
 
-/// A log that fills its active segment in less time grows fast: the file of its next segment is made ahead.
+/// A log that fills its active segment within this time counts as fast-growing, and its next segment file is
+/// preallocated.
 pub(super) const SOON: Duration = Duration::from_secs(60);
 /// Size in bytes of one early write-back, for data whose flush no acknowledgement waits for.
 pub(super) const WRITE_BACK: u64 = 4 << 20;
 /// The time over which a log's growth is measured.
 const WINDOW: Duration = Duration::from_millis(100);
-/// The file of the next segment takes at most the free space divided by this, since many logs share the disk.
+/// The preallocated file for the next segment takes at most `1 / ROOM_PART` of the free space, since many logs share
+/// the disk.
 const ROOM_PART: u64 = 32;
 
 /// How fast a log grows.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// When the window began, and when the last append was made.
+    /// When the measurement window began, and when the last append was made.
     window: Option<(Instant, Instant)>,
-    /// Bytes appended since.
+    /// Bytes appended since the measurement window began.
     bytes: u64,
-    /// Bytes in a second of the last whole window.
+    /// Append rate over the last complete window, in bytes per second.
     per_second: u64,
 }
 
@@ -52,7 +54,7 @@ impl Pace {
         self.window.map(|(_, last)| last)
     }
 
-    /// Bytes that the log grows by in `time`, if it goes on as it did up to `now`.
+    /// Estimates how many bytes the log will grow by in `time`, at its append rate as of `now`.
     pub(super) fn bytes_in(&self, time: Duration, now: Instant) -> u64 {
         let idle = self.window.map_or(Duration::ZERO, |(begin, _)| now.since(begin));
         let per_second = if idle >= WINDOW { per_second(self.bytes, idle) } else { self.per_second };
@@ -65,12 +67,12 @@ fn per_second(bytes: u64, time: Duration) -> u64 {
     bytes.saturating_mul(1_000_000) / micros
 }
 
-/// Work of a storage thread ahead of appends.
+/// A job for a storage thread that grows the active segment in advance and starts early write-back.
 #[derive(Debug)]
 pub(super) struct Allocation {
     /// The active segment, and the length it grows to.
     pub(super) grow: Option<(Arc<Segment>, FileRef, u64)>,
-    /// The range that the kernel is to write now.
+    /// The file range for which the kernel should start write-back.
     pub(super) write_back: Option<(FileRef, Range<u64>)>,
 }
 
@@ -79,7 +81,7 @@ impl Allocation {
         self.grow.is_none() && self.write_back.is_none()
     }
 
-    /// Does the work.
+    /// Grows the segment and starts the write-back, where requested.
     ///
     /// # Errors
     /// The disk has no room, or fails.
@@ -94,7 +96,7 @@ impl Allocation {
     }
 }
 
-/// Makes the file that the next segment takes over, of `least` to `most` bytes, and returns its length.
+/// Preallocates the file for the next segment, with `least` to `most` bytes, and returns its length.
 ///
 /// # Errors
 /// The disk has no room, or fails.
@@ -117,14 +119,14 @@ pub(super) fn give_space_back(segment: &Arc<Segment>) {
     let keeps = segment.is_sealed() || segment.life() != 0;
     let given = segment.file().and_then(|file| if keeps { Ok(()) } else { file.truncate(wanted) });
     if let Err(error) = given {
-        tracing::warn!(%error, "a segment keeps space that it does not need");
+        tracing::warn!(%error, "cannot free the unused space of a segment");
     }
 }
 
-/// Removes the file that no segment has taken over.
+/// Removes the unused file that was preallocated for the next segment.
 pub(super) fn remove_spare(home: &Home) {
     if let Err(error) = remove_if_there(&home.disk, &home.dir.join(SPARE)) {
-        tracing::warn!(%error, "a spare segment stays until the next start");
+        tracing::warn!(%error, "cannot remove a spare segment file; it stays until the next start");
     }
 }
 

@@ -1,5 +1,5 @@
-//! Appends: the header of a batch is patched on the stack, the batch is written by one gathered write, then the state
-//! in memory follows.
+//! Appends: the header of a batch is patched on the stack, the batch is written by one gathered write, then the
+//! in-memory state is updated.
 
 use bytes::Bytes;
 use millrace_protocol::{BatchError, BatchHeader, HEADER_LEN, ValidBatches};
@@ -46,7 +46,7 @@ impl Log {
             let log_append_time = if batches.is_stamped() { timestamp } else { -1 };
             return Ok(Appended { base_offset, last_offset, log_append_time, duplicate: true });
         }
-        // Before the check whether the segment is old enough to be rolled.
+        // Set the append time first: `make_room` uses it to decide whether the segment is old enough to roll.
         batches.stamp(now.wall);
         let room = self.ahead.room();
         let _held = room.lock();
@@ -59,9 +59,9 @@ impl Log {
         Ok(Appended { base_offset, last_offset: header.last_offset(), log_append_time, duplicate: false })
     }
 
-    /// Appends batches of the leader as they are, with their offsets and epochs. After a failure, the batches in front
-    /// of it stay in the log. The first batch of an empty log may begin below the log start offset and reach beyond it;
-    /// its records below are not read.
+    /// Appends batches of the leader as they are, with their offsets and epochs. If a batch fails, the earlier batches
+    /// stay in the log. The first batch of an empty log may begin below the log start offset and reach beyond it; its
+    /// records below are not read.
     ///
     /// # Errors
     /// See [`AppendError`].
@@ -128,7 +128,7 @@ impl Log {
         Ok(checked)
     }
 
-    /// Begins an empty log at `base`, below its start, in a segment of that base offset.
+    /// Gives an empty log a first segment at `base`, which is below the log start offset.
     fn begin_at(&mut self, base: Offset, now: Now) {
         let content = Content::new(base, self.config.index_interval_bytes);
         self.active = Segment::new(&self.home, content, self.config.segment_limit(), false, now.wall);
@@ -145,7 +145,7 @@ impl Log {
         }
     }
 
-    /// Writes `size` bytes behind the last batch, into allocated space. So a failure is one of the device. The contents
+    /// Writes `size` bytes after the last batch, into allocated space. So any failure is a device failure. The contents
     /// of the page cache are unknown then, and the log takes no more writes.
     fn write(&mut self, parts: &[&[u8]], size: u64) -> Result<(), AppendError> {
         let position = self.active.used();
@@ -162,7 +162,7 @@ impl Log {
         Err(if is_undone { AppendError::Full(error) } else { AppendError::Storage(as_failure(error)) })
     }
 
-    /// Updates the state in memory for a written batch and publishes the log end offset behind it.
+    /// Updates the state in memory for a written batch and publishes the new log end offset.
     fn commit(&mut self, header: &BatchHeader, payload: &[u8], now: Now) {
         self.active.content().write().add(header);
         self.published.add_size(header.size() as u64);

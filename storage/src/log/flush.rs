@@ -18,14 +18,14 @@ use crate::segment::{DurableName, Home, Segment};
 pub(super) struct FlushState {
     flushed: Offset,
     taken: Offset,
-    /// When the oldest append above `flushed` was made.
+    /// Time of the oldest append that is not durable yet.
     oldest: Option<Instant>,
-    /// When the first append above `taken` was made.
+    /// Time of the first append that no started flush covers.
     since_take: Option<Instant>,
     /// Segments with bytes above `flushed`.
     dirty: Vec<Arc<Segment>>,
-    /// Segments whose name may not be durable, by their base offsets, with the end of the first flush that covers the
-    /// name.
+    /// Segments whose directory entry may not be durable, by base offset. Each has the end offset of the first flush
+    /// that syncs the entry.
     unnamed: BTreeMap<Offset, (Arc<Segment>, Option<Offset>)>,
 }
 
@@ -35,11 +35,12 @@ impl FlushState {
         Self { flushed, taken: flushed, oldest, since_take, dirty: Vec::new(), unnamed: BTreeMap::new() }
     }
 
-    /// Marks the segments as dirty that a start has found in the page cache.
+    /// Marks the segments as dirty whose records recovery found in the page cache.
     pub(super) fn recovered(&mut self, segments: &[Arc<Segment>], now: Instant) {
         let flushed = self.flushed;
         for segment in segments.iter().filter(|segment| segment.is_created()) {
-            // An empty file was created by an append that did not write any more; its name may not be durable.
+            // An empty file comes from an append that created it but never wrote, so its directory entry may not be
+            // durable.
             if segment.used() == 0 || segment.next() > flushed {
                 self.created(segment);
             }
@@ -49,13 +50,13 @@ impl FlushState {
         }
     }
 
-    /// The file of `segment` was created: the next flush of the segment makes its name durable too.
+    /// Notes that the file of `segment` was created, so that its next flush also syncs the directory.
     #[mutation(NoDirectorySync)]
     pub(super) fn created(&mut self, segment: &Arc<Segment>) {
         self.unnamed.insert(segment.base(), (segment.clone(), None));
     }
 
-    /// Records were appended to `segment`.
+    /// Marks `segment` as dirty after an append.
     pub(super) fn appended(&mut self, segment: &Arc<Segment>, now: Instant) {
         if !self.dirty.last().is_some_and(|last| Arc::ptr_eq(last, segment)) {
             segment.set_pinned(true);
@@ -65,8 +66,8 @@ impl FlushState {
         self.oldest.get_or_insert(now);
     }
 
-    /// The work that makes all records below `end` durable, which is the end of the log or the start of its active
-    /// segment. `None` when they are durable, or their flush is under way.
+    /// Returns the flush that makes all records below `end` durable. `end` is the end of the log or the start of its
+    /// active segment. `None` when they are durable, or their flush is under way.
     pub(super) fn take(
         &mut self,
         end: Offset,
@@ -88,7 +89,8 @@ impl FlushState {
             });
         }
         self.taken = end;
-        // Records above `end` may have been appended at any time since the previous flush was taken.
+        // Keep `since_take` if there are records above `end`: they may date from any time since the previous flush
+        // began.
         if self.dirty.last().is_none_or(|last| last.next() <= end) {
             self.since_take = None;
         }
@@ -109,7 +111,7 @@ impl FlushState {
         }
     }
 
-    /// The log was truncated to `to`, and its last segment flushed.
+    /// Updates the flush state after the log was truncated to `to`, and its last segment flushed.
     pub(super) fn truncate(&mut self, to: Offset, segments: &[Arc<Segment>]) {
         self.flushed = self.flushed.min(to);
         self.taken = self.taken.min(to);
@@ -125,13 +127,13 @@ impl FlushState {
         self.unnamed.retain(|_, (segment, _)| kept(segment));
     }
 
-    /// The log was reset: it has no records and begins at `start`.
+    /// Resets the flush state for an empty log that begins at `start`.
     pub(super) const fn reset(&mut self, start: Offset) {
         (self.flushed, self.taken) = (start, start);
         (self.oldest, self.since_take) = (None, None);
     }
 
-    /// Drops the segments below the one that begins at `first`: they left the log.
+    /// Stops tracking segments with a base offset below `first`, which were deleted from the log.
     pub(super) fn forget_below(&mut self, first: Offset) {
         self.dirty.retain(|segment| {
             let is_kept = segment.base() >= first;
@@ -141,7 +143,8 @@ impl FlushState {
         self.unnamed.retain(|base, _| *base >= first);
     }
 
-    /// Lets unflushed records be taken again. This breaks the rule that a failed flush is never retried.
+    /// Makes the next flush cover the unflushed records again. This breaks the rule that a failed flush is never
+    /// retried.
     #[cfg(any(test, feature = "mutations"))]
     pub(super) const fn retry(&mut self) {
         self.taken = self.flushed;
@@ -149,15 +152,15 @@ impl FlushState {
 }
 
 impl Log {
-    /// The work that makes the log durable up to its end: the files written to since the previous call. `None` when
-    /// there are none. The caller reports the result by [`Log::flushed`] or [`Log::poison`].
+    /// Returns the flush that makes the log durable up to its end: the files written to since the previous call. `None`
+    /// when there are none. The caller reports the result by [`Log::flushed`] or [`Log::poison`].
     pub fn take_flush(&mut self) -> Option<FlushWork> {
         self.take_flush_below(self.log_end())
     }
 
-    /// The work that makes all segments except for the active one durable. `None` when they are durable, or their flush
-    /// is under way. A segment with unflushed bytes stays open and mapped. So, as in Kafka, a rolled segment is flushed
-    /// even when nothing waits for it.
+    /// Returns the flush that makes all segments except for the active one durable. `None` when they are durable, or
+    /// their flush is under way. A segment with unflushed bytes stays open and mapped. So, as in Kafka, a rolled
+    /// segment is flushed even when nothing waits for it.
     pub fn take_rolled_flush(&mut self) -> Option<FlushWork> {
         self.take_flush_below(self.active.base())
     }
@@ -176,7 +179,7 @@ impl Log {
         }
     }
 
-    /// All records below `upto` are durable.
+    /// Records that a flush has made everything below `upto` durable.
     pub fn flushed(&mut self, upto: Offset) {
         self.flush.done(upto.min(self.log_end()));
     }

@@ -51,14 +51,15 @@ pub struct Log {
     partition: TopicPartition,
     config: LogConfig,
     published: Arc<PublishedLog>,
-    /// The last of the shared segments.
+    /// The active segment: the last one in the list that is shared with readers.
     active: Arc<Segment>,
     latest_epoch: LeaderEpoch,
     producers: ProducerState,
     flush: FlushState,
     poison: Poison,
     ahead: Ahead,
-    /// Records below may have been read from the disk: they were there when the log was opened or last truncated.
+    /// The log end offset when the log was opened or last truncated. Records below it may have been read back from the
+    /// disk.
     grown_from: Offset,
     /// Position of the scrub.
     scrub_at: upkeep::ScrubAt,

@@ -27,7 +27,7 @@ impl Log {
     /// `Recovery::flush` before it calls [`Log::flushed`] with the log end offset.
     ///
     /// # Errors
-    /// When the disk fails. Corruption is no error, see `Recovery::corruption`.
+    /// When the disk fails. Corruption is not an error, see `Recovery::corruption`.
     pub fn open(
         disk: &Arc<dyn Disk>,
         dir: &Path,
@@ -58,7 +58,7 @@ impl Log {
         }
         published.set_first_undecided(opened.producers.first_undecided());
         let mut ahead = Ahead::new(opened.unfinished);
-        // A fast log that was stopped still has the space that was allocated ahead for it.
+        // A log that was growing fast before the restart still has its preallocated space.
         ahead.is_generous = active.is_created()
             && active.file().is_ok_and(|file| file.len() > active.used().saturating_add(GROWTH_MAX));
         let (producers, poison) = (opened.producers, Poison::default());

@@ -29,38 +29,38 @@ struct Seal {
 #[derive(Debug, Default)]
 struct Backlog {
     seals: Mutex<Vec<Seal>>,
-    /// Locked while a job writes files. A truncation locks it and raises the number, so that no earlier job writes
-    /// files about truncated records.
+    /// Held while a job writes files. A truncation increments the generation under this lock, so that older jobs write
+    /// no sidecar or snapshot for truncated records.
     generation: Mutex<u64>,
-    /// Whether the disk refused to allocate ahead. Nothing is tried or logged again until an append has found space.
+    /// Whether preallocation has failed. It is not retried or logged again until an append finds free space.
     refused: AtomicBool,
-    /// Locked from the check for space to the end of the write, and while space is given back.
+    /// Held by an append from its space check to the end of its write, and by a job that shrinks the file.
     room: Arc<Mutex<()>>,
 }
 
-/// The work of a log that is prepared or running.
+/// Tracks a log's pending and running background work: preallocation and finishing sealed segments.
 #[derive(Debug)]
 pub(super) struct Ahead {
     backlog: Arc<Backlog>,
-    /// The current generation.
+    /// The current job generation. A truncation increments it to invalidate older jobs.
     generation: u64,
-    /// Alive as long as a job for the active segment, or its unreported result.
+    /// Alive while an allocation job for the active segment exists, or its result has not been reported.
     allocating: Weak<()>,
-    /// The same for a job that allocates the file of the next segment.
+    /// Alive while a job that preallocates the next segment's file exists, or its result has not been reported.
     making: Weak<()>,
-    /// The same for a job that finishes sealed segments.
+    /// Alive while a job that finishes sealed segments exists, or its result has not been reported.
     finishing: Weak<()>,
     pub(super) pace: Pace,
     /// Length of the file that was allocated for the next segment, if there is one.
     pub(super) spare: Option<u64>,
     /// Whether the active segment may have far more space than it needs if the log stops growing.
     pub(super) is_generous: bool,
-    /// The position up to which the kernel was asked to write a segment, and the base offset of that segment.
+    /// A segment's base offset, and the position up to which its write-back has been requested.
     written_back: (Offset, u64),
 }
 
 impl Ahead {
-    /// `unfinished` are sealed segments that a start has found without a sidecar.
+    /// `unfinished` are sealed segments that recovery has found without a sidecar.
     pub(super) fn new(unfinished: Vec<Arc<Segment>>) -> Self {
         let seals = unfinished.into_iter().map(|segment| Seal { generation: 0, segment, snapshot: None }).collect();
         let backlog = Arc::new(Backlog { seals: Mutex::new(seals), ..Backlog::default() });
@@ -77,29 +77,29 @@ impl Ahead {
         }
     }
 
-    /// Adds a segment that the next job finishes.
+    /// Queues a sealed segment, so that the next job writes its sidecar and producer snapshot.
     pub(super) fn seal(&mut self, segment: Arc<Segment>, end: Offset, producers: &ProducerState) {
-        // Also without producers: the next start then reads nothing in front of the snapshot.
+        // Write a snapshot even if there are no producers, so that recovery need not replay the batches before it.
         let snapshot = Some((end, encode_snapshot(end, producers)));
         self.backlog.seals.lock().push(Seal { generation: self.generation, segment, snapshot });
     }
 
-    /// Locked during an append, so that the active segment keeps its space.
+    /// Returns the lock that an append holds so that no job shrinks the active segment meanwhile.
     pub(super) fn room(&self) -> Arc<Mutex<()>> {
         self.backlog.room.clone()
     }
 
-    /// An append has found more space than it needed.
+    /// Enables preallocation again, after an append got more space than it needed.
     pub(super) fn found_room(&self) {
         self.backlog.refused.store(false, Ordering::Relaxed);
     }
 
-    /// Whether there may be more space than appends need immediately.
+    /// Whether preallocation is worth trying: the disk may have more space than appends need right now.
     fn has_room(&self) -> bool {
         !self.backlog.refused.load(Ordering::Relaxed)
     }
 
-    /// Voids every earlier job, and waits for one that is writing.
+    /// Cancels all earlier jobs, and waits for a job that is already writing files.
     pub(super) fn void(&mut self) {
         let mut generation = self.backlog.generation.lock();
         *generation += 1;
@@ -113,7 +113,7 @@ pub struct PrepareJob {
     home: Home,
     backlog: Arc<Backlog>,
     allocation: Option<(Allocation, Arc<()>)>,
-    /// The least and the greatest length of the file to allocate for the next segment.
+    /// The minimum and maximum length of the file to allocate for the next segment.
     spare: Option<((u64, u64), Arc<()>)>,
     seals: Option<Arc<()>>,
 }
@@ -149,13 +149,13 @@ impl PrepareJob {
         (self.allocation.is_some().then_some(self), behind.into_iter().flatten())
     }
 
-    /// Does the work. A failure is logged; an append or the next start then does the work.
+    /// Runs the job. Failures are only logged: a later append or the next startup makes up for the missed work.
     #[must_use]
     pub fn run(self) -> Prepared {
         let Self { home, backlog, allocation, spare, seals } = self;
         let refuse = |error: DiskError| {
             backlog.refused.store(true, Ordering::Relaxed);
-            tracing::warn!(%error, "cannot allocate space ahead; appends allocate what they need as long as there is space");
+            tracing::warn!(%error, "cannot preallocate segment space; appends allocate on demand until the disk is full");
         };
         let allocating = allocation.map(|(allocation, token)| {
             allocation.run().unwrap_or_else(refuse);
@@ -177,7 +177,7 @@ fn finish_all(home: &Home, backlog: &Backlog) {
         if *generation == seal.generation
             && let Err(error) = finish(home, &seal)
         {
-            tracing::warn!(%error, "cannot write the sidecar or the producer snapshot of a sealed segment; the next start does");
+            tracing::warn!(%error, "cannot write the sidecar or the producer snapshot of a sealed segment; will retry at startup");
         }
     }
 }
@@ -190,7 +190,7 @@ fn finish(home: &Home, seal: &Seal) -> Result<(), DiskError> {
     }
 }
 
-/// Writes a snapshot durably: the segments in front of it may be deleted later, and older snapshots with them.
+/// Writes a snapshot durably: the segments before it may be deleted later, and older snapshots with them.
 fn write_snapshot(home: &Home, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
     write_whole(&home.disk, &home.dir, &file_name(offset, FileKind::Snapshot), bytes)?;
     home.disk.sync_dir(&home.dir)
@@ -208,7 +208,7 @@ impl Log {
             *slot = Arc::downgrade(&token);
             token
         };
-        // First, since a large segment does not grow while the file of the next one is being allocated.
+        // Decide on the spare file first: a large active segment does not grow while the spare is being allocated.
         let spare = if self.ahead.making.strong_count() == 0 { self.spare() } else { None };
         let spare = spare.map(|lens| (lens, token(&mut self.ahead.making)));
         let allocation = if self.ahead.allocating.strong_count() == 0 { self.allocation() } else { None };
@@ -225,7 +225,7 @@ impl Log {
         self.ahead.spare = prepared.spare.or(self.ahead.spare);
     }
 
-    /// A job that makes the next start fast: it writes the producer snapshot at the end of the log, so that the start
+    /// A job that makes the next startup fast: it writes the producer snapshot at the end of the log, so that the start
     /// does not replay the active segment. The job is for a storage thread. Nothing may be appended after this call.
     pub fn clean_stop(&mut self) -> Option<StorageJob> {
         let is_whole = !self.is_poisoned() && self.published.corruption.load().is_none();
@@ -247,8 +247,8 @@ impl Log {
         }))
     }
 
-    /// Jobs that give space back when the log has stopped growing fast: the file for its next segment, and space of the
-    /// active one.
+    /// Returns jobs that free preallocated space once the log stops growing fast: the next segment's file, and the
+    /// unused end of the active segment.
     pub(super) fn give_back(&mut self, now: Instant) -> Vec<StorageJob> {
         let has_some = self.ahead.spare.is_some() || self.ahead.is_generous;
         if !has_some || self.is_poisoned() || self.grows_fast(now) {
@@ -262,7 +262,7 @@ impl Log {
         if std::mem::take(&mut self.ahead.is_generous) {
             let (segment, room) = (self.active.clone(), self.ahead.room());
             jobs.push(StorageJob::new("give space back", move || {
-                // An append that has found space keeps it until its bytes are written.
+                // The lock keeps the file from shrinking between an append's space check and its write.
                 let _room = room.lock();
                 give_space_back(&segment);
             }));
@@ -284,7 +284,7 @@ impl Log {
         (!allocation.is_empty()).then_some(allocation)
     }
 
-    /// The least and the greatest length of the file for the next segment, if one is to be allocated.
+    /// The minimum and maximum length of the file for the next segment, if one is to be allocated.
     fn spare(&self) -> Option<(u64, u64)> {
         let now = self.ahead.pace.last().filter(|_| self.active.is_created())?;
         let wants_one = self.ahead.spare.is_none() && self.ahead.has_room() && self.grows_fast(now);
@@ -292,8 +292,8 @@ impl Log {
         wants_one.then(|| (self.config.initial_segment_bytes.min(limit), limit))
     }
 
-    /// Whether the next segment begins before this one is full. Appends wait while their file grows, on a busy disk for
-    /// half a second. The file allocated for the next segment does not have to grow.
+    /// Whether to roll before the active segment is full. Appends wait while their file grows, on a busy disk for half
+    /// a second. The file allocated for the next segment does not have to grow.
     pub(super) fn rolls_early(&self, size: u64, len: u64, now: Instant) -> bool {
         len >= GROWTH_MAX && self.ahead.spare.is_some_and(|spare| spare >= size) && self.grows_fast(now)
     }

@@ -13,22 +13,22 @@ use super::Log;
 use crate::flusher::StorageJob;
 use crate::segment::{FileKind, Home, Segment, file_name, remove_if_there};
 
-/// The files that can be removed.
+/// Files of deleted segments whose deletion delay has passed.
 #[derive(Debug, Default)]
 struct Due {
     segments: VecDeque<Arc<Segment>>,
-    /// The producer snapshot that the start has used, if no segment begins at it. It is removed with the records in
-    /// front of it.
+    /// Offset of the producer snapshot that recovery loaded, if it is not at a segment boundary. The snapshot is
+    /// removed along with the records before it.
     odd_snapshot: Option<Offset>,
 }
 
 /// The segments of a log whose files are still to be removed.
 #[derive(Debug, Default)]
 pub(super) struct Removal {
-    /// In the order in which they left the log, with the time at which their files can be removed.
+    /// Deleted segments in order of deletion, each with the time at which its files can be removed.
     waiting: VecDeque<(Instant, Arc<Segment>)>,
-    /// Locked by a job while it removes the files of one segment. The job ends with the log. The next start removes the
-    /// rest, unless the whole directory is removed.
+    /// Locked by a job while it removes the files of one segment. The job stops when the log is dropped. The next
+    /// startup removes the rest, unless the whole directory is removed.
     due: Arc<Mutex<Due>>,
 }
 
@@ -69,7 +69,7 @@ impl Due {
     /// Removes the files of one segment. Returns whether there are more.
     fn remove_next(&mut self, home: &Home) -> bool {
         let Some(segment) = self.segments.pop_front() else { return false };
-        // No start uses a producer snapshot below the log start offset.
+        // Recovery never uses a producer snapshot below the log start offset.
         let odd = self.odd_snapshot.take_if(|offset| *offset < segment.next());
         let snapshots = [Some(segment.base()), odd].into_iter().flatten();
         let mut paths = snapshots.map(|offset| home.dir.join(file_name(offset, FileKind::Snapshot)));
@@ -110,7 +110,7 @@ mod tests {
     use crate::disk::{Operation, SimDisk};
     use crate::log::tests::{WALL, config, names, now, open_log, sim, valid};
 
-    /// A log with that many sealed segments, whose records are all deleted and whose files are complete.
+    /// A log with `segments` sealed and finished segments, all of whose records are deleted.
     fn deleted(disk: &SimDisk, segments: i64) -> Log {
         let mut log = open_log(disk, LogConfig { file_delete_delay_ms: 1000, segment_bytes: 4000, ..config() });
         for _ in 0..=segments {

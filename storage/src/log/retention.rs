@@ -11,9 +11,9 @@ use crate::flusher::StorageJob;
 use crate::segment::Segment;
 use crate::wal;
 
-/// Longest time between two checks of a log with producers.
+/// Maximum interval between two checks for expired producers.
 const CHECK_MAX: Duration = Duration::from_secs(300);
-/// Shortest time between them.
+/// Minimum interval between two checks for expired producers.
 const CHECK_MIN: Duration = Duration::from_secs(1);
 
 /// Tasks that the maintenance of a log leaves to the caller.
@@ -23,8 +23,8 @@ pub struct Maintenance {
     pub jobs: Vec<StorageJob>,
     /// When to call [`Log::tidy`] again; `None` while nothing can become due. Retention has an interval of its own.
     pub next: Option<Instant>,
-    /// The log start offset after retention, with the record to make durable at once. [`Log::raise_start`] follows
-    /// after that.
+    /// The new log start offset after retention, and its WAL record. Make the record durable at once, then call
+    /// [`Log::raise_start`].
     pub start: Option<(Offset, wal::Record)>,
 }
 
@@ -70,9 +70,9 @@ impl Log {
         !self.is_poisoned() && self.published.corruption.load().is_none()
     }
 
-    /// The log start offset after the deletion of all records below `before`; -1 stands for the high watermark. The
-    /// record has to be made durable, then [`Log::raise_start`] follows, and only then is the deletion acknowledged.
-    /// `None` when the log starts there already.
+    /// The log start offset after the deletion of all records below `before`; -1 stands for the high watermark. Make
+    /// the returned WAL record durable, call [`Log::raise_start`], and only then acknowledge the deletion. The record
+    /// is `None` when the log starts there already.
     ///
     /// # Errors
     /// [`LogError::OutOfRange`] above the high watermark or below -1.
@@ -86,8 +86,8 @@ impl Log {
         Ok((before.max(start), record))
     }
 
-    /// Raises the log start offset to `start`. Its record must be durable before: if the log started lower again after
-    /// a crash, a reader that begins at the log start would get records that it has read already.
+    /// Raises the log start offset to `start`. The WAL record for it must already be durable: if the log started lower
+    /// again after a crash, a reader that begins at the log start would get records that it has read already.
     pub fn raise_start(&mut self, start: Offset, now: Instant) {
         if start > self.log_start() {
             self.published.set_start(start);
@@ -96,7 +96,7 @@ impl Log {
         self.drop_below_start(now);
     }
 
-    /// Number of the oldest segments that are due by retention.
+    /// Counts the oldest segments that retention should delete now.
     fn count_deleted(&self, now: Timestamp, high_watermark: Offset) -> usize {
         let segments = self.segments();
         let mut surplus = match u64::try_from(self.config.retention_bytes) {

@@ -18,8 +18,8 @@ pub(super) const GROWTH_MAX: u64 = 64 << 20;
 const PAGE: u64 = 4096;
 
 impl Log {
-    /// Ensures that `size` bytes of a batch with this header can be written behind the last batch of the active
-    /// segment. Thanks to allocation ahead, this only compares lengths most of the time.
+    /// Ensures that `size` bytes of a batch with this header can be written after the last batch of the active segment.
+    /// Thanks to allocation ahead, this only compares lengths most of the time.
     ///
     /// # Errors
     /// [`AppendError::Full`], with nothing changed, or [`AppendError::Storage`].
@@ -42,7 +42,7 @@ impl Log {
             return self.roll(size, now).map_err(AppendError::disk);
         }
         match grow(&file, need, self.active.limit()) {
-            // The file for the next segment holds space that this one needs.
+            // The disk is full: free the next segment's preallocated file to make space for the active segment.
             Err(error) if error.is_full() && self.ahead.spare.take().is_some() => {
                 remove_spare(&self.home);
                 grow(&file, need, self.active.limit())
@@ -144,7 +144,7 @@ fn grow(file: &FileRef, need: u64, limit: u64) -> Result<(), DiskError> {
     }
 }
 
-/// The time by which this log rolls earlier by age. It differs between logs and is the same at every start.
+/// The jitter subtracted from this log's roll age. It differs between logs and is stable across restarts.
 fn jitter(partition: TopicPartition, config: &LogConfig) -> i64 {
     if config.segment_jitter_ms <= 0 {
         return 0;

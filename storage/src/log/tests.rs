@@ -394,7 +394,7 @@ fn after_a_failed_flush_a_start_truncates_to_the_flushed_offset() {
         assert_eq!(recovery.suffix_lost, appended > 0, "part of it may have been flushed and acknowledged before");
         assert_eq!(recovery.truncated.expect("a truncation").bytes > 0, appended > 0);
         drop(log);
-        // The zeros are durable: nothing above the flushed offset comes back.
+        // The truncated tail was zeroed durably, so nothing above the flushed offset reappears after a power loss.
         let image = disk.crash(CrashKind::Power);
         let (log, recovery) = open_known(&image, config(), &Known { flushed: Some(1), ..Known::default() });
         assert_eq!((log.log_end(), recovery.truncated), (1, None));

@@ -18,7 +18,7 @@ use crate::wal;
 #[derive(Debug)]
 #[must_use = "the records must be durable before the truncation is applied"]
 pub struct Truncation {
-    /// Records to make durable first (rule T1), in one write.
+    /// WAL records to make durable, in one write, before the truncation is applied (rule T1).
     pub records: Vec<wal::Record>,
     /// The log end offset after the truncation: the start of a batch, at or below the requested offset, or the log
     /// start offset.
@@ -26,13 +26,14 @@ pub struct Truncation {
     epoch: LeaderEpoch,
     /// Set when the log is reset: it then begins at `to`, with this epoch below it.
     reset: Option<Option<(LeaderEpoch, Offset)>>,
-    /// Whether the log is truncated to its corruption. Then there are files behind that it does not know.
+    /// Whether the log is truncated at the point of corruption. If so, later segment files exist that the log has not
+    /// loaded.
     to_corruption: bool,
 }
 
 impl Log {
-    /// Decides a truncation to `to`, or to the start of the batch that holds it. Epochs above that of the last
-    /// remaining record are dropped. Make the records durable, then call [`Log::apply_truncation`].
+    /// Plans a truncation to `to`, or to the start of the batch that holds it. Epochs above that of the last remaining
+    /// record are dropped. Make the returned WAL records durable, then call [`Log::apply_truncation`].
     ///
     /// # Errors
     /// When `to` is outside of the log, or the log is corrupt or cannot be read.
@@ -58,9 +59,8 @@ impl Log {
         Ok(Truncation { records: vec![record], to, epoch, reset: None, to_corruption: false })
     }
 
-    /// Decides a reset: all records are dropped, and the log begins again at `start`, above or below its current end.
-    /// `below` is the epoch in front of `start` (rule R6). As with [`Log::truncate_to`], [`Log::apply_truncation`]
-    /// follows.
+    /// Plans a reset: all records are dropped, and the log begins again at `start`, above or below its current end.
+    /// `below` is the epoch before `start` (rule R6). As with [`Log::truncate_to`], [`Log::apply_truncation`] follows.
     ///
     /// # Errors
     /// When the log is corrupt or poisoned.
@@ -74,8 +74,8 @@ impl Log {
         Ok(Truncation { records, to: start, epoch, reset: Some(below), to_corruption: false })
     }
 
-    /// Decides a truncation of a corrupt log to its corruption; the records above are fetched again from other
-    /// replicas. `None` when the log is not corrupt.
+    /// Plans the truncation of a corrupt log at its first corrupt offset; the records above are fetched again from
+    /// other replicas. `None` when the log is not corrupt.
     ///
     /// Before [`Log::apply_truncation`], a `Recovering` record has to be durable beside those of the truncation.
     /// Otherwise a crash leaves a log that looks as if it had never held the missing records.
@@ -127,8 +127,8 @@ impl Log {
     pub fn begin_truncation(&mut self, truncation: Truncation) -> TruncationJob {
         let to = truncation.to;
         self.ahead.void();
-        // Collected before the list of segments changes. A corrupt log has files that belong to none of its segments. A
-        // log that is reset has files of deleted segments, whose names it may use again.
+        // Collect the base offsets before the list of segments changes. A corrupt log has files that belong to none of
+        // its segments. A log that is reset has files of deleted segments, whose names it may use again.
         let current = || self.segments().iter().map(|segment| segment.base()).collect();
         let known = if truncation.reset.is_some() { Some(Vec::new()) } else { truncation.to_corruption.then(current) };
         if truncation.reset.is_some() {
@@ -183,9 +183,9 @@ impl Log {
         }
     }
 
-    /// Takes the result of a truncation, and returns the record that it is done. That record has to be durable before
-    /// the next append. A failure poisons the log: its end on the disk is unknown then, and the next start truncates it
-    /// again.
+    /// Takes the result of a truncation, and returns the WAL record that marks it as complete. That record has to be
+    /// durable before the next append. A failure poisons the log: its end on the disk is unknown then, and the next
+    /// startup truncates it again.
     ///
     /// # Errors
     /// When the disk has failed.
@@ -196,7 +196,7 @@ impl Log {
             LogError::Disk(error)
         })?;
         if let Some(sealed) = sealed {
-            // Its sidecar may have been among the work that was voided.
+            // Queue the sealed segment again: the truncation may have cancelled the job that writes its sidecar.
             self.ahead.seal(sealed, to, &self.producers);
         }
         self.published.set_first_undecided(self.producers.first_undecided());
@@ -213,7 +213,8 @@ pub struct TruncationJob {
     /// The segments that stay; the last one becomes the active one.
     kept: Vec<Arc<Segment>>,
     later: Vec<Arc<Segment>>,
-    /// Set when there may be files of segments that the log does not know: the base offsets of its own segments.
+    /// Base offsets of the log's own segments. Set only if the directory may hold other segment files, which must be
+    /// removed.
     known: Option<Vec<Offset>>,
     /// The last segment that stays, if it is sealed and ends at the truncation.
     sealed: Option<Arc<Segment>>,
@@ -244,7 +245,7 @@ impl TruncationJob {
 
     fn truncate(&self) -> Result<ProducerState, DiskError> {
         let to = self.truncation.to;
-        // The state of the producers in front of a reset log is unknown.
+        // After a reset the earlier producer state is unknown, so all producer snapshots are removed.
         let snapshots_above = if self.truncation.reset.is_some() { -1 } else { to };
         if let Some(known) = &self.known {
             remove_snapshots_above(&self.home, snapshots_above)?;

@@ -12,9 +12,9 @@ use crate::upkeep::{CorruptRange, Cursor, ScrubPosition, SegmentRepair, Upkeep, 
 /// Whether the segment that holds an offset can be checked.
 #[derive(Debug)]
 pub enum SegmentCheck {
-    /// It can: the job does.
+    /// The segment can be checked now, by running this job.
     Ready(UpkeepJob),
-    /// It can be checked once all records in front of the active segment are flushed.
+    /// The segment can be checked once all records before the active segment are flushed.
     NotFlushed,
     /// The log does not hold the offset any more.
     Gone,
@@ -68,7 +68,7 @@ impl Log {
         SegmentCheck::Ready(self.check(segment, at, offset..segment.next()))
     }
 
-    /// The scrub has reached `next`.
+    /// Records that the scrub has reached `next`.
     pub fn scrubbed(&mut self, next: &ScrubPosition) {
         let ScrubPosition(cursor) = next;
         self.scrub_at = Some(*cursor);
@@ -84,7 +84,7 @@ impl Log {
         if has_flushed { u32::try_from(steps).unwrap_or(1) } else { 0 }
     }
 
-    /// Whether records at `offset` may have been read from the disk since their checksums were last compared. That
+    /// Whether records at `offset` may have been read from the disk since their checksums were last verified. That
     /// holds in a sealed segment, for records from before the log was opened or truncated, and for those that may have
     /// left the page cache.
     #[must_use]
@@ -133,7 +133,7 @@ impl Log {
         UpkeepJob::check(segment.clone(), at, range, epochs, self.config.upkeep.clone())
     }
 
-    /// The first of `segments` with flushed records, which never change, and the offset behind them.
+    /// The first of `segments` with flushed records, which never change, and the offset after them.
     fn flushed_segment<'a>(&self, segments: &'a [Arc<Segment>]) -> Option<(&'a Arc<Segment>, Offset)> {
         let flushed = self.flushed_offset();
         let mut below = segments.iter().take_while(|segment| segment.base() < flushed);
@@ -142,7 +142,7 @@ impl Log {
     }
 }
 
-/// Most steps in one log at a time, so that a new log does not wait for hours behind a large one.
+/// Maximum scrub steps per turn of one log, so that a new log does not wait for hours for a large one.
 const MAX_STEPS: u64 = 1024;
 
 /// The position of the scrub in a log.

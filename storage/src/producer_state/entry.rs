@@ -12,7 +12,7 @@ use crate::error::AppendError;
 /// Number of batches of a producer that are kept, as in Kafka: a producer has at most five requests in flight.
 pub(super) const WINDOW: usize = 5;
 
-/// A batch of the window.
+/// One of a producer's most recent batches, remembered to detect duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Batch {
     pub(super) first_sequence: i32,
@@ -22,16 +22,16 @@ pub(super) struct Batch {
     pub(super) timestamp: Timestamp,
 }
 
-/// One producer. All batches of the window are of its current epoch.
+/// The state of one producer. All remembered batches belong to its current epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) epoch: i16,
     pub(super) window: VecDeque<Batch>,
     pub(super) last_timestamp: Timestamp,
-    /// Offset of its latest record, -1 before the first.
+    /// Offset of the producer's latest record, -1 before the first.
     pub(super) last_offset: Offset,
     pub(super) coordinator_epoch: i32,
-    /// First offset of its open transaction.
+    /// First offset of the producer's open transaction.
     pub(super) transaction_start: Option<Offset>,
 }
 
@@ -49,13 +49,13 @@ impl Default for Entry {
 }
 
 impl Entry {
-    /// The last sequence of the current epoch, -1 without one.
+    /// The last sequence of the current epoch, -1 if there is none.
     pub(super) fn last_sequence(&self) -> i32 {
         self.window.back().map_or(-1, |batch| batch.last_sequence)
     }
 
-    /// Checks whether the batch may follow. The order of the checks is that of Kafka: duplicate, epoch, sequence,
-    /// transaction.
+    /// Checks whether the batch may be appended next. The order of the checks is that of Kafka: duplicate, epoch,
+    /// sequence, transaction.
     pub(super) fn check(&self, header: &BatchHeader) -> Result<Sequence, AppendError> {
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         let sequences = (header.base_sequence, header.last_sequence());

@@ -21,7 +21,7 @@ pub(crate) use rebuild::{has_snapshot, list_snapshots, rebuild};
 pub(crate) use snapshot::{decode_snapshot, encode_snapshot};
 pub use summary::ProducerSummary;
 
-/// Number of the longest idle producers that are checked for one without an open transaction.
+/// Eviction examines this many of the longest-idle producers to find one without an open transaction.
 const EVICTION_ROUNDS: usize = 64;
 
 /// Whether a batch continues the sequence of its producer.
@@ -31,11 +31,11 @@ pub(crate) enum Sequence {
     Due,
     /// The batch is in the log already.
     Duplicate {
-        /// Offset of its first record.
+        /// Offset of the original batch's first record.
         base_offset: Offset,
-        /// Offset of its last record.
+        /// Offset of the original batch's last record.
         last_offset: Offset,
-        /// Its greatest timestamp.
+        /// The original batch's greatest timestamp.
         timestamp: Timestamp,
     },
 }
@@ -44,7 +44,7 @@ pub(crate) enum Sequence {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerState {
     entries: BTreeMap<ProducerId, Entry>,
-    /// The latest offset of each producer; the first one is idle for the longest time. Two producers never have the
+    /// Producers keyed by their latest offset, so the longest-idle producer comes first. Two producers never have the
     /// same offset.
     by_activity: BTreeMap<Offset, ProducerId>,
 }
@@ -53,7 +53,7 @@ impl ProducerState {
     /// Checks whether the batch of a client may be appended.
     ///
     /// # Errors
-    /// The broken rule.
+    /// The batch breaks a sequence, epoch or transaction rule.
     pub(crate) fn check(&self, header: &BatchHeader) -> Result<Sequence, AppendError> {
         match self.entries.get(&header.producer_id) {
             Some(entry) if header.has_producer() => entry.check(header),
@@ -63,7 +63,7 @@ impl ProducerState {
         }
     }
 
-    /// Adds a batch of the log; `payload` are the bytes behind its header.
+    /// Adds a batch of the log; `payload` are the bytes after its header.
     pub(crate) fn update(&mut self, header: &BatchHeader, payload: &[u8], max_producers: usize) {
         if !header.has_producer() {
             return;

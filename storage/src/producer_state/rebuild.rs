@@ -1,4 +1,4 @@
-//! Rebuilding the producer state of a log from its latest snapshot and the batches behind it.
+//! Rebuilding the producer state of a log from its latest snapshot and the batches after it.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use super::{ProducerState, decode_snapshot};
 use crate::disk::DiskError;
 use crate::segment::{FileKind, Home, Segment, file_name, parse_file_name, read_whole};
 
-/// The state at offset `upto`, the end of `segments`. `snapshots` are the offsets of the existing snapshots, sorted. If
-/// a snapshot cannot be read, an older one is used.
+/// Rebuilds the producer state at offset `upto`, the end of `segments`. `snapshots` are the offsets of the existing
+/// snapshots, sorted. If a snapshot cannot be read, an older one is used.
 ///
 /// A snapshot below the first segment is not used: its producers may have written records that were deleted since. An
 /// outdated sequence is worse than an unknown producer.
@@ -49,7 +49,7 @@ pub(crate) fn has_snapshot(home: &Home, offset: Offset) -> bool {
 pub(crate) fn list_snapshots(home: &Home) -> Vec<Offset> {
     let entries = home.disk.list(&home.dir).unwrap_or_default();
     let snapshot = |name: &str| parse_file_name(name).filter(|(_, kind)| *kind == FileKind::Snapshot);
-    // Names sort as offsets do.
+    // File names are zero-padded, so the listing is already sorted by offset.
     entries.iter().filter_map(|entry| Some(snapshot(&entry.name)?.0)).collect()
 }
 

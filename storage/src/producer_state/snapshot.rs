@@ -1,4 +1,4 @@
-//! The file with the producer state at one offset, so that a start need not replay the whole log.
+//! The file with the producer state at one offset, so that recovery need not replay the whole log.
 
 use bytes::{Buf, BufMut};
 use millrace_protocol::crc32c;
@@ -18,10 +18,10 @@ const BATCH_LEN: usize = 32;
 /// Why a snapshot is not used. An older one is used instead, or the whole log is replayed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum SnapshotError {
-    /// The file is shorter or longer than its counts require.
+    /// The file's length does not match the entry counts that it declares.
     #[error("the length of the producer snapshot does not match its counts")]
     Length,
-    /// The file is no snapshot.
+    /// The file does not start with the snapshot's magic bytes.
     #[error("the producer snapshot has a wrong magic number")]
     Magic,
     /// The format is unknown to this version.
@@ -30,7 +30,7 @@ pub(crate) enum SnapshotError {
     /// The checksum does not match.
     #[error("the checksum of the producer snapshot does not match")]
     Crc,
-    /// The snapshot is of another offset than that in its name.
+    /// The offset stored in the snapshot differs from the offset in its file name.
     #[error("the producer snapshot is of offset {0}")]
     Offset(Offset),
 }

@@ -7,14 +7,14 @@ use millrace_types::{Offset, ProducerId, Timestamp};
 pub struct ProducerSummary {
     /// The producer.
     pub producer_id: ProducerId,
-    /// Its latest epoch.
+    /// The producer's latest epoch.
     pub producer_epoch: i16,
-    /// The last sequence, -1 without one.
+    /// The last sequence, -1 if there is none.
     pub last_sequence: i32,
-    /// The timestamp of its last batch.
+    /// The timestamp of the producer's last batch.
     pub last_timestamp: Timestamp,
-    /// The epoch of the coordinator that ended its last transaction, -1 without one.
+    /// The epoch of the coordinator that ended the producer's last transaction, -1 if there is none.
     pub coordinator_epoch: i32,
-    /// First offset of its open transaction, -1 without one.
+    /// First offset of the producer's open transaction, -1 if there is none.
     pub current_txn_start: Offset,
 }

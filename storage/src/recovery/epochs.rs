@@ -6,8 +6,8 @@ use millrace_types::{LeaderEpoch, Offset};
 use super::Known;
 use crate::epoch_cache::EpochCache;
 
-/// The leader epochs that batches may have, as far as the write-ahead log holds them. The checksum of a batch does not
-/// cover its epoch, and an epoch that grew by a flipped bit would win elections for a log that lacks committed records.
+/// Validates the leader epochs of batches against the write-ahead log. The checksum of a batch does not cover its
+/// epoch, and an epoch that grew by a flipped bit would win elections for a log that lacks committed records.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Epochs<'a> {
     known: Option<&'a Known>,
@@ -20,9 +20,9 @@ impl<'a> Epochs<'a> {
 
     /// Whether the batch at `offset` may be of `epoch`. It must be the epoch that is known to hold that offset.
     ///
-    /// An unflushed batch behind the start of the last known epoch may also be of a later one, up to the latest. For
-    /// the start of an epoch is recorded after its first batch was appended, and before any of its records is
-    /// acknowledged. It is recorded before the flushed offset of that batch.
+    /// An unflushed batch after the start of the last recorded epoch may also have a later epoch, up to the replica's
+    /// current one. This is because an epoch's start is recorded only after its first batch is appended. It is recorded
+    /// before any of its records is acknowledged, and before that batch's flushed offset.
     #[mutation(AcceptAnyEpoch => true)]
     pub(crate) fn allow(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
         let Some((known, latest)) = self.known.and_then(|known| Some((known, known.epoch?))) else { return true };

@@ -10,7 +10,7 @@ use millrace_types::Offset;
 use crate::disk::{Disk, DiskError};
 use crate::segment::{FileKind, Home, SPARE, file_name, parse_file_name, remove_if_there};
 
-/// The offsets in the names of each kind of file. Files with other names are left alone.
+/// The offsets parsed from the directory's file names, by kind of file. Files with other names are left alone.
 #[derive(Debug, Default)]
 pub(super) struct Files {
     pub(super) logs: BTreeSet<Offset>,
@@ -70,7 +70,7 @@ pub(crate) fn remove_segment(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> 
 /// Removes, durably, the files of all segments except for those with a base offset in `known`, which is sorted.
 pub(crate) fn remove_segments_but(home: &Home, known: &[Offset]) -> Result<(), DiskError> {
     let Some(files) = Files::list(home)? else { return Ok(()) };
-    // The last one first, so that a crash in between leaves no additional gap.
+    // Remove the last segment first, so that a crash midway leaves no new gap.
     let all: BTreeSet<Offset> = files.logs.union(&files.indexes).copied().collect();
     for base in all.into_iter().rev().filter(|base| known.binary_search(base).is_err()) {
         remove_segment(&home.disk, &home.dir, base)?;

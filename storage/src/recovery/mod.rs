@@ -25,14 +25,14 @@ pub(crate) use truncate::{flush_truncated, sync_removed, zero_from};
 /// Knowledge about a log before its files are read: its hard state, and whether the page cache survived.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Known {
-    /// Every record below was made durable; bad bytes there are corruption, not a torn tail.
+    /// Every record below this offset was made durable; bad bytes there are corruption, not a torn tail.
     pub flushed: Option<Offset>,
     /// The log start offset set by retention or `DeleteRecords`.
     pub log_start: Option<Offset>,
     /// Leader epochs and the offsets they begin at, including epochs without a record.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The epoch that the replica is in: no batch is of a later one. `None` when no epoch is known; then those of the
-    /// batches are accepted.
+    /// The replica's current leader epoch; no batch may have a later one. If `None`, the batches' epochs are accepted
+    /// as they are.
     pub epoch: Option<LeaderEpoch>,
     /// A truncation that was begun and may not be finished: opening the log finishes it (rule T1).
     pub truncating: Option<(Offset, LeaderEpoch)>,
@@ -46,9 +46,9 @@ pub struct Known {
 }
 
 impl Known {
-    /// The state of a log in the write-ahead log. `clean` is whether the page cache survived: the data directory was
-    /// left clean, or the previous start was in the same boot of the operating system. That does not count when the
-    /// previous start had lost the page cache and ended before it opened the log.
+    /// Builds the recovery input from a partition's hard state. `clean` is whether the page cache survived: the data
+    /// directory was left clean, or the previous start was in the same boot of the operating system. That does not
+    /// count when the previous start had lost the page cache and ended before it opened the log.
     #[must_use]
     pub fn from_state(state: &HardState, clean: bool) -> Self {
         Self {
@@ -67,13 +67,13 @@ impl Known {
 /// Result of opening a log.
 #[derive(Debug, Default)]
 pub struct Recovery {
-    /// The truncated end of the log.
+    /// The tail that recovery truncated, if any.
     pub truncated: Option<TruncatedTail>,
     /// Records to make durable in the write-ahead log before anything is appended, acknowledged or voted (rule T2).
     pub records: Vec<wal::Record>,
     /// Bytes whose checksums were computed.
     pub scanned_bytes: u64,
-    /// Work to do before everything below the log end offset counts as flushed.
+    /// The flush to run before everything below the log end offset counts as flushed.
     pub flush: Option<FlushWork>,
     /// Bad bytes below the flushed offset. Nothing was truncated, and the log refuses appends until it is truncated to
     /// the corruption ([`Log::truncate_to_corruption`](crate::Log::truncate_to_corruption)).
@@ -94,12 +94,12 @@ pub struct TruncatedTail {
     pub to: Offset,
     /// The last leader epoch after the truncation.
     pub epoch: LeaderEpoch,
-    /// Bytes that were truncated: up to the last one that is not zero, and all of later files.
+    /// Number of truncated bytes: up to the last non-zero byte of this file, plus all later files.
     pub bytes: u64,
     /// The file that was truncated, or the first one that was removed.
     pub file: PathBuf,
     /// Position in the file of the first truncated byte.
     pub position: u64,
-    /// The error at that position.
+    /// Why the log was truncated at `position`.
     pub reason: String,
 }

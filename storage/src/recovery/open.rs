@@ -1,4 +1,4 @@
-//! Opening a log: takes its segments one after the other, scans those that may hold unflushed records, truncates the
+//! Opening a log: loads its segments one after the other, scans those that may hold unflushed records, truncates the
 //! rest.
 
 use std::collections::BTreeMap;
@@ -20,12 +20,12 @@ use crate::producer_state::{ProducerState, rebuild};
 use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::wal;
 
-/// Bytes above the flushed offset that a start writes again at most.
+/// Maximum bytes above the flushed offset that recovery rewrites.
 const REWRITE_MAX: u64 = 64 << 20;
 
-/// Why a good batch is truncated after a failed flush.
+/// The reason reported when a valid batch is truncated because a flush failed.
 const UNFLUSHED: &str = "a flush failed: the data in the page cache may not be on the disk";
-/// Why a good batch is truncated that an earlier truncation was to remove.
+/// The reason reported when a valid batch is removed to finish an interrupted truncation.
 const INTERRUPTED: &str = "a truncation was begun here and not finished";
 
 /// The parts of an opened log.
@@ -41,7 +41,7 @@ pub(crate) struct Opened {
     pub(crate) unfinished: Vec<Arc<Segment>>,
     /// Whether all records above the flushed offset were written again.
     pub(crate) rewritten: bool,
-    /// The producer snapshot that was used, if no segment begins at it.
+    /// Offset of the producer snapshot that recovery loaded, if it is not at a segment boundary.
     pub(crate) odd_snapshot: Option<Offset>,
     pub(crate) recovery: Recovery,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Opened {
 /// Opens the log in `home`.
 ///
 /// # Errors
-/// When the disk fails. Corruption is no error: the records below it can be read.
+/// When the disk fails. Corruption is not an error: the records below it can be read.
 pub(crate) fn open(
     home: &Home,
     partition: TopicPartition,
@@ -103,7 +103,7 @@ pub(crate) fn open(
 pub(super) struct Tail {
     /// Base offset of the segment.
     pub(super) base: Offset,
-    /// Position of the first of them.
+    /// Position of the first bad byte in the segment's file.
     pub(super) position: u64,
     pub(super) bad: Bad,
 }
@@ -125,10 +125,10 @@ pub(super) struct Opening<'a> {
     scanned: u64,
     pub(super) tail: Option<Tail>,
     corruption: Option<Corruption>,
-    /// Corrupt segments that the log was opened over.
+    /// Corrupt sealed segments that stay in the log, to be repaired later.
     pub(super) corrupt_segments: Vec<Corruption>,
     rewritten: bool,
-    /// Offsets of useful producer snapshots, sorted.
+    /// Offsets of the producer snapshots that recovery may need, sorted.
     snapshots: Vec<Offset>,
 }
 
@@ -149,7 +149,8 @@ impl Opening<'_> {
         self.known.truncating.map(|(to, _)| to)
     }
 
-    /// The offset that no batch may reach beyond, and why: the lower one of two bounds.
+    /// The highest log end offset that recovery may accept, and the reason: a failed flush or an interrupted
+    /// truncation, whichever gives the lower offset.
     fn bound(&self) -> (Offset, &'static str) {
         let unflushed = self.is_suspect().then(|| (self.flushed(), UNFLUSHED));
         let truncating = self.truncating().map(|to| (to, INTERRUPTED));
@@ -161,8 +162,8 @@ impl Opening<'_> {
         self.lost_unflushed() || (self.known.volatile && (!self.known.clean || self.known.suspect))
     }
 
-    /// After a failed flush, records above the recorded flushed offset were truncated. That offset may be lower than
-    /// what was acknowledged.
+    /// Whether records above the recorded flushed offset were truncated after a failed flush. Some of them may have
+    /// been acknowledged.
     #[mutation(TrustFlushedNote => false)]
     fn lost_unflushed(&self) -> bool {
         self.bound().1 == UNFLUSHED && self.tail.as_ref().is_some_and(|tail| tail.bad.extent > 0)
@@ -174,7 +175,7 @@ impl Opening<'_> {
         bases.drain(..below).try_for_each(|base| remove_segment(&self.home.disk, &self.home.dir, base))
     }
 
-    /// Takes the segment `base` into the log. `false` ends the log in front of it, or inside it.
+    /// Loads segment `base` into the log. Returns `false` if the log ends before or inside this segment.
     fn take_segment(&mut self, base: Offset, following: Option<Offset>) -> Result<bool, DiskError> {
         let first = self.segments.is_empty();
         let continues = if first { base <= self.next } else { base == self.next };
@@ -221,9 +222,8 @@ impl Opening<'_> {
         }
         self.segments.push(segment);
         let Some(bad) = scan.bad else { return Ok(true) };
-        // When the next segment continues the log, the bytes behind the last batch are those of a torn batch. It was
-        // truncated in the page cache alone before the log went on in the next file. Finishing the segment removes
-        // them.
+        // If the next segment continues the log, the trailing bytes are an old torn batch. Its truncation had reached
+        // only the page cache when the log rolled. Finishing the sealed segment removes these bytes.
         if following == Some(scan.next) {
             return Ok(true);
         }
@@ -254,8 +254,8 @@ impl Opening<'_> {
         let file = file_name(self.segments.last().map_or(start, |segment| segment.base()), FileKind::Log);
         self.ends_at(&file, position, "the file ends, or is missing".to_owned());
         if self.corruption.is_none() && (self.next < start || self.truncating().is_some_and(|to| to <= start)) {
-            // Every record was deleted and some of the files came back at the crash, or a truncation was to leave no
-            // record.
+            // Either all records were deleted and a crash brought some files back, or an interrupted truncation was
+            // meant to empty the log.
             for segment in std::mem::take(&mut self.segments) {
                 remove_segment(&self.home.disk, &self.home.dir, segment.base())?;
             }
@@ -265,10 +265,10 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Writes the records above the flushed offset again, so that the next flush covers them. If a flush failed in the
-    /// previous process, and that ended before it could record the log as suspect, their pages are clean in the cache
-    /// and missing on the disk, and no later flush would write them. Returns `false` for a long suffix, which is not
-    /// written again: it comes from a topic that acknowledges from the page cache.
+    /// Rewrites the records above the flushed offset, so that the next flush covers them. The previous process may have
+    /// died after a failed flush, before it marked the log as suspect. The pages are then clean in the cache but
+    /// missing on disk, and no later flush would write them. Returns `false` without rewriting if the suffix is long:
+    /// such a suffix comes from a topic that acknowledges from the page cache.
     fn rewrite(&self) -> Result<bool, DiskError> {
         let is_unflushed = |segment: &&Arc<Segment>| segment.next() > self.flushed() && segment.used() > 0;
         let mut ranges = Vec::new();
@@ -334,8 +334,8 @@ impl Opening<'_> {
         Ok(opened)
     }
 
-    /// A recovery that truncates the log, or drops an epoch, records that (rule T2). So does one of a suspect log, even
-    /// when nothing was truncated, since the record ends the suspicion, and one that finishes a truncation.
+    /// Returns the `Truncated` WAL record if recovery truncated the log, dropped an epoch (rule T2) or finished a
+    /// truncation. A suspect log gets one even if nothing was truncated, since the record clears the suspect flag.
     #[mutation(NoTruncRecord => None)]
     fn truncation_record(
         &self,

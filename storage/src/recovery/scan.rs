@@ -12,30 +12,30 @@ use crate::disk::ReadAhead;
 pub(crate) struct Expected<'a> {
     /// Base offset of the first batch.
     pub(crate) offset: Offset,
-    /// The leader epoch before it.
+    /// The leader epoch before the segment's first batch.
     pub(crate) epoch: LeaderEpoch,
     /// The known leader epochs.
     pub(crate) epochs: Epochs<'a>,
-    /// Checksums are compared for batches that end above this offset. Those below were flushed by this disk.
+    /// Batches up to this offset are known to be flushed to this disk, so their checksums are skipped.
     pub(crate) trusted_below: Offset,
-    /// Whether all bytes behind the last batch are checked: after a power loss any page may have survived.
+    /// Whether all bytes after the last batch are checked: after a power loss any page may have survived.
     pub(crate) whole_tail: bool,
     /// No batch that ends above this offset is accepted; `Offset::MAX` for no such bound.
     pub(crate) upto: Offset,
-    /// The reason for the bound.
+    /// The reason to report for a batch that ends above `upto`.
     pub(crate) why: &'static str,
-    /// The file behind the bytes, when they are mapped.
+    /// Read-ahead for the underlying file, if the scanned bytes are memory-mapped.
     pub(crate) file: Option<&'a ReadAhead>,
 }
 
 impl Expected<'_> {
-    /// Whether the device delivers `rest`, the bytes from `position` on.
+    /// Whether the device can read `rest`, the bytes from `position` on.
     fn delivers(&self, position: usize, rest: &[u8]) -> bool {
         let range = position as u64..(position + rest.len()) as u64;
         self.file.is_none_or(|file| file.delivers(range))
     }
 
-    /// Describes `rest`, which does not continue the log. Bytes that the device does not deliver count as not zero.
+    /// Describes `rest`, which does not continue the log. Bytes that the device cannot read count as not zero.
     fn bad(&self, position: usize, rest: &[u8], reason: String, claimed: usize) -> Bad {
         let last = if self.delivers(position, rest) {
             rest.iter().rposition(|byte| *byte != 0)
@@ -47,32 +47,32 @@ impl Expected<'_> {
     }
 }
 
-/// Why an unreadable batch is not accepted.
+/// The reason reported for a batch that the disk cannot read.
 const NOT_DELIVERED: &str = "the disk cannot read the bytes";
 
 /// The result of a scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Scan {
-    /// Position behind the last good batch.
+    /// Position after the last good batch.
     pub(crate) position: usize,
-    /// The offset behind it.
+    /// The offset after the last good batch.
     pub(crate) next: Offset,
-    /// Its leader epoch, or the one before.
+    /// The leader epoch of the last good batch, or the epoch before the segment if there is no such batch.
     pub(crate) epoch: LeaderEpoch,
-    /// Bytes whose checksum was compared.
+    /// Bytes whose checksum was verified.
     pub(crate) scanned: u64,
-    /// The bytes behind; `None` if all of them are zero.
+    /// The invalid bytes after the last good batch; `None` if only zeros follow.
     pub(crate) bad: Option<Bad>,
 }
 
-/// Bytes that do not continue the log.
+/// Bytes that are not a valid next batch of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Bad {
-    /// Why not.
+    /// Why the bytes were rejected.
     pub(crate) reason: String,
-    /// Bytes from the end of the log to the last one that is not zero.
+    /// Number of bytes from the end of the last good batch to the last non-zero byte.
     pub(crate) extent: u64,
-    /// Whether they are part of a single batch that was not written completely.
+    /// Whether the bad bytes are part of a single batch that was not written completely.
     pub(crate) one_torn_batch: bool,
 }
 
@@ -112,8 +112,8 @@ pub(crate) fn scan(bytes: &[u8], expected: Expected<'_>, mut each: impl FnMut(&B
     }
 }
 
-/// The batch at the front of `rest`, or the reason why it does not continue the log, and its size according to its
-/// header.
+/// Validates the batch at the start of `rest` and returns its header. The error holds the reason and the size that the
+/// header claims.
 fn good_batch(rest: &[u8], scan: &mut Scan, expected: &Expected<'_>) -> Result<BatchHeader, (String, usize)> {
     let header = BatchHeader::parse(rest).map_err(|error| (error.to_string(), 0))?;
     let size = header.size();
@@ -149,25 +149,25 @@ fn good_batch(rest: &[u8], scan: &mut Scan, expected: &Expected<'_>) -> Result<B
     Ok(header)
 }
 
-/// The offsets of a log have no gap.
+/// Whether the batch starts at `next`. A log must have no offset gaps.
 #[mutation(SkipOffsetCheck => true)]
 fn continues_offsets(header: &BatchHeader, next: Offset) -> bool {
     header.base_offset == next
 }
 
-/// The leader epochs of a log never fall.
+/// Whether the batch's leader epoch is at least `previous`. Epochs in a log never decrease.
 #[mutation(AcceptDecreasingEpoch => true)]
 fn keeps_epoch_order(header: &BatchHeader, previous: LeaderEpoch) -> bool {
     header.leader_epoch >= previous
 }
 
-/// A batch is as its producer has sent it.
+/// Whether the batch matches its checksum, and so is unchanged since it was produced.
 #[mutation(SkipChecksum => true)]
 fn matches_checksum(header: &BatchHeader, batch: &[u8]) -> bool {
     header.is_checksum_valid(batch)
 }
 
-/// Compares block by block, which is many times faster than byte by byte.
+/// Whether all bytes are zero. Compares whole blocks, which is many times faster than single bytes.
 fn is_zero(bytes: &[u8]) -> bool {
     const ZEROS: [u8; 4096] = [0; 4096];
     bytes.chunks(ZEROS.len()).all(|block| Some(block) == ZEROS.get(..block.len()))

@@ -1,4 +1,4 @@
-//! Taking a sealed segment into the log by its sidecar, without a scan.
+//! Loads a sealed segment from its sidecar, without scanning the segment.
 //!
 //! Two pages are read all the same, at both ends of the file. Disks and filesystems lose whole pages: a file gets
 //! shorter, a first or last page is zero, a file holds bytes of another one. Such corruption shows there. A flipped bit
@@ -20,10 +20,11 @@ use crate::segment::{Content, FileKind, Home, Segment, Walk, file_name, sidecar_
 const COPY_MAX: u64 = 4 << 20;
 
 impl Opening<'_> {
-    /// Takes a segment whose file is missing, in front of the one that begins at `following`, by its sidecar.
+    /// Loads a segment from its sidecar alone, if its file is missing. `following` is the base offset of the next
+    /// existing segment.
     pub(super) fn accept_missing(&mut self, following: Offset, files: &Files) -> bool {
         let base = if self.segments.is_empty() {
-            // The segment that holds the log start offset, if that is not `following`.
+            // Find the sidecar of the segment that holds the log start offset, unless that segment is `following`.
             files.indexes.range(..=self.next).next_back().copied().filter(|base| *base < following)
         } else {
             files.indexes.get(&self.next).copied()
@@ -33,7 +34,7 @@ impl Opening<'_> {
         next > self.next && next <= self.flushed() && self.accept_sealed(base, next)
     }
 
-    /// Takes a sealed segment, all of which was flushed, by its sidecar. A corrupt one is taken too, if the log can be
+    /// Loads a fully flushed, sealed segment from its sidecar. A corrupt segment is accepted too if the log can be
     /// opened without its records; it is repaired later.
     pub(super) fn accept_sealed(&mut self, base: Offset, next: Offset) -> bool {
         let len = self.lens.get(&base).copied().unwrap_or(0);
@@ -66,7 +67,8 @@ impl Opening<'_> {
         true
     }
 
-    /// A corrupt sealed segment does not end the log when a snapshot holds the state of the producers behind it.
+    /// Whether a snapshot holds the producer state after a corrupt sealed segment, so that recovery can continue past
+    /// that segment.
     #[mutation(TruncateAtCorruptSegment => false)]
     fn can_open_without_records_below(&self, next: Offset) -> bool {
         has_snapshot(self.home, next)
@@ -76,14 +78,13 @@ impl Opening<'_> {
 /// Result of a check of the two ends of a file.
 #[derive(Debug, Clone, Copy, Default)]
 struct Ends {
-    /// The greatest timestamp that was met. It is set when there are batches that the summary does not count and
-    /// should: their headers lack the greatest timestamp, and earlier versions used the value in its place.
+    /// The greatest timestamp seen, if the sidecar's summary misses the timestamps of some batches. Their headers have
+    /// no valid max timestamp, but earlier versions used that field anyway.
     uncounted: Option<Timestamp>,
 }
 
-/// Checks that the file begins with the batch in the summary, and that the batches from the last entry of the index on
-/// end where the summary ends. `None` if not, or when the disk fails: a scan of the whole file follows then and gives
-/// the reason.
+/// Checks both ends of a segment against its summary: the first batch, and the batches from the last index entry on.
+/// Returns `None` on a mismatch or a disk error; the caller then scans the whole file to find the reason.
 fn both_ends(home: &Home, summary: &Summary, last: Option<Entry>) -> Option<Ends> {
     check(home, summary, last).unwrap_or(None)
 }

@@ -9,19 +9,19 @@ use super::scan::Bad;
 use crate::disk::{DiskError, FileRef};
 use crate::segment::{FileKind, Home, file_name, remove_if_there};
 
-/// Everything behind `position` is zeroed, so that no old batch can follow a later one.
+/// Zeroes the file from `position` on, so that no stale batch can follow a newly appended one.
 #[mutation(TruncateWithoutZeroing => Ok(()))]
 pub(crate) fn zero_from(file: &FileRef, position: u64) -> Result<(), DiskError> {
     file.zero(position..file.len())
 }
 
-/// A truncated segment is durable before the next append.
+/// Flushes a truncated segment, which must be durable before the next append.
 #[mutation(NoDurableTruncation => Ok(()))]
 pub(crate) fn flush_truncated(file: &FileRef) -> Result<(), DiskError> {
     file.flush()
 }
 
-/// The removal of files is durable before the next append.
+/// Syncs the directory: file removals must be durable before the next append.
 #[mutation(NoDurableTruncation => Ok(()))]
 pub(crate) fn sync_removed(home: &Home) -> Result<(), DiskError> {
     home.disk.sync_dir(&home.dir)
@@ -29,7 +29,7 @@ pub(crate) fn sync_removed(home: &Home) -> Result<(), DiskError> {
 
 impl Opening<'_> {
     /// Truncates everything that does not continue the log, durably, and removes all files about offsets above its end.
-    /// `rest` are the base offsets of the segments that were not taken; `listed` is whether the directory exists.
+    /// `rest` are the base offsets of the segments that were not loaded; `listed` is whether the directory exists.
     pub(super) fn truncate(&mut self, files: &Files, rest: &[Offset], listed: bool) -> Result<(), DiskError> {
         let Home { disk, dir, .. } = self.home;
         let later: Vec<Offset> = rest.iter().copied().filter(|base| !self.has(*base)).collect();
@@ -43,7 +43,7 @@ impl Opening<'_> {
             remove_if_there(disk, &dir.join(file_name(*base, FileKind::Index)))?;
             removed = true;
         }
-        // The flush that failed may have been that of the directory.
+        // Sync even if nothing was removed: the failed flush may have been a directory sync.
         let in_doubt = self.is_suspect() || self.truncating().is_some();
         if removed || (listed && in_doubt) {
             sync_removed(self.home)?;
@@ -52,8 +52,8 @@ impl Opening<'_> {
             segment.set_sealed(false);
             let file = segment.file()?;
             zero_from(&file, tail.position)?;
-            // After a crash of the process alone, a torn batch was never complete anywhere and cannot come back as a
-            // batch. Then a flush, which waits for all dirty pages of the file, is not needed.
+            // If only the process crashed, a torn batch was never fully written, so it cannot reappear as a valid
+            // batch. The flush, which waits for all dirty pages of the file, can then be skipped.
             let harmless = self.known.clean && !in_doubt && later.is_empty() && tail.bad.one_torn_batch;
             if !harmless {
                 flush_truncated(&file)?;
@@ -70,8 +70,8 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Removes the producer snapshots above the end of the log, and those below that no start needs. Returns whether
-    /// there were any above.
+    /// Removes the producer snapshots above the end of the log, and those below that recovery will not need. Returns
+    /// whether there were any above.
     fn remove_snapshots(&self, files: &Files) -> Result<bool, DiskError> {
         let useful = self.useful_snapshots(files);
         let mut useless = files.snapshots.range(..=self.next).filter(|offset| useful.binary_search(offset).is_err());
@@ -79,7 +79,7 @@ impl Opening<'_> {
         files.remove_snapshots_above(self.home, self.next)
     }
 
-    /// The producer snapshots up to the end of the log that a start may need: the newest one, and those at which
+    /// The producer snapshots up to the end of the log that recovery may need: the newest one, and those at which
     /// segments begin.
     pub(super) fn useful_snapshots(&self, files: &Files) -> Vec<Offset> {
         let below = files.snapshots.range(..=self.next);

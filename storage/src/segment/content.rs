@@ -1,4 +1,4 @@
-//! The content of a segment: its extent, its greatest timestamp, its epochs and its index.
+//! In-memory metadata of a segment: its size, offset range, greatest timestamp, epochs and index.
 
 use std::ops::Range;
 
@@ -7,15 +7,16 @@ use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::index::{Entry, Index, NO_MAX, Summary};
 
-/// Grows with each batch. The index of a sealed segment is only in memory while it is used.
+/// A segment's summary and index, updated with each batch. The index of a sealed segment is only in memory while it is
+/// used.
 #[derive(Debug, Clone)]
 pub(crate) struct Content {
     summary: Summary,
     index: Option<Index>,
     interval: u32,
-    /// The greatest timestamp of the first batch, from which a roll by age counts.
+    /// The greatest timestamp of the first batch. Time-based rolling measures the segment's age from it.
     first_timestamp: Option<Timestamp>,
-    /// The greatest known timestamp, if the sidecar does not count some batches: their headers lack the greatest
+    /// The greatest known timestamp. Set only if the sidecar omits the timestamps of batches whose headers have no max
     /// timestamp.
     uncounted: Option<Timestamp>,
 }
@@ -29,7 +30,7 @@ impl Content {
     }
 
     /// A sealed segment with only its summary in memory. `uncounted` is the greatest timestamp of batches that the
-    /// summary does not count and should.
+    /// summary wrongly omits.
     pub(crate) const fn sealed(summary: Summary, interval: u32, uncounted: Option<Timestamp>) -> Self {
         Self { summary, index: None, interval, first_timestamp: None, uncounted }
     }
@@ -61,8 +62,8 @@ impl Content {
     /// Replaces all batches in a range of positions and offsets by a single one. Returns the greatest timestamp that
     /// they may have had.
     pub(crate) fn join(&mut self, positions: &Range<u64>, offsets: &Range<Offset>) -> Timestamp {
-        // The epochs that began inside have no batch any more, except for the last one, which continues behind the
-        // range.
+        // Epochs that began inside the range lose their batches. Only the last of them is kept, and it now starts at
+        // the end of the range.
         let epochs = &mut self.summary.epochs;
         for (_, start) in epochs.iter_mut().filter(|(_, start)| offsets.contains(start) && *start > offsets.start) {
             *start = offsets.end;
@@ -105,13 +106,13 @@ impl Content {
         self.summary.estimated || self.uncounted.is_some()
     }
 
-    /// Whether the index counts the timestamps of every batch.
+    /// Whether the index includes the timestamps of every batch.
     pub(crate) const fn counts_all(&self) -> bool {
         self.uncounted.is_none()
     }
 
-    /// Takes the timestamps from `rebuilt`, the content of the same batches read again. Without it, the known ones
-    /// stay.
+    /// Takes the timestamps from `rebuilt`, the result of rescanning the segment. If it is `None`, keeps the known
+    /// timestamps.
     pub(crate) fn count_all(&mut self, rebuilt: Option<Self>) {
         if let Some(rebuilt) = rebuilt {
             self.summary.max_timestamp = rebuilt.summary.max_timestamp;

@@ -1,4 +1,4 @@
-//! A file whose name is not durable yet: its flush makes the name durable too.
+//! Wraps a new file so that flushing it also makes its directory entry durable.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ pub(crate) struct DurableName {
 }
 
 impl DurableName {
-    /// `file` is in `dir`, which may have been created together with it.
+    /// Wraps `file`. Its directory `dir` may be newly created too.
     pub(crate) fn wrap(file: FileRef, disk: Arc<dyn Disk>, dir: PathBuf) -> FileRef {
         Arc::new(Self { file, disk, dir })
     }

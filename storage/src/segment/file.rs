@@ -7,7 +7,7 @@ use super::{FileKind, SPARE, Segment, file_name, remove_if_there};
 use crate::disk::{DiskError, FileRef};
 
 impl Segment {
-    /// Greatest length of the segment in this process.
+    /// Maximum length of the segment in this process.
     pub(crate) fn limit(&self) -> u64 {
         self.limit.load(Ordering::Acquire)
     }
@@ -20,7 +20,7 @@ impl Segment {
     /// The open file.
     ///
     /// # Errors
-    /// When it cannot be opened.
+    /// When the file cannot be opened.
     pub(crate) fn file(self: &Arc<Self>) -> Result<FileRef, DiskError> {
         self.touched.store(true, Ordering::Relaxed);
         let mut slot = self.slot.lock();
@@ -49,7 +49,7 @@ impl Segment {
         Ok(file)
     }
 
-    /// Uses the spare file, which is empty and has allocated space.
+    /// Takes the empty, preallocated spare file as this segment's file.
     ///
     /// # Errors
     /// There is no spare file, or the disk fails. The segment has no file then.
@@ -63,8 +63,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Removes the files of a segment that left the log. Jobs that would still replace or finish one of them change
-    /// nothing from here on.
+    /// Removes the files of a deleted segment. Pending jobs that would replace or finish these files become no-ops.
     ///
     /// # Errors
     /// When the disk fails.

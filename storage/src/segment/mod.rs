@@ -46,15 +46,16 @@ pub(crate) struct Segment {
     created: AtomicBool,
     pool: OpenSegments,
     slot: Mutex<Option<FileRef>>,
-    /// Whether the file was used since the pool last checked.
+    /// Whether the file was used since the last eviction pass over the open segments.
     touched: AtomicBool,
     /// Whether there are unflushed bytes. Closing the descriptor would lose the error of a failed write-back.
     pinned: AtomicBool,
-    /// The failure of the latest read-in. The next read that finds its pages missing reports it.
+    /// The error of the latest attempt to load pages into memory. The next read of cold pages reports it.
     warm_failure: Mutex<Option<DiskError>>,
     /// Locked while the index is read from a file or written to one.
     indexing: Mutex<()>,
-    /// How often the file was truncated or removed. Locked while another file replaces it.
+    /// Counts truncations and removals of the file, to detect outdated repairs. Locked while a repaired file replaces
+    /// it.
     life: Mutex<u64>,
     /// When the segment was created or opened, by the wall clock. The age of a segment without timestamps counts from
     /// there.
@@ -106,12 +107,12 @@ impl Segment {
         self.content.read().next()
     }
 
-    /// Bytes of batches.
+    /// Total size of the segment's batches, in bytes.
     pub(crate) fn used(&self) -> u64 {
         self.content.read().used()
     }
 
-    /// The content of the segment.
+    /// The segment's summary and index.
     pub(crate) const fn content(&self) -> &RwLock<Content> {
         &self.content
     }

@@ -26,7 +26,7 @@ impl FileKind {
 /// The file that the next segment will use.
 pub(crate) const SPARE: &str = "next.tmp";
 
-/// `offset` with twenty digits, so that names sort as offsets do, and the extension of the kind.
+/// Builds a file name: `offset` padded to twenty digits, so that names sort by offset, plus the extension for `kind`.
 pub(crate) fn file_name(offset: Offset, kind: FileKind) -> String {
     format!("{offset:020}.{}", kind.extension())
 }

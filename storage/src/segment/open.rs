@@ -1,4 +1,4 @@
-//! The bound on open segments: files are opened on demand, and closed when they were not used lately.
+//! The bound on open segments: files are opened on demand, and closed when they were not used recently.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -8,12 +8,11 @@ use parking_lot::Mutex;
 
 use super::Segment;
 
-/// Most segments checked in one call.
+/// Maximum number of segments examined in one eviction pass.
 const TRIM_MAX: usize = 64;
 
-/// The segments of all logs of a disk whose file is open. There are at most as many as the capacity, not counting those
-/// with unflushed bytes. Clones share one bound. Readers that hold bytes of a closed segment keep its mapping until
-/// they drop them.
+/// Limits the number of open segment files across all logs of a disk. Segments with unflushed bytes may exceed the
+/// capacity. Clones share one bound. Readers that hold bytes of a closed segment keep its mapping until they drop them.
 #[derive(Debug, Clone)]
 pub struct OpenSegments {
     inner: Arc<Inner>,
@@ -22,7 +21,8 @@ pub struct OpenSegments {
 #[derive(Debug)]
 struct Inner {
     capacity: usize,
-    /// In the order in which they were opened. A segment that was used since the last check gets another round.
+    /// The open segments, in the order in which they were opened. Eviction gives a recently used segment a second
+    /// chance.
     open: Mutex<VecDeque<Weak<Segment>>>,
 }
 
@@ -34,7 +34,7 @@ impl Default for OpenSegments {
 }
 
 impl OpenSegments {
-    /// A bound of `capacity` open segments, 1 at least.
+    /// Creates a limit of `capacity` open segments, at least 1.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         Self { inner: Arc::new(Inner { capacity: capacity.max(1), open: Mutex::default() }) }
@@ -46,13 +46,13 @@ impl OpenSegments {
         self.inner.open.lock().iter().filter(|weak| weak.strong_count() > 0).count()
     }
 
-    /// The bound.
+    /// The maximum number of open segments.
     #[must_use]
     pub fn capacity(&self) -> usize {
         self.inner.capacity
     }
 
-    /// Adds `segment`, which was opened, and closes others beyond the capacity.
+    /// Registers the newly opened `segment`, and closes other segments if too many are open.
     pub(super) fn opened(&self, segment: &Arc<Segment>) {
         let mut open = self.inner.open.lock();
         open.push_back(Arc::downgrade(segment));
@@ -64,9 +64,11 @@ impl OpenSegments {
         self.trim(&mut self.inner.open.lock(), None);
     }
 
-    /// Checks a bounded number of segments, so that a call is cheap even while many cannot be closed.
+    /// Closes idle segments if too many are open. Examines a bounded number of segments, so that a call is cheap even
+    /// while many cannot be closed.
     fn trim(&self, open: &mut VecDeque<Weak<Segment>>, keep: Option<&Arc<Segment>>) {
-        // Two rounds at most: the first one clears the marks of use, the second one finds segments without a mark.
+        // Clock eviction, at most two passes: the first clears the `touched` flags, the second finds untouched
+        // segments.
         for _ in 0..(open.len() * 2).min(TRIM_MAX) {
             if open.len() <= self.inner.capacity {
                 break;
@@ -81,12 +83,12 @@ impl OpenSegments {
 }
 
 impl Segment {
-    /// Closes the file, unless it was used lately, has unflushed bytes, is being opened, or is referenced elsewhere.
+    /// Closes the file, unless it was used recently, has unflushed bytes, is being opened, or is referenced elsewhere.
     /// Returns whether it is closed.
     ///
     /// A file must never have two handles. Each of them knows its own length, and a failed attempt to grow the file
-    /// truncates it to that length, although the other handle may have grown it and written there. New references come
-    /// from the slot, so while it is locked, the only reference stays the only one.
+    /// truncates it to that length, although the other handle may have grown it and written there. References are only
+    /// cloned from the slot, so a count of 1 cannot grow while the slot is locked.
     fn close_if_idle(&self) -> bool {
         if self.touched.swap(false, Ordering::Relaxed) || self.pinned.load(Ordering::Acquire) {
             return false;

@@ -8,19 +8,19 @@ use millrace_types::Offset;
 use super::{FileWalk, Segment, Walk};
 use crate::disk::{DiskError, ReadAhead};
 
-/// Bytes at the end of the active segment that are assumed to be in memory, since they were written lately.
+/// Bytes at the end of the active segment that are assumed to be in memory, since they were written recently.
 const WARM_TAIL: u64 = 16 << 20;
 
 /// The range of a segment to read.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Range {
-    /// An offset in the first batch.
+    /// The read starts with the batch that contains this offset.
     pub(crate) from: Offset,
     /// The last batch ends at or below this offset.
     pub(crate) upto: Offset,
-    /// Greatest number of bytes to return.
+    /// Maximum number of bytes to return.
     pub(crate) max_bytes: usize,
-    /// Whether the first batch is returned even if it is larger.
+    /// Whether the first batch is returned even if it is larger than `max_bytes`.
     pub(crate) at_least_one: bool,
 }
 
@@ -58,23 +58,23 @@ impl Segment {
         Ok(Found::Batches { bytes: bytes.slice(first.position..end), first: first.header.base_offset, next })
     }
 
-    /// Whether the page at `position` may be missing in memory, so that the kernel has to be asked.
+    /// Whether the page at `position` may have left the page cache, so that a read must check its residency first.
     pub(crate) fn may_be_cold(&self, position: u64) -> bool {
         self.is_sealed() || self.used().saturating_sub(position) > WARM_TAIL
     }
 
-    /// Returns the failure of the latest read-in. A read that finds its pages missing reports it.
+    /// Returns the error of the latest attempt to load pages into memory. A read of cold pages reports it.
     pub(super) fn warm_failed(&self) -> Result<(), DiskError> {
         self.warm_failure.lock().take().map_or(Ok(()), Err)
     }
 
-    /// Reads the pages into memory that [`Segment::read`] needs for the range; for a storage thread. A failure is
-    /// reported by the next read that finds its pages missing.
+    /// Reads the pages into memory that [`Segment::read`] needs for the range; call it on a storage thread. A failure
+    /// is reported by the next read that finds its pages missing.
     pub(crate) fn warm(self: &Arc<Self>, range: Range) {
         self.warmed(self.try_warm(range).err());
     }
 
-    /// Keeps the failure of a read-in, or clears the previous one.
+    /// Stores the error of an attempt to load pages into memory, or clears the stored error on success.
     pub(super) fn warmed(&self, failure: Option<DiskError>) {
         if let Some(error) = &failure {
             tracing::warn!(%error, "cannot read a range of a segment into memory");
@@ -105,8 +105,8 @@ impl Segment {
         Some((start, end.max(start)))
     }
 
-    /// The end of as many batches from `first` on as `range` allows, and the offset after them. The index leaps over
-    /// most of them, so that a large read touches only a few pages here.
+    /// Extends a read from batch `first` as far as `range` allows, and returns its end position and next offset. The
+    /// index skips most batches, so a large read touches only a few pages here.
     fn extend(&self, bytes: &[u8], start: u64, first: (usize, Offset), range: Range) -> (usize, Offset) {
         let (position, offset) = first;
         let room = position.saturating_add(range.max_bytes);
@@ -115,7 +115,7 @@ impl Segment {
             (end, next) = (position, offset);
         }
         for walked in Walk::from(bytes, end) {
-            // A batch beyond the bound may be corrupt, and its header wrong.
+            // Stop before using the next header: a batch beyond `range.upto` may be corrupt.
             if next >= range.upto {
                 break;
             }
@@ -128,7 +128,8 @@ impl Segment {
         (end, next)
     }
 
-    /// The last indexed batch that begins at or below both bounds: its position relative to `start`, and its offset.
+    /// The last indexed batch that begins within `room` bytes and at or below `upto`: its position relative to `start`,
+    /// and its offset.
     fn leap(&self, start: u64, room: usize, upto: Offset) -> Option<(usize, Offset)> {
         let content = self.content().read();
         let index = content.index()?;
@@ -154,7 +155,7 @@ impl Segment {
         }
     }
 
-    /// A position at or in front of the batch that holds `offset`; the start while the index is not in memory.
+    /// A position at or before the batch that holds `offset`; the start while the index is not in memory.
     pub(crate) fn position_of(&self, offset: Offset) -> u64 {
         let content = self.content().read();
         content.index().map_or(0, |index| u64::from(index.floor_offset(self.relative(offset)).position))
@@ -165,7 +166,7 @@ impl Segment {
     }
 }
 
-/// The end of a read from `start` in a file that may have become shorter.
+/// Clamps the end of a read to the file length `len`, since the file may have shrunk.
 fn within(start: u64, end: u64, len: u64) -> u64 {
     if start < len { end.min(len) } else { end }
 }

@@ -16,8 +16,8 @@ impl Segment {
         self.raise_limit(limit);
     }
 
-    /// Truncates the file to its used length, unless a reader may hold bytes beyond it, and writes the sidecar; for a
-    /// storage thread. A segment that takes appends again is left alone.
+    /// Truncates the file to its used length, unless a reader may hold bytes beyond it, and writes the sidecar; call it
+    /// on a storage thread. A segment that takes appends again is left alone.
     ///
     /// # Errors
     /// When the disk fails. The segment can be used all the same.
@@ -38,11 +38,11 @@ impl Segment {
             };
             let summary = content.summary();
             if sidecar_head(&self.disk, &self.dir, self.base).is_some_and(|head| head.summary == summary) {
-                // It is finished already.
+                // The sealed segment is finished already.
                 return Ok(());
             }
             // `content` stays locked, so that the owner cannot append between the check above and this call. If the log
-            // was truncated here, a reader may still hold mapped bytes from behind the new end, and a load beyond the
+            // was truncated here, a reader may still hold mapped bytes from after the new end, and a load beyond the
             // end of a file ends the process. So such a file keeps its length.
             if self.life() == 0 {
                 self.file()?.truncate(summary.used)?;
@@ -53,7 +53,7 @@ impl Segment {
         }
     }
 
-    /// Loads the index of a sealed segment into memory, from the sidecar or by a walk.
+    /// Loads the index of a sealed segment into memory, from the sidecar or by scanning the batch headers.
     ///
     /// # Errors
     /// When the segment cannot be read.
@@ -83,7 +83,7 @@ impl Segment {
         Ok(content)
     }
 
-    /// The index, from memory, from the sidecar or by a walk. The caller has locked `indexing`.
+    /// Returns the index from memory, from the sidecar, or by scanning the batch headers. The caller holds `indexing`.
     fn find_index(self: &Arc<Self>) -> Result<Index, DiskError> {
         let (summary, index) = {
             let content = self.content.read();
@@ -102,7 +102,7 @@ impl Segment {
         Ok(self.rebuild()?.take_index())
     }
 
-    /// Loads an index that counts the timestamps of every batch. A sidecar without some of them is written again.
+    /// Loads an index that includes the timestamps of every batch. Rewrites the sidecar if it omits some.
     ///
     /// # Errors
     /// When the segment cannot be read.
@@ -117,18 +117,18 @@ impl Segment {
             return self.load_index();
         }
         if let Err(error) = self.finish_seal() {
-            tracing::warn!(%error, "the sidecar of a segment lacks timestamps and cannot be written again");
+            tracing::warn!(%error, "cannot rewrite a segment's index sidecar to add its missing timestamps");
         }
         self.load_index()
     }
 
-    /// The content, computed from the batches of the file.
+    /// Rebuilds the segment's summary and index from the batches in its file.
     fn rebuild(self: &Arc<Self>) -> Result<Content, DiskError> {
         let file = self.file()?;
         let used = self.used().min(file.len());
         let bytes = file.read(0, usize::try_from(used).unwrap_or(usize::MAX))?;
         let mut rebuilt = Content::new(self.base, self.content.read().interval());
-        // The segment may be corrupt. Behind a batch that does not continue the others, nothing is known.
+        // The segment may be corrupt, so nothing after the first out-of-sequence batch is trusted.
         let mut due = self.base;
         let mut walk = FileWalk::new(bytes, Some(ReadAhead::new(file)));
         while let Ok(Some(walked)) = walk.next() {

@@ -18,9 +18,9 @@ pub(crate) type Stamped = (Timestamp, Offset, LeaderEpoch);
 /// How a search treats pages that are not in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pages {
-    /// It stops in front of them, so that it never waits for the device.
+    /// The search stops at the first cold page, so it never waits for the device.
     Resident,
-    /// It reads them into memory; for a storage thread.
+    /// The search reads cold pages from the disk. Use this on a storage thread.
     ReadIn,
 }
 
@@ -29,30 +29,30 @@ pub(crate) enum Pages {
 pub(crate) enum Searched<T> {
     /// The search is complete.
     Done(T),
-    /// It needs pages that are not in memory.
+    /// The search needs pages that are not in memory.
     Cold,
 }
 
 /// The record to search for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sought {
-    /// Its timestamp is not lower.
+    /// The record's timestamp must be at least this value.
     pub(crate) timestamp: Timestamp,
-    /// Whether it is the one with the greatest timestamp, rather than the first one. Then `timestamp` is the greatest
-    /// one in headers.
+    /// Whether to find the record with the greatest timestamp instead of the first match. If so, `timestamp` is the
+    /// greatest timestamp in the batch headers.
     pub(crate) greatest: bool,
-    /// Its offset is not lower.
+    /// The lowest offset to search (inclusive).
     pub(crate) from: Offset,
-    /// Its offset is lower.
+    /// The offset at which the search ends (exclusive).
     pub(crate) upto: Offset,
 }
 
-/// Batches in front of the current one that a search decompresses too, if their headers lack the greatest timestamp: as
-/// many as producers write to one partition at the same time.
+/// How many preceding batches a search also decompresses if their headers have no max timestamp. Sized for the number
+/// of producers that write to one partition concurrently.
 const MAX_DOUBTED: usize = 8;
 
 impl Segment {
-    /// Searches for a record.
+    /// Searches the segment for a record by timestamp.
     ///
     /// # Errors
     /// When the file cannot be opened, mapped or read. A search on a storage thread keeps its failure for the next
@@ -90,8 +90,8 @@ impl Segment {
         };
         // Batches that may hold the record, although their headers do not show it.
         let mut doubted: VecDeque<Bytes> = VecDeque::new();
-        // From one entry of the index to the next. The record is behind the first one, unless the timestamps in headers
-        // are wrong.
+        // Scan one index interval at a time. The record is in the first interval, unless the header timestamps are
+        // wrong.
         loop {
             let (end, used) = {
                 let content = self.content().read();
@@ -152,7 +152,7 @@ impl Segment {
         Ok(Searched::Done(below.fold(entry.max_before, |max, walked| max.max(walked.header.latest_timestamp()))))
     }
 
-    /// Whether the index is in memory. Loads it if that is allowed.
+    /// Whether the index is in memory. Loads it if `pages` allows disk reads.
     fn has_index(self: &Arc<Self>, pages: Pages) -> Result<bool, DiskError> {
         if pages == Pages::ReadIn {
             self.load_times()?;
@@ -190,7 +190,7 @@ impl Segment {
 }
 
 impl Sought {
-    /// The record, if it is in one of `batches`, which are sorted by offset.
+    /// Searches `batches`, which are sorted by offset, for the wanted record.
     fn among(&self, batches: &VecDeque<Bytes>) -> Option<Stamped> {
         let mut found = batches.iter().filter_map(|batch| self.within(batch));
         if !self.greatest {
@@ -199,9 +199,9 @@ impl Sought {
         found.reduce(newer)
     }
 
-    /// The record, if it is in `batch`. With LogAppendTime, all records of a batch have the same timestamp. For a batch
-    /// that cannot be decompressed, its greatest timestamp and base offset are returned: a reader that starts there
-    /// gets every matching record.
+    /// Searches `batch` for the wanted record. With LogAppendTime, all records of a batch have the same timestamp. For
+    /// a batch that cannot be decompressed, its greatest timestamp and base offset are returned: a reader that starts
+    /// there gets every matching record.
     fn within(&self, batch: &Bytes) -> Option<Stamped> {
         let header = BatchHeader::parse(batch).ok()?;
         let epoch = header.leader_epoch;

@@ -10,7 +10,7 @@ use crate::disk::DiskError;
 use crate::index::encode_sidecar;
 
 impl Segment {
-    /// Number of the life of the file. A replacement that was begun in an earlier life is refused.
+    /// How often the file was truncated or removed. A replacement is refused if this count has changed since it began.
     pub(crate) fn life(&self) -> u64 {
         *self.life.lock()
     }
@@ -22,15 +22,16 @@ impl Segment {
     }
 
     /// Replaces the file of this segment by the file `by`, which is durable. The replacement is durable too. Returns
-    /// `false` when the life of the file has ended. Readers that hold bytes of the old file keep them; later reads open
-    /// the new one.
+    /// `false` when the segment was truncated or removed in the meantime. Readers that hold bytes of the old file keep
+    /// them; later reads open the new one.
     ///
-    /// `content` is that of the new file, if it differs. Its sidecar becomes durable first. It is also correct for
-    /// those parts of the old file that can still be read.
+    /// `content` is the new file's summary and index, if they differ. The new sidecar becomes durable first. That
+    /// sidecar is also correct for those parts of the old file that can still be read.
     ///
     /// # Errors
-    /// The outer error is one of the rename, which has changed nothing. The inner one is one of the directory's sync:
-    /// then it is unknown which of the two files has the name, and whether other names in the directory are durable.
+    /// The outer error means that the rename failed and nothing has changed. The inner error means that the directory
+    /// sync failed: then it is unknown which of the two files has the name, and whether other names in the directory
+    /// are durable.
     pub(crate) fn replace_file(
         &self,
         by: &Path,
@@ -62,7 +63,7 @@ impl Segment {
         Ok(synced.map(|()| true))
     }
 
-    /// Position and base offset of the first indexed batch behind `position`; `end` without one.
+    /// Position and base offset of the first indexed batch after `position`; `end` if there is none.
     pub(crate) fn resume_behind(&self, position: u64, end: (u64, Offset)) -> (u64, Offset) {
         let content = self.content().read();
         let entry = content.index().and_then(|index| index.above_position(position));

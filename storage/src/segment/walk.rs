@@ -5,17 +5,17 @@ use millrace_protocol::{BatchHeader, HEADER_LEN};
 
 use crate::disk::{DiskError, ReadAhead};
 
-/// A batch of a walk.
+/// A batch found while iterating over batch headers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Walked {
-    /// Its position in the bytes.
+    /// The batch's position in the scanned bytes.
     pub(crate) position: usize,
-    /// Its header.
+    /// The batch's header.
     pub(crate) header: BatchHeader,
 }
 
 impl Walked {
-    /// Position behind the batch.
+    /// Position after the batch.
     pub(crate) fn end(&self) -> usize {
         self.position + self.header.size()
     }
@@ -50,8 +50,8 @@ impl Iterator for Walk<'_> {
     }
 }
 
-/// The same walk over a mapped file that need not be in memory. A page that the device does not deliver is an error
-/// here, and does not end the process.
+/// Iterates over the batch headers of a mapped file that may not be in memory. An unreadable page causes an error
+/// instead of a fatal SIGBUS.
 #[derive(Debug)]
 pub(crate) struct FileWalk {
     bytes: Bytes,
@@ -60,7 +60,7 @@ pub(crate) struct FileWalk {
 }
 
 impl FileWalk {
-    /// A walk over `bytes`, the mapped beginning of the file of `ahead`.
+    /// Iterates over `bytes`, which map the beginning of the file that `ahead` reads.
     pub(crate) const fn new(bytes: Bytes, ahead: Option<ReadAhead>) -> Self {
         Self { bytes, ahead, position: 0 }
     }
@@ -70,10 +70,10 @@ impl FileWalk {
         self.ahead.as_ref().map_or(Ok(()), |ahead| ahead.read_in(from as u64..to as u64))
     }
 
-    /// The bytes behind the header of a batch.
+    /// The bytes after the header of a batch.
     ///
     /// # Errors
-    /// The device does not deliver it.
+    /// The device cannot read the payload.
     pub(crate) fn payload(&self, walked: &Walked) -> Result<&[u8], DiskError> {
         self.read_in(walked.position, walked.header.size())?;
         Ok(self.bytes.get(walked.position + HEADER_LEN..walked.end()).unwrap_or_default())
@@ -82,7 +82,7 @@ impl FileWalk {
     /// The next batch.
     ///
     /// # Errors
-    /// The device does not deliver its header.
+    /// The device cannot read its header.
     pub(crate) fn next(&mut self) -> Result<Option<Walked>, DiskError> {
         self.read_in(self.position, HEADER_LEN)?;
         let walked = Walk::from(&self.bytes, self.position).next();

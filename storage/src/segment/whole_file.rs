@@ -46,17 +46,17 @@ pub(crate) fn remove_if_there(disk: &Arc<dyn Disk>, path: &Path) -> Result<(), D
     }
 }
 
-/// Bytes at both ends of a sidecar that a start reads.
+/// Bytes at both ends of a sidecar that recovery reads.
 const END: u64 = 64 << 10;
 
-/// The parts of the sidecar of segment `base` that a start needs; `None` without a good sidecar.
+/// The parts of the sidecar of segment `base` that recovery needs; `None` without a good sidecar.
 pub(crate) fn sidecar_head(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> Option<SidecarHead> {
     let file = disk.open(&dir.join(file_name(base, FileKind::Index)), 0).ok()?;
     let len = file.len();
     if len <= 2 * END {
         return crate::index::decode_head(&file.copy(0..len).ok()?).ok();
     }
-    // Of a long file only the ends are read into memory.
+    // For a long file, load only its two ends into memory.
     for end in [0..len.min(END), len.saturating_sub(END)..len] {
         file.warm(end).ok()?;
     }

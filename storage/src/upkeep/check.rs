@@ -17,15 +17,15 @@ pub(crate) const STEP: u64 = 1 << 20;
 pub struct CorruptRange {
     /// Base offset of the segment.
     pub segment: Offset,
-    /// Base offset of the first batch.
+    /// Base offset of the first corrupt batch.
     pub from: Offset,
-    /// The offset after the last batch.
+    /// The offset after the last corrupt batch.
     pub to: Offset,
     /// Position of the first batch in the segment's file.
     pub position: u64,
-    /// Bytes of the batches.
+    /// Total size of the corrupt batches, in bytes.
     pub len: u64,
-    /// The error in the first of them.
+    /// Why the first corrupt batch failed the check.
     pub reason: String,
 }
 
@@ -34,7 +34,7 @@ pub struct CorruptRange {
 pub(crate) struct Checked {
     /// Position at which the next check begins.
     pub(crate) next: u64,
-    /// Offset of the batch there; at or above the bound when everything was checked.
+    /// Base offset of the batch at `next`. It is at or above the requested end offset once everything has been checked.
     pub(crate) due: Offset,
     /// Bytes that were read.
     pub(crate) bytes: u64,
@@ -72,7 +72,7 @@ pub(crate) fn verify(bytes: &[u8], due: Offset, end: Offset, epochs: &EpochCache
 /// `upto`.
 ///
 /// # Errors
-/// When the file cannot be opened or mapped. A missing file, a short one, or a page that the device does not deliver is
+/// When the file cannot be opened or mapped. A missing file, a short one, or a page that the device cannot read is
 /// corruption.
 pub(crate) fn check(
     segment: &Arc<Segment>,
@@ -140,8 +140,8 @@ fn end_of_corruption(
     at
 }
 
-/// The length of the part of `records` in front of the first incomplete batch, or the first one with a wrong checksum.
-/// Also its end offset, if it begins at `from`.
+/// Returns the length of the valid prefix of `records`, up to the first incomplete batch or checksum mismatch. Also
+/// returns the prefix's end offset, given that it starts at `from`.
 #[must_use]
 pub fn intact_prefix(records: &[u8], from: Offset) -> (usize, Offset) {
     let (mut end, mut next) = (0, from);

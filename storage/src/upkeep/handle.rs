@@ -35,7 +35,7 @@ impl DetectedBy {
     }
 }
 
-/// Number of ranges of records, and their bytes.
+/// Counts record ranges and their total size in bytes.
 #[derive(Debug, Default)]
 struct Tally {
     ranges: AtomicU64,
@@ -55,9 +55,9 @@ impl Tally {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Bytes per second; 0 for no scrub.
+    /// The scrub rate in bytes per second; 0 disables scrubbing.
     rate: u64,
-    /// End of the latest turn.
+    /// The time at which the last reserved scrub turn ends.
     reserved: Mutex<Instant>,
     scrubbed: AtomicU64,
     found: [Tally; DetectedBy::ALL.len()],
@@ -66,20 +66,21 @@ struct Inner {
 }
 
 /// The rate at which the scrub reads the segments of all logs together, and its statistics. Clones share both. The
-/// default reads nothing.
+/// default disables scrubbing.
 #[derive(Debug, Clone, Default)]
 pub struct Upkeep(Arc<Inner>);
 
 /// The statistics since the start of the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct UpkeepSnapshot {
-    /// Bytes whose checksums were compared.
+    /// Bytes whose checksums were verified.
     pub scrubbed_bytes: u64,
     /// Number and bytes of corrupt ranges, by how they were found.
     pub found: [(u64, u64); DetectedBy::ALL.len()],
-    /// Number and bytes of those that were repaired.
+    /// Number and bytes of corrupt ranges that were repaired.
     pub repaired: [(u64, u64); DetectedBy::ALL.len()],
-    /// Number of those that were deleted or truncated before their repair, or that no replica could repair any more.
+    /// Number of corrupt ranges that were deleted or truncated before their repair, or that no replica could repair any
+    /// more.
     pub given_up: [u64; DetectedBy::ALL.len()],
 }
 
@@ -101,14 +102,14 @@ impl ScrubTurn {
 }
 
 impl Upkeep {
-    /// A scrub of so many bytes per second; 0 for none.
+    /// Creates the shared scrub state with the given rate limit; 0 disables scrubbing.
     #[must_use]
     pub fn new(bytes_per_second: u64) -> Self {
         Self(Arc::new(Inner { rate: bytes_per_second, ..Inner::default() }))
     }
 
-    /// Reserves the next `steps` for one log. Logs take turns, and no two are scrubbed at the same time. `None` without
-    /// a scrub.
+    /// Reserves the next `steps` for one log. Logs take turns, and no two are scrubbed at the same time. `None` if
+    /// scrubbing is disabled.
     #[must_use]
     pub fn reserve(&self, now: Instant, steps: u32) -> Option<ScrubTurn> {
         if self.0.rate == 0 {
@@ -122,7 +123,7 @@ impl Upkeep {
         Some(turn)
     }
 
-    /// Counts bytes that were read.
+    /// Counts bytes that the scrub has read.
     pub(crate) fn scrubbed(&self, bytes: u64) {
         self.0.scrubbed.fetch_add(bytes, Ordering::Relaxed);
     }

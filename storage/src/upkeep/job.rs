@@ -16,7 +16,7 @@ use crate::view::{LogView, Slice};
 
 /// Bytes read at once for another replica; one batch may be larger.
 const LEND: usize = 1 << 20;
-/// How often a range is read into memory before it is given up: its pages may be evicted again.
+/// Maximum attempts to load a range into memory. Its pages may be evicted again before they are read.
 const MAX_WARM_ROUNDS: usize = 2;
 
 /// The position of the scrub: a batch of a segment.
@@ -26,7 +26,7 @@ pub(crate) struct Cursor {
     pub(crate) segment: Offset,
     /// Position of the batch.
     pub(crate) position: u64,
-    /// Its base offset.
+    /// The batch's base offset.
     pub(crate) due: Offset,
 }
 
@@ -55,12 +55,12 @@ pub enum UpkeepResult {
     },
     /// Records were written for a repair; more are needed.
     Filled {
-        /// Position in the file of the segment, and offset, of the next record.
+        /// The file position and offset of the next record that the repair needs.
         next: (u64, Offset),
     },
     /// Records were read for the repair of another replica.
     Lent {
-        /// The number that the caller has given the request.
+        /// The request id that the caller chose.
         id: u64,
         /// Complete batches with matching checksums, the first one with the requested offset. Empty if there are none.
         records: Bytes,
@@ -71,16 +71,16 @@ pub enum UpkeepResult {
     Repaired,
     /// The segment was truncated or deleted in the meantime.
     Late,
-    /// The records are not the missing ones.
+    /// The records that the other replica sent do not match the corrupt range.
     Refused {
-        /// Why not.
+        /// Why the records were refused.
         reason: String,
     },
     /// The disk failed; the corrupt file is still in place.
     Failed {
         /// The failure.
         error: DiskError,
-        /// Whether the names of other files may not be durable: then the log must take no more writes.
+        /// Whether the directory entries of other files may not be durable: then the log must take no more writes.
         fatal: bool,
     },
 }
@@ -98,7 +98,7 @@ impl ScrubPosition {
 }
 
 impl UpkeepJob {
-    /// Checks a segment up to the end of `range`. It begins at `at`, or else at the last indexed batch in front of the
+    /// Checks a segment up to the end of `range`. It begins at `at`, or else at the last indexed batch before the
     /// range.
     pub(crate) fn check(
         segment: Arc<Segment>,
@@ -122,7 +122,7 @@ impl UpkeepJob {
         Self(Task::Lend { id, view, from, upto })
     }
 
-    /// Does the work.
+    /// Runs the scrub or repair job on the calling thread.
     #[must_use]
     pub fn run(self) -> UpkeepResult {
         match self.0 {
@@ -140,8 +140,8 @@ fn lend(view: &LogView, from: Offset, upto: Offset) -> (Bytes, Option<Offset>) {
     for _ in 0..=MAX_WARM_ROUNDS {
         match view.read_kept((from, upto), LEND, true) {
             Ok(Slice { cold: Some(job), .. }) => job.run(),
-            // The first batch may begin below `from`, where the other log begins inside a batch. A batch without
-            // records stands for records that are deleted here.
+            // The first batch may begin below `from` if the other replica's log starts mid-batch. An empty batch is a
+            // placeholder for records deleted here, so it is not sent.
             Ok(slice)
                 if slice.first <= from && BatchHeader::parse(&slice.bytes).is_ok_and(|first| first.records > 0) =>
             {
@@ -177,7 +177,7 @@ fn check_range(
             upkeep.scrubbed(checked.bytes);
             let next =
                 if checked.due < range.end { Cursor { position: checked.next, due: checked.due, ..end } } else { end };
-            // Records that were truncated or removed in the meantime may be missing.
+            // If the segment was truncated or removed during the check, missing records are not corruption.
             let corrupt = checked.corrupt.filter(|_| segment.life() == life);
             UpkeepResult::Checked { next: ScrubPosition(next), upto: checked.due, corrupt }
         }

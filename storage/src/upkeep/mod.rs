@@ -3,7 +3,7 @@
 //!
 //! A sealed segment never changes, and its contents are known apart from its bytes: extent and index from the sidecar,
 //! epochs of the records from the epoch cache. So a corrupt batch can be distinguished from a good one, and the next
-//! good batch behind it is found although nothing in between can be read. The active segment is sealed when corruption
+//! good batch after it is found although nothing in between can be read. The active segment is sealed when corruption
 //! is found in it.
 
 mod check;

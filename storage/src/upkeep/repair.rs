@@ -1,7 +1,7 @@
-//! The repair of a corrupt segment: another file beside it gets the good records of the old one and those of another
-//! replica, is made durable, and replaces the old file.
+//! Repairs a corrupt segment. A new file is built from the segment's good records and records from another replica. It
+//! is flushed, and then replaces the old file.
 //!
-//! A crash in between leaves one of the two files. An unfinished one is removed by the next start.
+//! A crash in between leaves one of the two files. An unfinished one is removed by the next startup.
 //!
 //! The log may begin inside the corrupt range. Other replicas need not have the records below: their segments may begin
 //! at other offsets, and a later replica never had them. So only the records from the log start on are requested, and
@@ -28,10 +28,10 @@ use crate::view::PublishedLog;
 /// Bytes copied at once.
 const COPY: u64 = 4 << 20;
 
-/// Bytes that a device delivers together, or not at all.
+/// Page size in bytes. A read error affects a whole page.
 const PAGE: u64 = 4096;
 
-/// Copies `range`. Pages that the device does not deliver stay zero; the scrub finds them as another corrupt range.
+/// Copies `range`. Pages that the device cannot read stay zero; the scrub finds them as another corrupt range.
 fn copy(from: &FileRef, to: &FileRef, range: Range<u64>) -> Result<(), DiskError> {
     let len = range.end - range.start;
     let bytes = from.read(range.start, usize::try_from(len).unwrap_or(usize::MAX))?;
@@ -55,7 +55,7 @@ struct Inner {
     home: Home,
     published: Arc<PublishedLog>,
     segment: Arc<Segment>,
-    /// The life of the segment's file when the repair began.
+    /// The segment's count of truncations and removals when the repair began.
     life: u64,
     corrupt: CorruptRange,
     epochs: EpochCache,
@@ -80,7 +80,7 @@ impl SegmentRepair {
         &self.0.corrupt
     }
 
-    /// The position of the first records, and the offset that they must hold.
+    /// The file position at which the repair starts writing, and the first offset that it needs.
     #[must_use]
     pub fn begins(&self) -> (u64, Offset) {
         (self.0.corrupt.position, self.0.needed)
@@ -92,8 +92,8 @@ impl SegmentRepair {
         self.0.segment.life() != self.0.life()
     }
 
-    /// Writes `records`, complete batches as another replica stores them, at position and offset `at`. The last ones
-    /// complete the repair.
+    /// Writes `records`, complete batches as another replica stores them, at position and offset `at`. The call that
+    /// fills the rest of the range completes the repair.
     pub(crate) fn fill(&self, at: (u64, Offset), records: &Bytes) -> UpkeepResult {
         let repair = &*self.0;
         if self.is_late() {
@@ -115,13 +115,14 @@ impl SegmentRepair {
 }
 
 impl Inner {
-    /// A repair ends when the segment is truncated or deleted: its file must not come back.
+    /// The segment's count of truncations and removals when the repair began. If the count changes, the repair is
+    /// abandoned so that it cannot bring the file back.
     #[mutation(RepairTooLate => self.segment.life())]
     fn life(&self) -> u64 {
         self.life
     }
 
-    /// Position behind the corrupt range.
+    /// Position after the corrupt range.
     fn end(&self) -> u64 {
         self.corrupt.position + self.corrupt.len
     }
@@ -131,7 +132,7 @@ impl Inner {
     }
 
     /// Checks that the records are the missing ones: batches of the known epochs, without a gap, with matching
-    /// checksums, and not beyond the corrupt range. Returns the position and the offset behind them.
+    /// checksums, and not beyond the corrupt range. Returns the position and the offset after them.
     ///
     /// Logs that hold a record of the same offset and epoch hold the same bytes for it. So the last batch ends exactly
     /// where the corrupt one did.
@@ -171,7 +172,7 @@ impl Inner {
         Ok((position, offset))
     }
 
-    /// The end of records that were not verified.
+    /// Returns the position after `records` and an estimate of the next offset, without verifying the records.
     #[cfg(any(test, feature = "mutations"))]
     fn unverified_end(&self, at: (u64, Offset), records: &Bytes) -> (u64, Offset) {
         let position = at.0 + records.len() as u64;
@@ -192,7 +193,7 @@ impl Inner {
         file.write_at(position, &[records])
     }
 
-    /// Creates the file and copies everything around the corrupt range.
+    /// Creates the replacement file and copies everything outside the corrupt range into it.
     fn begin(&self) -> Result<FileRef, DiskError> {
         let (path, used) = (self.path(), self.segment.used());
         remove_if_there(&self.home.disk, &path)?;
@@ -214,7 +215,7 @@ impl Inner {
     }
 
     /// Moves the records, which end at `position`, to the end of the corrupt range, and writes a batch without records
-    /// in front of them. Returns the new content of the segment.
+    /// before them. Returns the new content of the segment.
     fn skip(&self, file: &FileRef, position: u64) -> Result<Content, DiskError> {
         let (start, skipped) = (self.corrupt.position, self.end() - position);
         let mut end = position;
@@ -240,7 +241,7 @@ impl Inner {
         Ok(content)
     }
 
-    /// Makes the file durable, whose new records end at `position`, and replaces the corrupt file by it.
+    /// Flushes the repaired file, whose new records end at `position`, and swaps it in for the corrupt file.
     fn finish(&self, position: u64) -> Result<UpkeepResult, DiskError> {
         let Some(file) = self.file.lock().take() else { return Ok(UpkeepResult::Late) };
         let content = if self.skips() { Some(self.skip(&file, position)?) } else { None };
@@ -267,7 +268,7 @@ impl Inner {
     }
 }
 
-/// A repaired file is durable before it replaces the corrupt one.
+/// Flushes the repaired file, which must be durable before it replaces the corrupt one.
 #[mutation(RepairNotFlushed => Ok(()))]
 fn flush_repaired(file: &FileRef) -> Result<(), DiskError> {
     file.flush()

@@ -80,7 +80,7 @@ fn contents(disk: &SimDisk, base: Offset) -> Bytes {
     file.read(0, usize::try_from(file.len()).unwrap()).unwrap()
 }
 
-/// The second of the sealed segments, its bytes, and its content.
+/// Returns the base offset, bytes and offset range of the second sealed segment.
 fn second(disk: &SimDisk, log: &Log) -> (Offset, Bytes, std::ops::Range<Offset>) {
     let bases: Vec<Offset> = disk
         .list(Path::new(DIR))
@@ -218,7 +218,7 @@ fn corruption_of_the_active_segment_is_repaired_after_it_was_sealed() {
     assert_eq!(log.view().read(base, 46, 1 << 20, true).unwrap().next, 44, "the log goes on in the next segment");
 }
 
-/// A start finds a sealed segment corrupt: the log is opened with all other records, and the segment is repaired in
+/// Recovery finds a sealed segment corrupt: the log is opened with all other records, and the segment is repaired in
 /// place.
 fn opened_with_a_corrupt_segment() {
     type Harm = fn(&SimDisk, &Path);
@@ -334,7 +334,7 @@ fn reads_of_corrupt_records_are_refused_and_no_others() {
     assert_eq!(held, view.read(base, 40, 1, true).unwrap().bytes, "bytes of the old file stay valid");
 }
 
-/// Records that are not the missing ones are not written.
+/// A repair refuses records that do not match the corrupt range.
 fn wrong_records() {
     let (disk, mut log) = written();
     let (base, good, _) = second(&disk, &log);
@@ -369,7 +369,7 @@ fn records_that_are_not_the_missing_ones_are_refused() {
     wrong_records();
 }
 
-/// A crash after any change of the disk leaves the old file or the repaired one, and a start finds the same log.
+/// A crash after any change of the disk leaves the old file or the repaired one, and recovery finds the same log.
 fn interrupted() {
     for kind in [CrashKind::Power, CrashKind::Process] {
         for changes in 0.. {

@@ -51,7 +51,7 @@ impl LogView {
         })
     }
 
-    /// The search itself.
+    /// Searches the log's segments for the wanted record.
     pub(super) fn search(
         &self,
         wanted: Wanted,
@@ -92,7 +92,7 @@ impl LogView {
         Ok(Searched::Done(None))
     }
 
-    /// The greatest timestamp below `upto`, [`NO_MAX`] without one.
+    /// The greatest timestamp below `upto`, [`NO_MAX`] if there is none.
     fn greatest(&self, upto: Offset, pages: Pages) -> Result<Searched<Timestamp>, DiskError> {
         let (start, upto) = (self.log_start(), upto.min(self.log_end()));
         let mut max = NO_MAX;
@@ -108,10 +108,10 @@ impl LogView {
     }
 }
 
-/// Assumed greatest difference between the timestamps of one batch, if its header lacks the greatest one.
+/// The assumed maximum spread of timestamps within a batch whose header has no max timestamp, in milliseconds.
 const SPREAD: Timestamp = 60_000;
 
-/// Whether the record may be in a segment with this content.
+/// Whether a segment may hold the sought record, judging by the segment's summary.
 fn may_hold(content: &Content, sought: &Sought) -> bool {
     let spread = if content.is_estimated() { SPREAD } else { 0 };
     content.next() > sought.from && content.max_timestamp().saturating_add(spread) >= sought.timestamp

@@ -72,7 +72,7 @@ impl LogView {
         last.max().unwrap_or(-1)
     }
 
-    /// Greatest size of a batch (`max.message.bytes`).
+    /// Maximum size of a batch (`max.message.bytes`).
     #[must_use]
     pub fn max_message_bytes(&self) -> usize {
         self.published.max_message_bytes()

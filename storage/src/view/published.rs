@@ -15,24 +15,24 @@ use crate::segment::Segment;
 /// Segments in the order of their base offsets; the last one takes appends.
 pub(crate) type Segments = Vec<Arc<Segment>>;
 
-/// The published state. Invariant, except while the owner changes them: `log start <= high watermark <= log end`.
+/// The log state that readers see. Invariant, except during an update: `log start <= high watermark <= log end`.
 #[derive(Debug)]
 pub(crate) struct PublishedLog {
     pub(crate) segments: ArcSwap<Segments>,
     pub(crate) epochs: RwLock<EpochCache>,
-    /// The corruption that a start has found, until the log is truncated to it.
+    /// The corruption that recovery found. Cleared when the corrupt part of the log is truncated.
     pub(crate) corruption: ArcSwapOption<Corruption>,
     /// Ranges of offsets that cannot be read: corrupt records that wait for their repair. There are few, if any.
     quarantined: RwLock<Vec<Range<Offset>>>,
-    /// Start of the first of them; `i64::MAX` without one.
+    /// Start offset of the first quarantined range; `i64::MAX` if there is none.
     first_quarantined: AtomicI64,
     start: AtomicI64,
     end: AtomicI64,
     high_watermark: AtomicI64,
-    /// First offset of the oldest open transaction, `i64::MAX` without one.
+    /// First offset of the oldest open transaction, `i64::MAX` if there is none.
     first_undecided: AtomicI64,
     size: AtomicU64,
-    /// `max.message.bytes`.
+    /// Maximum size of a batch (`max.message.bytes`).
     max_message_bytes: AtomicUsize,
 }
 
@@ -87,7 +87,7 @@ impl PublishedLog {
         self.high_watermark.fetch_max(start, Ordering::AcqRel);
     }
 
-    /// The log was reset: it has no records and begins at `start`.
+    /// Publishes the offsets of an empty log that begins at `start`, after a reset.
     pub(crate) fn reset(&self, start: Offset) {
         self.start.store(start, Ordering::Release);
         self.end.store(start, Ordering::Release);
@@ -125,7 +125,7 @@ impl PublishedLog {
         self.change_quarantined(|ranges| ranges.retain(|one| one.start != range.start || one.end > range.end));
     }
 
-    /// The log was truncated to `to`. Ranges below stay quarantined.
+    /// Lifts the quarantine at and above `to` after a truncation. Ranges below `to` stay quarantined.
     pub(crate) fn truncate_quarantine(&self, to: Offset) {
         self.change_quarantined(|ranges| {
             ranges.iter_mut().for_each(|range| range.end = range.end.min(to));
@@ -144,7 +144,7 @@ impl PublishedLog {
         self.first_quarantined.store(first.unwrap_or(Offset::MAX), Ordering::Release);
     }
 
-    /// The end of a read from `from` to `upto`: in front of the next quarantined range.
+    /// Returns how far a read from `from` may go: to `upto`, or to the next quarantined range if that comes first.
     ///
     /// # Errors
     /// The quarantined range that holds `from`.

@@ -21,7 +21,7 @@ pub struct Slice {
     pub first: Offset,
     /// The offset after the last batch.
     pub next: Offset,
-    /// Whether other segments follow that of the batches.
+    /// Whether the batches come from a segment other than the last one.
     pub is_older: bool,
     /// Set when the range is not in memory. Then `bytes` is empty: run the job on a storage thread, then read again.
     pub cold: Option<WarmJob>,
@@ -46,11 +46,11 @@ impl WarmJob {
         Self(Warm::Search { view, wanted, upto })
     }
 
-    /// Does the work. A failure is returned by the read or search that follows.
+    /// Loads the pages. A failure is returned by the read or search that follows.
     pub fn run(self) {
         match self.0 {
             Warm::Batches { segment, range } => segment.warm(range),
-            // The search that follows finds the record again, or returns the failure that the segment has kept.
+            // Drop the result: the caller's retry finds the record again, or returns the error stored in the segment.
             Warm::Search { view, wanted, upto } => drop(view.search(wanted, upto, Pages::ReadIn)),
         }
     }
@@ -71,15 +71,15 @@ pub enum ReadError {
     /// The disk failed.
     #[error(transparent)]
     Storage(#[from] DiskError),
-    /// The offset is among corrupt records that wait for those of another replica.
+    /// The offset is in a corrupt range that is waiting for repair from another replica.
     #[error("offsets {from} to {} are corrupt and wait for their repair", to.saturating_sub(1))]
     Quarantined {
         /// First offset that cannot be read.
         from: Offset,
-        /// The offset after the last one.
+        /// The first offset after the quarantined range.
         to: Offset,
     },
-    /// The offset lies at or above corruption that a start has found.
+    /// The offset lies at or above corruption that recovery has found.
     #[error("{0}")]
     Corrupt(Box<Corruption>),
 }

@@ -33,7 +33,7 @@ use super::record::{Configuration, ProcessStart, Record, ReportedStart, SeenStar
 
 const VERSION: u8 = 1;
 const HEAD: usize = 4;
-/// A reader may skip kinds from this one on.
+/// A reader may skip unknown record kinds with this number or a higher one.
 const OPTIONAL: u8 = 128;
 
 /// Names of the kinds in the file format and in errors, from 1.
@@ -95,7 +95,7 @@ impl Writer<'_> {
         self.bytes(tp.topic.0.as_bytes()).bytes(&tp.partition.to_le_bytes())
     }
 
-    /// The body of a record of `kind` that holds an offset.
+    /// Writes a record body that consists of a partition and an offset.
     fn offset(&mut self, kind: u8, tp: TopicPartition, offset: Offset) -> u8 {
         self.tp(tp).bytes(&offset.to_le_bytes());
         kind

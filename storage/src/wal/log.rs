@@ -18,13 +18,13 @@ use crate::journal::{Journal, JournalError, JournalFlush, JournalOptions, Journa
 
 /// Name of the journal in its directory.
 const NAME: &str = "qstate";
-/// Bytes of records after which the next ones go into another record of the journal.
+/// WAL records are packed into journal records of about this many bytes.
 const CHUNK: usize = 1 << 20;
 
-/// A process start before it has its number.
+/// A process start that has not been assigned its incarnation number yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewStart {
-    /// Identity of the data directory; the log of another directory is refused.
+    /// Identity of the data directory; a WAL from another directory is refused.
     pub directory: DirectoryId,
     /// Identity of the operating system's boot.
     pub boot_id: String,
@@ -32,12 +32,12 @@ pub struct NewStart {
     pub nonce: u64,
 }
 
-/// Why the log cannot be opened.
+/// Why the write-ahead log cannot be opened.
 #[derive(Debug, Clone, Error)]
 #[non_exhaustive]
 pub enum WalError {
-    /// Its journal is missing, corrupt or on a failing disk. A lost log is never replaced by an empty one: that would
-    /// forget votes. Such a data directory has to be recreated, with another identity (consensus rules, 2.1).
+    /// The WAL's journal is missing, corrupt or on a failing disk. A lost log is never replaced by an empty one: that
+    /// would forget votes. Such a data directory has to be recreated, with another identity (consensus rules, 2.1).
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A record cannot be decoded.
@@ -47,15 +47,15 @@ pub enum WalError {
         path: PathBuf,
         /// Number of the journal's record, from 0.
         number: usize,
-        /// Why not.
+        /// Why the record cannot be decoded.
         error: DecodeError,
     },
-    /// The log belongs to another data directory.
+    /// The write-ahead log belongs to another data directory.
     #[error("the write-ahead log belongs to directory {found}, not to {expected}")]
     WrongDirectory {
         /// Identity of the data directory.
         expected: DirectoryId,
-        /// Identity in the log.
+        /// The directory id recorded in the write-ahead log.
         found: DirectoryId,
     },
 }
@@ -66,20 +66,20 @@ impl From<DiskError> for WalError {
     }
 }
 
-/// The state recorded in a log that is only read.
+/// The contents of a write-ahead log, as read by an inspection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WalContents {
     /// The last 32 process starts, oldest first.
     pub starts: Vec<ProcessStart>,
     /// Every known partition.
     pub partitions: BTreeMap<TopicPartition, HardState>,
-    /// The latest start seen of each data directory of other brokers.
+    /// The latest known process start of other brokers, per data directory.
     pub seen: Vec<SeenStart>,
     /// Result of reading the journal.
     pub report: JournalReport,
 }
 
-/// The state that `records`, read from `path`, add up to.
+/// Replays `records`, which were read from `path`, and returns the resulting state.
 fn replay(path: &Path, records: &[Bytes]) -> Result<State, WalError> {
     let mut state = State::default();
     for (number, bytes) in records.iter().enumerate() {
@@ -97,13 +97,14 @@ pub struct Wal {
     pub(super) state: State,
     starts: ProcessStarts,
     report: JournalReport,
-    /// Partitions with a failed flush that the full disk had no room to record, and their flushed offsets before it.
+    /// Partitions whose `Suspect` record could not be written because the disk was full, each with its flushed offset
+    /// from before the failed flush.
     unrecorded_suspects: BTreeMap<TopicPartition, Option<Offset>>,
 }
 
 impl Wal {
-    /// Opens the log in `dir`, or makes it when `options.create` allows that. When this returns, the current start is
-    /// recorded durably, with a number one above the greatest recorded before.
+    /// Opens the WAL in `dir`, or creates it if `options.create` is set. Durably records the current process start,
+    /// with an incarnation number one above the highest so far.
     ///
     /// # Errors
     /// [`WalError`].
@@ -126,7 +127,7 @@ impl Wal {
         Ok(wal)
     }
 
-    /// The number of a start is durable before the process uses it.
+    /// Flushes the process start record: the incarnation number must be durable before it is used.
     #[mutation(IncarnationNotFlushed => Ok(()))]
     fn flush_start(&mut self) -> Result<(), DiskError> {
         self.flush()
@@ -158,7 +159,8 @@ impl Wal {
         all.extend_from_slice(records);
         match self.append(&all) {
             Ok(()) => self.unrecorded_suspects.clear(),
-            // Votes of other partitions do not wait for more room than they need.
+            // If the pending `Suspect` records do not fit, try without them, so that they do not block votes of other
+            // partitions.
             Err(error) => {
                 let must_wait = records.is_empty() || records.iter().any(|record| self.follows_suspect(record));
                 if must_wait || !error.is_full() {
@@ -170,14 +172,14 @@ impl Wal {
         Ok(())
     }
 
-    /// Whether the record is about a partition whose `Suspect` record waits for room.
+    /// Whether the record is about a partition whose `Suspect` record is waiting for disk space.
     fn follows_suspect(&self, record: &Record) -> bool {
         record.partition().is_some_and(|partition| self.unrecorded_suspects.contains_key(&partition))
     }
 
-    /// Records that a flush of these partitions failed, behind their flushed offsets before the failure. A record that
-    /// a full disk refuses is written in front of the next ones, since a later truncation or removal ends the
-    /// suspicion.
+    /// Writes each partition's last good flushed offset, followed by a `Suspect` record for its failed flush. If the
+    /// disk is full, these records are retried ahead of later writes. The order matters, since a later truncation or
+    /// removal clears the suspect flag.
     ///
     /// # Errors
     /// As for [`Wal::write`].
@@ -186,7 +188,7 @@ impl Wal {
         suspects: impl IntoIterator<Item = (TopicPartition, Option<Offset>)>,
     ) -> Result<(), DiskError> {
         for (tp, flushed) in suspects {
-            // No flush counts after the first failure.
+            // Keep the offset from before the first failure; later flushes cannot be trusted.
             self.unrecorded_suspects.entry(tp).or_insert(flushed);
         }
         self.write(&[])
@@ -209,7 +211,7 @@ impl Wal {
         self.after_flush()
     }
 
-    /// The flush of everything written so far, to be run on any thread. [`Wal::after_flush`] follows when it succeeded.
+    /// Returns a job that flushes everything written so far, on any thread. Call [`Wal::after_flush`] once it succeeds.
     #[must_use]
     pub fn flush_work(&self) -> JournalFlush {
         self.journal.flush_work()
@@ -227,7 +229,7 @@ impl Wal {
         match self.snapshot() {
             Err(error) if self.is_closed() => Err(error),
             Err(error) => {
-                tracing::warn!(%error, "cannot write a snapshot of the write-ahead log; it is tried again later");
+                tracing::warn!(%error, "cannot write a snapshot of the write-ahead log; will retry later");
                 Ok(())
             }
             Ok(()) => Ok(()),
@@ -240,7 +242,7 @@ impl Wal {
         self.journal.poison().is_set()
     }
 
-    /// Encodes the records as records of the journal, each of about [`CHUNK`] bytes at most.
+    /// Packs the WAL records into journal records of at most about [`CHUNK`] bytes each.
     fn encode(&self, records: &[Record]) -> Result<Vec<Vec<u8>>, DiskError> {
         let mut chunks = Vec::new();
         let mut chunk = Vec::new();
@@ -281,12 +283,12 @@ impl Wal {
         self.state.partitions.iter().map(|(tp, state)| (*tp, state))
     }
 
-    /// The start of this broker that each other broker has recorded.
+    /// For each peer, the latest process start of this broker that the peer has recorded.
     pub fn reported_starts(&self) -> impl Iterator<Item = ReportedStart> {
         self.state.reported.values().copied()
     }
 
-    /// The latest start seen of each data directory of other brokers.
+    /// The latest known process start of other brokers, per data directory.
     pub fn seen_starts(&self) -> impl Iterator<Item = SeenStart> {
         self.state.seen.values().copied()
     }

@@ -3,7 +3,7 @@
 
 use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, TopicPartition};
 
-/// The part a member has in its partition.
+/// The role of a member in its partition's configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum VoterRole {
     /// Votes, and holds the log.
@@ -21,18 +21,18 @@ pub struct Voter {
     pub broker: BrokerId,
     /// The data directory of the broker: a broker with a wiped disk is another voter.
     pub directory: DirectoryId,
-    /// Its part.
+    /// The member's role.
     pub role: VoterRole,
 }
 
 /// The members of a partition. Configurations are ordered by (`generation`, `epoch`, `version`) (rule R15).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Configuration {
-    /// Raised by a forced configuration only.
+    /// Incremented only when an operator forces a configuration.
     pub generation: u32,
-    /// Epoch of the leader that installed it.
+    /// Epoch of the leader that installed this configuration.
     pub epoch: LeaderEpoch,
-    /// Number within the epoch.
+    /// Sequence number of this configuration within the leader epoch.
     pub version: u32,
     /// The members.
     pub voters: Vec<Voter>,
@@ -43,7 +43,7 @@ pub struct Configuration {
 pub struct ProcessStart {
     /// The data directory.
     pub directory: DirectoryId,
-    /// Number of the start, from 1.
+    /// Sequence number of this process start, from 1.
     pub incarnation: Incarnation,
     /// Identity of the operating system's boot. Two starts with the same one share the page cache: it survived between
     /// them.
@@ -52,28 +52,28 @@ pub struct ProcessStart {
     pub nonce: u64,
 }
 
-/// The latest start of another broker that this broker has seen. An older start of that data directory is refused from
-/// then on, and so is another one with the same number (consensus rules, 2.5).
+/// The latest process start of a peer that this broker has seen. From then on, this broker refuses an older incarnation
+/// of that data directory, or a different start with the same incarnation (consensus rules, 2.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeenStart {
     /// The other broker.
     pub broker: BrokerId,
-    /// Its data directory.
+    /// The other broker's data directory.
     pub directory: DirectoryId,
-    /// Number of the start.
+    /// Sequence number of the other broker's process start.
     pub incarnation: Incarnation,
-    /// Random number of the start.
+    /// The random number that the other broker drew at that process start.
     pub nonce: u64,
 }
 
-/// The latest start of this broker that another broker has recorded. The hello to that broker has to name this start.
+/// The latest process start of this broker that a peer has recorded. The hello frame sent to that peer must include it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReportedStart {
     /// The other broker.
     pub broker: BrokerId,
-    /// Number of the start.
+    /// Sequence number of this broker's process start.
     pub incarnation: Incarnation,
-    /// Random number of the start.
+    /// The random number that this broker drew at that process start.
     pub nonce: u64,
 }
 
@@ -89,16 +89,17 @@ pub enum Record {
         /// The candidate that got the vote.
         voted_for: Option<(BrokerId, DirectoryId)>,
     },
-    /// A leader epoch begins at an offset. The log itself holds no record of that (1.4).
+    /// A leader epoch begins at an offset. The log itself holds no record of that (consensus rules, 1.4).
     Epoch {
         /// The partition.
         tp: TopicPartition,
         /// The epoch.
         epoch: LeaderEpoch,
-        /// Its first offset.
+        /// The epoch's first offset.
         start: Offset,
     },
-    /// The log was truncated. Every earlier `Epoch` above `epoch`, or with a start above `to`, is void (1.7).
+    /// The log was truncated. Every earlier `Epoch` above `epoch`, or with a start above `to`, is void (consensus
+    /// rules, 1.7).
     Truncated {
         /// The partition.
         tp: TopicPartition,
@@ -107,12 +108,13 @@ pub enum Record {
         /// The last epoch after the truncation; 0 if none.
         epoch: LeaderEpoch,
     },
-    /// The log is about to be truncated; `Truncated` follows when that is done. A start that finds no `Truncated`
-    /// behind it finishes the truncation: the rest of the old suffix must not be read as part of the log (1.7).
+    /// The log is about to be truncated; `Truncated` follows when that is done. If recovery finds no later `Truncated`,
+    /// it finishes the truncation: the rest of the old suffix must not be read as part of the log (consensus rules,
+    /// 1.7).
     Truncating {
         /// The partition.
         tp: TopicPartition,
-        /// The log end offset after the truncation. The log start offset here means that no record stays.
+        /// The log end offset after the truncation. If it equals the log start offset, no record stays.
         to: Offset,
         /// The last epoch after the truncation; 0 if none.
         epoch: LeaderEpoch,
@@ -124,30 +126,31 @@ pub enum Record {
         /// The configuration.
         configuration: Configuration,
     },
-    /// Whether records may have been acknowledged that were never flushed (2.4).
+    /// Whether records may have been acknowledged that were never flushed (consensus rules, 2.4).
     Volatile {
         /// The partition.
         tp: TopicPartition,
-        /// Whether there may be such records.
+        /// Whether acknowledged records may be unflushed.
         volatile: bool,
     },
-    /// Every record below `upto` was flushed. It is written after the flush, without a flush of its own, so more may
-    /// have been flushed than it states.
+    /// Every record below `upto` was flushed. This WAL record is written afterwards and is not flushed at once, so it
+    /// may lag the true flushed offset.
     Flushed {
         /// The partition.
         tp: TopicPartition,
-        /// The offset.
+        /// The flushed offset (exclusive).
         upto: Offset,
     },
     /// A flush of the log failed. Records above the flushed offset may read back from the page cache and still be
-    /// missing on the disk, and a later flush would report success (2.2). A start within the same boot of the operating
-    /// system truncates the log to the flushed offset. A `Truncated`, or another boot, voids this record.
+    /// missing on the disk, and a later flush would report success (consensus rules, 2.2). Recovery within the same
+    /// boot of the operating system truncates the log to the flushed offset. A `Truncated`, or another boot, voids this
+    /// record.
     Suspect {
         /// The partition.
         tp: TopicPartition,
     },
-    /// Whether acknowledged records may be lost and have not been fetched again (2.4). Until they are, the replica's
-    /// votes and acknowledgements do not count. A later start could not detect the loss by itself.
+    /// Whether acknowledged records may be lost and have not been fetched again (consensus rules, 2.4). Until they are,
+    /// the replica's votes and acknowledgements do not count. A later start could not detect the loss by itself.
     Recovering {
         /// The partition.
         tp: TopicPartition,
@@ -158,10 +161,10 @@ pub enum Record {
     LogStart {
         /// The partition.
         tp: TopicPartition,
-        /// The offset.
+        /// The new log start offset.
         offset: Offset,
     },
-    /// The log end offset for which a witness votes; a witness holds no log itself (rule R14).
+    /// The log end offset that a witness uses in elections; a witness holds no log itself (rule R14).
     WitnessEnd {
         /// The partition.
         tp: TopicPartition,
@@ -175,10 +178,10 @@ pub enum Record {
     },
     /// The broker's process started.
     ProcessStart(ProcessStart),
-    /// Another broker started; durable before any of its messages counts.
+    /// A peer's process has started. This record must be durable before any message from that process is accepted.
     Seen(SeenStart),
-    /// Another broker has recorded a start of this one. Nothing waits for this record to be durable. If it is lost, the
-    /// other broker has to see this one again before 32 later starts displace the start that it knows.
+    /// A peer has recorded a process start of this broker. Nothing waits for this record to be durable. If it is lost,
+    /// the peer must reconnect before 32 more restarts push the start that it knows out of the history.
     Reported(ReportedStart),
 }
 

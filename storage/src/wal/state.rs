@@ -1,4 +1,4 @@
-//! The state that the records of the write-ahead log add up to.
+//! The state that results from replaying the write-ahead log.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use millrace_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition}
 
 use super::record::{Configuration, ProcessStart, Record, ReportedStart, SeenStart};
 
-/// Process starts that are kept. A broker shows them to the others (consensus rules, 2.5), together with the start that
-/// the other broker has recorded.
+/// Number of recent process starts to keep. A broker sends them to each peer (consensus rules, 2.5), together with the
+/// start that the peer has recorded.
 pub(super) const STARTS_KEPT: usize = 32;
 
 /// The hard state of one partition.
@@ -16,7 +16,7 @@ pub(super) const STARTS_KEPT: usize = 32;
 pub struct HardState {
     /// The latest epoch that this replica was in.
     pub epoch: LeaderEpoch,
-    /// The candidate that got its vote in that epoch.
+    /// The candidate that this replica voted for in `epoch`.
     pub voted_for: Option<(BrokerId, DirectoryId)>,
     /// Leader epochs and their first offsets. Invariant: both grow, the epochs strictly.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
@@ -34,14 +34,15 @@ pub struct HardState {
     /// Whether a flush failed in this boot of the operating system. Records above `flushed` may read back and be in the
     /// page cache alone, so they have to be truncated.
     pub suspect: bool,
-    /// Whether the page cache was lost since the log was last opened. Its last epoch shows when that was.
+    /// Whether the page cache was lost since the log was last opened. A new epoch serves as the evidence that the log
+    /// was opened.
     pub(super) lost_cache: bool,
-    /// Whether the page cache was lost before the current start, and no start since has opened the log. Then the same
-    /// boot of the operating system does not prove that the log is whole.
+    /// Whether an earlier process started after a page cache loss, and no process has opened the log since. An
+    /// unchanged boot id then does not prove that the log is complete.
     pub missed_loss: bool,
     /// The log start offset; `None`: the first offset of the segments.
     pub log_start: Option<Offset>,
-    /// The log end offset for which a witness votes; `None` for a replica with a log.
+    /// The log end offset that a witness uses in elections; `None` for a replica with a log.
     pub witness_end: Option<Offset>,
     /// The latest configuration.
     pub configuration: Option<Configuration>,
@@ -52,7 +53,7 @@ pub struct HardState {
 pub struct ProcessStarts {
     /// The current start.
     pub current: ProcessStart,
-    /// The 31 before it at most, oldest first.
+    /// Up to 31 previous process starts, oldest first.
     pub earlier: Vec<ProcessStart>,
 }
 
@@ -65,14 +66,14 @@ impl ProcessStarts {
     }
 }
 
-/// The state of the whole log.
+/// The replayed state of the whole write-ahead log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct State {
     pub(super) starts: Vec<ProcessStart>,
     pub(super) partitions: BTreeMap<TopicPartition, HardState>,
-    /// The latest start seen of each data directory of other brokers.
+    /// The latest known process start of other brokers, per data directory.
     pub(super) seen: BTreeMap<DirectoryId, SeenStart>,
-    /// The start of this broker that each other broker has recorded.
+    /// For each peer, the latest process start of this broker that the peer has recorded.
     pub(super) reported: BTreeMap<BrokerId, ReportedStart>,
 }
 
@@ -108,7 +109,7 @@ impl State {
         for partition in self.partitions.values_mut() {
             partition.missed_loss = partition.lost_cache;
             partition.lost_cache |= rebooted;
-            // The page cache is new, so all data that reads back is on the disk.
+            // A reboot clears the suspect flag: the page cache is empty, so all data that reads back is on the disk.
             partition.suspect &= !rebooted;
         }
         self.starts.push(start.clone());
@@ -116,8 +117,9 @@ impl State {
         self.starts.drain(..surplus);
     }
 
-    /// Records that give this state when they are applied to an empty one. A partition whose page cache was lost comes
-    /// before the start that shows the loss. When that start is no longer kept, the loss is forgotten too.
+    /// Returns the records that rebuild this state from scratch. Partitions that lost their page cache come before the
+    /// process start that shows the reboot, so that replay detects the loss. Once that start drops out of the history,
+    /// the loss is forgotten too.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let differ = |pair: &[ProcessStart]| matches!(pair, [a, b] if a.boot_id != b.boot_id);
         let reboot = self.starts.windows(2).rposition(differ);
@@ -160,10 +162,10 @@ impl HardState {
             Record::Volatile { volatile, .. } => self.volatile = *volatile,
             Record::Recovering { recovering, .. } => {
                 self.recovering = *recovering;
-                // This record states the loss from here on.
+                // From here on, `recovering` tracks the possible data loss, so clear the page cache flags.
                 (self.lost_cache, self.missed_loss) = (false, false);
             }
-            // After a failed flush the kernel reports success for pages that it has given up (consensus rules, 2.2).
+            // After a failed flush the kernel reports success for pages that it never wrote (consensus rules, 2.2).
             Record::Flushed { .. } if self.suspect => {}
             Record::Flushed { upto, .. } => {
                 self.flushed = self.flushed.max(Some(*upto));
@@ -174,14 +176,14 @@ impl HardState {
             Record::WitnessEnd { end, .. } => self.witness_end = Some(*end),
             // An older epoch or configuration than the known one changes nothing.
             Record::Vote { .. } | Record::Configuration { .. } => {}
-            // These are not about the state of one partition.
+            // These records do not update a single partition's hard state.
             Record::Forget { .. } | Record::ProcessStart(_) | Record::Seen(_) | Record::Reported(_) => {}
         }
     }
 
     /// The later record about an epoch wins over earlier ones that it contradicts, as in Kafka's epoch cache (KIP-101).
     fn begin_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
-        // An epoch begins only in an open log.
+        // A new epoch proves that the log was opened, so recovery has handled any page cache loss.
         (self.lost_cache, self.missed_loss) = (false, false);
         self.epochs.retain(|known| known.0 < epoch && known.1 <= start);
         self.epochs.push((epoch, start));
@@ -224,7 +226,7 @@ impl HardState {
         records.extend(self.volatile.then_some(Record::Volatile { tp, volatile: true }));
         records.extend(self.recovering.then_some(Record::Recovering { tp, recovering: true }));
         records.extend(self.flushed.map(|upto| Record::Flushed { tp, upto }));
-        // `Suspect` comes last: it voids the flushed offsets behind it.
+        // `Suspect` comes last, since replay ignores `Flushed` records that follow it.
         records.extend(self.suspect.then_some(Record::Suspect { tp }));
         records
     }

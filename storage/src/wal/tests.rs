@@ -251,7 +251,7 @@ fn a_lost_page_cache_is_recorded_until_the_log_has_been_opened() {
     let missed = |starts: &[Record]| {
         let mut state = State::default();
         [&[start_in("a"), epoch(1, 0)], starts].concat().iter().for_each(|record| state.apply(record));
-        // A snapshot holds enough for the start that reads it.
+        // The next process must reach the same result when it reads a snapshot instead.
         let mut read = State::default();
         state.records().for_each(|record| read.apply(&record));
         let last = start_in(&read.starts.last().unwrap().boot_id);
@@ -350,7 +350,7 @@ fn inspecting_reads_the_log_and_records_no_start() {
     }
 }
 
-/// Any bytes in place of a record: an error or records, never a panic.
+/// Decoding arbitrary bytes returns an error or records, and never panics.
 #[test]
 fn fuzz_records() {
     bolero::check!().with_type::<Vec<u8>>().for_each(|bytes| {
@@ -424,8 +424,8 @@ fn a_record_without_an_encoding_is_refused() {
     wal.write(&[flushed(1)]).unwrap();
 }
 
-/// Writes, with a flush after some of them, until the power goes off. The state found afterwards is that of a prefix of
-/// the writes with all flushed ones.
+/// Writes, with a flush after some of them, until the power goes off. The recovered state must match a prefix of the
+/// writes that includes every flushed write.
 fn survives(seed: u64, writes: &[(Vec<Record>, bool)], power_off_after: u64) -> Result<(), TestCaseError> {
     let disk = disk(seed);
     drop(open(&disk, 1).map_err(|error| TestCaseError::fail(error.to_string()))?);

@@ -17,7 +17,7 @@ pub(crate) struct Model {
     pub(crate) attempt: Option<Stored>,
     /// Epochs that are valid, or may be valid after a failed truncation.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
-    /// All records below were flushed.
+    /// All records below this offset were flushed.
     pub(crate) flushed: Offset,
     /// The log start offset.
     pub(crate) start: Offset,
@@ -36,7 +36,7 @@ impl Model {
         self.flushed = self.flushed.min(to);
     }
 
-    /// Checks a log that was opened after a crash, and then expects its current contents.
+    /// Checks a log that was opened after a crash, and then updates the model to the recovered contents.
     pub(crate) fn check_recovered(&mut self, log: &Log, known: &Known) -> Result<(), String> {
         let (start, end) = (log.log_start(), log.log_end());
         if end < self.flushed {

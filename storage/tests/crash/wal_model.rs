@@ -24,7 +24,8 @@ impl WalModel {
     /// Loses all but the durable records and `more` of the others.
     pub(crate) fn lose_power(&mut self, more: usize) {
         self.records.truncate(self.durable + more);
-        // The next boot has another page cache, and no offset was recorded as flushed after the failed flush.
+        // A reboot voids `Suspect` records: the page cache is new, and no flushed offset was recorded after the failed
+        // flush.
         self.records.retain(|record| !matches!(record, wal::Record::Suspect { .. }));
         self.durable = self.records.len();
     }

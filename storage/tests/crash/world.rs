@@ -26,7 +26,7 @@ const DIR: &str = "topics/log-0";
 const WALL: i64 = 1_700_000_000_000;
 const LIVES: u64 = 6;
 
-/// Splitmix64.
+/// A SplitMix64 random number generator.
 struct Chance(u64);
 
 impl Chance {
@@ -54,8 +54,8 @@ struct World {
     model: Model,
     now: Now,
     config: LogConfig,
-    /// Whether the replica follows another leader in this life. Then it begins no epochs, and batches have those of the
-    /// leader.
+    /// Whether the replica is a follower in this process run. A follower begins no epochs; its batches carry the
+    /// leader's.
     follows: bool,
     retention: bool,
 }
@@ -67,7 +67,7 @@ enum Stop {
 }
 
 impl Stop {
-    /// A check that failed because the power is off has found nothing wrong.
+    /// Classifies a failed check. A failure caused by the simulated power loss is not a rule violation.
     fn of(why: String) -> Self {
         if why.contains("the power is off") { Self::Disk } else { Self::Wrong(why) }
     }
@@ -124,7 +124,7 @@ pub(crate) fn run_seed(seed: u64, broken: Break) -> Result<(), String> {
 }
 
 impl World {
-    /// One life of the process: it opens the log, works, and crashes.
+    /// Simulates one run of the process: it opens the log, works, and crashes.
     fn live(&mut self) -> Result<(), String> {
         let keep_cache = self.chance.one_in(3);
         let kind = if keep_cache { CrashKind::Process } else { CrashKind::Power };
@@ -198,7 +198,7 @@ impl World {
         Ok(log)
     }
 
-    /// Writes a complete batch of an older epoch, or with a wrong offset, behind the end of the log, as a misdirected
+    /// Writes a complete batch of an older epoch, or with a wrong offset, after the end of the log, as a misdirected
     /// write would.
     fn plant_stale_batch(&mut self) -> Result<(), Stop> {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
@@ -206,7 +206,7 @@ impl World {
         let Some(last) = entries.iter().rev().find(|entry| entry.name.ends_with(".log")) else { return Ok(()) };
         let base: Offset = last.name.trim_end_matches(".log").parse().map_err(|_| Stop::Disk)?;
         let file = disk.open(&Path::new(DIR).join(&last.name), 0)?;
-        // The simulated kernel may have kept any unflushed bytes: the batch goes behind all of them.
+        // The simulated kernel may have kept any unflushed bytes: the batch goes after all of them.
         let inside = self.model.batches.iter().filter(|batch| batch.base >= base);
         let used: u64 = inside.map(|batch| batch.bytes.len() as u64).sum();
         let whole = self.model.flushed == self.model.end() && self.model.attempt.is_none();
@@ -287,7 +287,7 @@ impl World {
         }
     }
 
-    /// A producer with its next sequence, or none.
+    /// Randomly picks a producer id with its next sequence, or no producer.
     fn producer(&mut self, log: &Log) -> Option<(i64, i32)> {
         let id = self.chance.below(4) as i64;
         let last = log.producers().find(|producer| producer.producer_id == id).map(|producer| producer.last_sequence);

@@ -1,18 +1,18 @@
-//! The differences between a file and the file below, range by range.
+//! The byte ranges in which an overlay file differs from its base file.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 
-/// The changes of a file.
+/// The in-memory changes to a file, as patches over the base file.
 ///
-/// Invariant: patches do not overlap and do not reach beyond `len`. Every byte beyond the end of the file below is
+/// Invariant: patches do not overlap and do not reach beyond `len`. Every byte beyond the end of the base file is
 /// covered by one.
 #[derive(Debug, Default)]
 pub(super) struct Content {
     len: u64,
-    /// Patches by their first byte.
+    /// Patches, keyed by start position.
     patches: BTreeMap<u64, Patch>,
 }
 
@@ -75,7 +75,7 @@ impl Content {
         self.overlapping(range).is_empty()
     }
 
-    /// Applies the patches to `bytes`, the contents of `range` below.
+    /// Applies the patches to `bytes`, which holds `range` of the base file.
     pub(super) fn apply_to(&self, range: &Range<u64>, bytes: &mut [u8]) {
         for start in self.overlapping(range) {
             let Some((from, part)) = self.patches.get(&start).map(|patch| patch.part(start, range)) else { continue };

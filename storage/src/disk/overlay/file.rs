@@ -34,7 +34,7 @@ impl OverlayFile {
         }
         let mut bytes = vec![0; size];
         if let Some(base) = self.base.as_ref().filter(|base| pos < base.len()) {
-            // Everything beyond the end of the file below is covered by patches.
+            // Everything beyond the end of the base file is covered by patches.
             let below = base.read(pos, end.min(base.len()).saturating_sub(pos) as usize)?;
             bytes[..below.len()].copy_from_slice(&below);
         }

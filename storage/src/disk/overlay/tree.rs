@@ -1,4 +1,4 @@
-//! The directory tree of an overlay: names that differ from those below, and their files.
+//! The overlay's directory tree: the paths that differ from the base disk, and their files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,34 +11,34 @@ use super::content::Content;
 use super::file::OverlayFile;
 use crate::disk::{DirEntry, Disk, DiskError, FileRef, Space};
 
-/// A disk whose changes stay in memory. The disk below must not change in the meantime.
+/// A disk whose changes stay in memory. The base disk must not change in the meantime.
 #[derive(Debug)]
 pub struct OverlayDisk {
     base: Arc<dyn Disk>,
     names: Mutex<Names>,
 }
 
-/// The names that differ from those below.
+/// The files and directories that differ from the base disk.
 #[derive(Debug, Default)]
 struct Names {
     /// Files that were created, opened or renamed here; `None` for a removed file.
     files: BTreeMap<PathBuf, Option<Named>>,
     /// Directories that were created.
     made: BTreeSet<PathBuf>,
-    /// Directories of the disk below that were removed, with all their contents.
+    /// Directories of the base disk that were removed, with all their contents.
     removed: BTreeSet<PathBuf>,
 }
 
-/// A file with a name.
+/// The file that a path in the overlay refers to.
 #[derive(Debug, Clone)]
 struct Named {
-    /// The file below.
+    /// The path of the underlying file on the base disk, if there is one.
     origin: Option<PathBuf>,
     content: Arc<Mutex<Content>>,
 }
 
 impl Names {
-    /// Whether the disk below is visible at `path`.
+    /// Whether the base disk is visible at `path`.
     fn shows_base(&self, path: &Path) -> bool {
         !path.ancestors().any(|dir| self.removed.contains(dir))
     }
@@ -60,7 +60,8 @@ impl OverlayDisk {
         if self.has_dir(names, parent) { Ok(()) } else { Err(not_found(path)) }
     }
 
-    /// The file with this name, and the open file below. The latter never grows, so its mapping has its length.
+    /// Looks up the overlay file at `path` and opens its base file. The base file never grows, so it is mapped at its
+    /// current length.
     fn find(&self, names: &mut Names, path: &Path) -> Result<(Named, Option<FileRef>), DiskError> {
         match names.files.get(path) {
             Some(None) => return Err(not_found(path)),

@@ -45,7 +45,7 @@ impl SimDisk {
         Self(Arc::new(Mutex::new(self.0.lock().crash(kind))))
     }
 
-    /// Adds a fault, which counts calls from here on.
+    /// Injects a fault. Its call count starts now.
     pub fn inject(&self, fault: Fault) {
         self.0.lock().plan.faults.push(fault);
     }
@@ -55,7 +55,7 @@ impl SimDisk {
         self.0.lock().plan.capacity = bytes;
     }
 
-    /// Turns the power off in the call after `changes` more changing calls; `None` keeps it on.
+    /// Lets `changes` more calls modify the disk, then cuts the power during the next one. `None` keeps the power on.
     pub fn set_power_off_after(&self, changes: Option<u64>) {
         let mut state = self.0.lock();
         state.plan.power_off_after = changes;
@@ -88,7 +88,7 @@ impl SimDisk {
         self.0.lock().busy_micros
     }
 
-    /// Runs `effect`, unless the call has to fail.
+    /// Runs `effect`, unless an injected fault fails the call first.
     fn act<T>(
         &self,
         operation: Operation,

@@ -69,8 +69,8 @@ impl Operation {
     }
 }
 
-/// One call that fails: the `nth` of its kind on a path that contains a text, counted from the time when the fault is
-/// added.
+/// An injected fault: fails the `nth` call of one operation on a path that contains a given substring. Calls are
+/// counted from the injection.
 ///
 /// A failed flush writes some of the dirty pages, marks all of them clean, and leaves the lengths to the next flush. A
 /// failed write writes a prefix of its bytes. Any other failed call has no effect.
@@ -135,7 +135,8 @@ pub struct FaultPlan {
     pub capacity: Option<u64>,
     /// Calls that fail.
     pub faults: Vec<Fault>,
-    /// The power goes off in the call after this many changing calls. This call and all later ones fail.
+    /// After this many calls have modified the disk, the power fails during the next one. That call and all later ones
+    /// fail.
     pub power_off_after: Option<u64>,
     /// Percentage of failing flushes, both of single files and of the whole disk.
     pub flush_failure_percent: u8,

@@ -25,13 +25,13 @@ impl fmt::Debug for SimFile {
     }
 }
 
-/// The result of a call that had its effect: the power may have gone off during the call.
+/// Returns the result of a call that has already taken effect. It still fails if the power went off during the call.
 pub(super) fn finish(late: Option<DiskError>) -> Result<(), DiskError> {
     late.map_or(Ok(()), Err)
 }
 
 impl SimFile {
-    /// Takes one of the counted handles of the inode.
+    /// Creates a handle that owns one count in the inode's number of open handles.
     pub(super) fn new(path: &Path, id: FileId, state: &Arc<Mutex<State>>) -> Self {
         Self { path: path.to_owned(), id, state: Arc::clone(state) }
     }

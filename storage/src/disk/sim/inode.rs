@@ -12,7 +12,7 @@ type Page = Box<[u8; PAGE as usize]>;
 type Pages = BTreeMap<u64, Page>;
 
 /// Invariant: if a page is not dirty and differs between `cache` and `disk`, it was lost by a failed flush or waits for
-/// a length in `lengths`.
+/// a pending length change in `lengths`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Inode {
     len: u64,
@@ -25,7 +25,7 @@ pub(super) struct Inode {
     lengths: Vec<u64>,
     /// Whether a write-back failed in a sync of the whole disk. The next flush of the file reports it, once.
     unreported: bool,
-    /// Number of names in the directory tree as processes see it.
+    /// Link count: the number of directory entries for this file that processes can see.
     pub(super) links: u32,
     /// Number of open handles.
     pub(super) open: u32,
@@ -143,7 +143,8 @@ impl Inode {
         };
     }
 
-    /// The kernel writes one dirty page back. The lengths go first, since the place of a page depends on them.
+    /// The kernel writes one dirty page back. Pending length changes are persisted first, since the place of a page
+    /// depends on them.
     pub(super) fn write_back_one(&mut self, random: &mut Random) {
         for len in std::mem::take(&mut self.lengths) {
             self.apply_length(len);
@@ -174,8 +175,8 @@ impl Inode {
         }
     }
 
-    /// A failed flush: some of the lengths and pages are on the disk. No page is written again. The other lengths stay
-    /// in the journal of the filesystem and are written by a later flush.
+    /// Simulates a failed flush: only some length changes and pages reach the disk. The other pages are never retried.
+    /// The other length changes stay in the filesystem's journal until a later flush.
     pub(super) fn fail_flush(&mut self, random: &mut Random) {
         let mut lengths = std::mem::take(&mut self.lengths);
         self.lengths = lengths.split_off(random.below(lengths.len() + 1));
@@ -189,7 +190,8 @@ impl Inode {
         }
     }
 
-    /// Loses power. A prefix of the lengths is on the disk, and `keep` percent of the dirty pages or of their sectors.
+    /// Simulates a power loss. A prefix of the length changes survives, and `keep` percent of the dirty pages or of
+    /// their sectors.
     pub(super) fn lose_power(&mut self, keep: u8, random: &mut Random) {
         let lengths = std::mem::take(&mut self.lengths);
         let kept = if keep == 100 { lengths.len() } else { random.below(lengths.len() + 1) };
@@ -206,7 +208,7 @@ impl Inode {
         truncate(&mut self.disk, self.disk_len);
         self.cache = self.disk.clone();
         self.len = self.disk_len;
-        // The kernel that would report the failure is gone.
+        // A pending write-back error does not survive a reboot.
         self.take_error();
     }
 

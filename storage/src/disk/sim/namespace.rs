@@ -22,7 +22,7 @@ pub(super) enum Node {
     Dir(DirId),
 }
 
-/// An atomic change of names: each key in `sets` gets its node, or none. `needs` is the precondition.
+/// An atomic change of directory entries: each key in `sets` gets its node, or none. `needs` is the precondition.
 #[derive(Debug, Clone)]
 struct Change {
     needs: Vec<(Key, Option<Node>)>,
@@ -155,7 +155,7 @@ impl Namespace {
         self.disk = self.seen.clone();
     }
 
-    /// Every file that has a name, on the disk or for processes, or may get one at a power loss.
+    /// All files that have a directory entry, durable or cached, or that may regain one after a power loss.
     pub(super) fn referenced(&self) -> BTreeSet<FileId> {
         let entries = self.seen.values().chain(self.disk.values());
         let pending = self.pending.iter().flat_map(|change| change.sets.iter().filter_map(|(_, node)| node.as_ref()));

@@ -19,15 +19,15 @@ pub(super) struct State {
     pub(super) random: Random,
     pub(super) inodes: BTreeMap<FileId, Inode>,
     names: Namespace,
-    /// The next number of a file or directory.
+    /// The id for the next file or directory.
     next_id: u64,
     /// Bytes allocated by files that are named or open.
     used: u64,
-    /// Whether there are files without a name and without a handle, whose contents may come back at a power loss.
+    /// Whether any deleted and closed files are still kept, because a power loss could bring them back.
     unnamed: bool,
-    /// Calls by kind.
+    /// Number of calls of each operation.
     pub(super) calls: BTreeMap<Operation, u64>,
-    /// Changing calls.
+    /// Number of calls that modified the disk.
     changes: u64,
     pub(super) busy_micros: u64,
 }
@@ -77,7 +77,7 @@ impl State {
         Ok(None)
     }
 
-    /// Counts changing calls from 0 again.
+    /// Resets the count of calls that modified the disk.
     pub(super) fn restart_counting(&mut self) {
         self.changes = 0;
     }
@@ -87,7 +87,7 @@ impl State {
         Space { total, free: total.saturating_sub(self.used) }
     }
 
-    /// Reserves `bytes` more.
+    /// Reserves `bytes` of the disk's capacity.
     fn take_space(&mut self, path: &Path, bytes: u64) -> Result<(), DiskError> {
         if bytes > self.space().free {
             return Err(DiskError::Full { path: path.to_owned() });
@@ -141,7 +141,7 @@ impl State {
         self.release(id);
     }
 
-    /// Frees the space of a file without a name and without a handle.
+    /// Frees a file's space if it is unlinked and has no open handle.
     fn release(&mut self, id: FileId) {
         let inode = self.inode(id);
         if inode.links == 0 && inode.open == 0 {
@@ -264,7 +264,7 @@ impl State {
         self.unnamed = self.inodes.values().any(|inode| inode.open == 0 && inode.links == 0);
     }
 
-    /// The disk as the next process finds it.
+    /// Simulates a crash and returns the disk as the next process would find it.
     pub(super) fn crash(&mut self, kind: CrashKind) -> Self {
         let seed = self.random.next();
         let mut image = Self {
@@ -276,7 +276,7 @@ impl State {
         image.changes = 0;
         image.calls.clear();
         if kind == CrashKind::Power {
-            // One choice for the whole disk, so that images with very few and with nearly all changes are common.
+            // Pick one survival rate for the whole disk, so that crashes often keep very few or nearly all changes.
             let keep = [0, 10, 50, 90, 100][image.random.below(5)];
             for inode in image.inodes.values_mut() {
                 inode.lose_power(keep, &mut image.random);
@@ -287,7 +287,7 @@ impl State {
         image
     }
 
-    /// Closes all files, and counts names and space again.
+    /// Closes all files, and recomputes link counts and used space.
     fn reopen(&mut self) {
         let named = self.names.named();
         let referenced = self.names.referenced();

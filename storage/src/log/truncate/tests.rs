@@ -1,4 +1,4 @@
-//! Truncations and resets, and how a start finishes those that a crash interrupted.
+//! Truncations and resets, and how recovery finishes those that a crash interrupted.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use super::*;
 use crate::check::{Severity, check_log};
 
-/// The log begins inside a segment that is all zeros, and no other replica has the deleted records. A start finds it,
-/// or the scrub.
+/// The log begins inside a segment that is all zeros, and no other replica has the deleted records. Either recovery or
+/// the scrub detects the corruption.
 fn repaired_from(deleted: Offset, by_start: bool, in_pieces: bool) {
     let (disk, mut log) = written();
     let (base, good, offsets) = second(&disk, &log);
@@ -70,7 +70,7 @@ fn repaired_from(deleted: Offset, by_start: bool, in_pieces: bool) {
         assert!(recovery.corruption.is_none() && recovery.corrupt_segments.is_empty(), "{recovery:?}");
         assert_eq!((log.log_start(), log.log_end()), (start, 40));
         is_whole(&mut log);
-        // A truncation works too.
+        // The repaired segment can also be truncated.
         let truncation = log.truncate_to(offsets.end - 2).unwrap();
         log.apply_truncation(truncation).unwrap();
         assert!(!log.is_poisoned());

@@ -24,12 +24,12 @@ fn corrupt_records_below_a_truncation_stay_quarantined() {
 fn a_truncation_fails_if_corruption_hides_its_position() {
     let (disk, mut log) = written();
     let (base, _, offsets) = second(&disk, &log);
-    // The length of the first batch.
+    // Corrupt the length field of the first batch.
     disk.flip_bit(&path(base), 9, 6).unwrap();
     let refused = log.truncate_to(offsets.end - 2).and_then(|truncation| log.apply_truncation(truncation));
     assert!(refused.is_err() && log.is_poisoned(), "{refused:?}");
     assert!(contents(&disk, base)[200..].iter().any(|byte| *byte != 0), "nothing is zeroed");
-    // The next start finds the truncation in the write-ahead log, and the corruption in front of it.
+    // The next startup finds the truncation in the write-ahead log, and the corruption before it.
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let to = offsets.end - 2;
     let known = Known { flushed: Some(to), truncating: Some((to, 2)), clean: true, ..Known::default() };
