@@ -1,4 +1,4 @@
-//! The command line. The options of each command stand beside the command.
+//! The command line. Each command defines its options in its own module.
 
 use clap::{Parser, Subcommand};
 
@@ -28,7 +28,7 @@ pub(crate) enum Command {
     Compare(Box<Compare>),
     /// Time without acknowledgements after a leader has failed.
     Failover(Box<Failover>),
-    /// The same with popular clients.
+    /// Time without acknowledgements after a leader has failed, measured with popular Kafka clients.
     Clients(Box<Clients>),
     /// Growth of time and memory with the size of a job.
     Growth(Box<Growth>),
@@ -46,9 +46,11 @@ enum Subcommands {
     EndToEnd(Invocation<EndToEnd>),
     /// Run one workload against two clusters in alternating order (A B, B A, ...), and show medians, spread and ratios.
     Compare(Box<Compare>),
-    /// Start brokers, stop or kill the leader of a partition repeatedly, and measure how long no record is acknowledged.
+    /// Start brokers, stop or kill the leader of a partition repeatedly, and measure how long no record is
+    /// acknowledged.
     Failover(Box<Failover>),
-    /// Start three brokers, stop or kill the leader, and measure how long Java, librdkafka, franz-go and others get no acknowledgement.
+    /// Start three brokers, stop or kill the leader, and measure how long Java, librdkafka, franz-go and others get no
+    /// acknowledgement.
     Clients(Box<Clients>),
     /// Start a broker, run several jobs at two sizes each, and show how their time, memory and log lines grow.
     Growth(Box<Growth>),

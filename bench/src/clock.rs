@@ -19,8 +19,8 @@ pub(crate) fn sleep_until(moment: u64) {
     }
 }
 
-/// Asks the kernel to end this thread's sleeps on time. By default it may add 50 us to each, which would show as latency.
-/// Does nothing if the kernel has no such setting.
+/// Asks the kernel to end this thread's sleeps on time. By default it may add 50 us to each, which would show as
+/// latency. Does nothing if the kernel has no such setting.
 pub(crate) fn sleep_precisely() {
     let thread = std::fs::read_link("/proc/thread-self").ok();
     let id = thread.as_ref().and_then(|path| path.file_name()).and_then(|id| id.to_str());
@@ -53,12 +53,12 @@ impl Window {
         Self { start, from, until: from.saturating_add(nanos(duration)) }
     }
 
-    /// Whether a moment belongs to the measured part.
+    /// Whether a moment belongs to the measurement window.
     pub(crate) fn contains(&self, moment: u64) -> bool {
         (self.from..self.until).contains(&moment)
     }
 
-    /// Length of the measured part, in seconds.
+    /// Length of the measurement window, in seconds.
     pub(crate) fn seconds(&self) -> f64 {
         (self.until - self.from) as f64 / 1e9
     }

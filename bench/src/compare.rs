@@ -1,5 +1,5 @@
-//! Runs one workload against two clusters in alternating order, and computes medians, spread and ratios. Single runs on a shared
-//! machine say little.
+//! Runs one workload against two clusters in alternating order, and computes medians, spread and ratios. Single runs on
+//! a shared machine are too noisy to compare.
 
 mod options;
 
@@ -20,18 +20,18 @@ pub(crate) struct Comparison {
     pub(crate) b: String,
     /// Recorded runs per cluster.
     pub(crate) reps: u32,
-    /// The figures, the most important first.
+    /// The compared measurements, the most important first.
     pub(crate) figures: Vec<Figure>,
 }
 
-/// One figure of both clusters.
+/// One measurement, such as throughput, compared between the two clusters.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Figure {
     /// Name with unit.
     pub(crate) name: String,
     /// Whether a lower value is better.
     pub(crate) lower_is_better: bool,
-    /// The values.
+    /// Median and spread for each cluster, and the ratio between the two.
     pub(crate) ratio: Ratio,
 }
 

@@ -6,13 +6,13 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum BenchError {
-    /// An option is wrong, or something that the options refer to.
+    /// An option is invalid, or refers to something that cannot be used.
     #[error("{0}")]
     Options(String),
     /// An operation on a connection, process or file failed.
     #[error("{address}: {operation}: {source}")]
     Io {
-        /// Address or name of the other side.
+        /// Address or name of the broker, process or file involved.
         address: String,
         /// The failed operation.
         operation: &'static str,
@@ -22,20 +22,20 @@ pub(crate) enum BenchError {
     /// A response violates the protocol, or this tool cannot use it.
     #[error("{address}: {message}")]
     Protocol {
-        /// Address or name of the other side.
+        /// Address or name of the broker, process or file involved.
         address: String,
-        /// Description of the fault.
+        /// Description of the protocol violation.
         message: String,
     },
     /// A response has an error code.
     #[error("{operation} failed: {code}")]
     Refused {
-        /// The request and its subject.
+        /// The refused request, and the resource that it was about.
         operation: String,
-        /// The code.
+        /// The error code in the response.
         code: millrace_types::ErrorCode,
     },
-    /// The cluster did not reach a state in time.
+    /// The cluster did not reach the expected state before the timeout.
     #[error("timed out after {seconds} s: {what}")]
     Timeout {
         /// The expected state.
@@ -49,10 +49,10 @@ pub(crate) enum BenchError {
     /// A thread of the load generator panicked.
     #[error("a worker panicked")]
     Worker,
-    /// Runs had faults. Their report was written before.
+    /// Some runs had errors. The report has already been written.
     #[error("{0} runs had faults, so their figures do not count")]
     Faults(usize),
-    /// A history has anomalies, which were printed before.
+    /// The checker found anomalies in a history. They have already been printed.
     #[error("the history has anomalies, or the cluster has not recovered")]
     Anomalies,
     /// A report could not be written.

@@ -40,7 +40,8 @@ pub(crate) struct Load {
     /// Connections to each broker.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) connections: u32,
-    /// Requests in flight per connection. The default is 5, or 1000 at a rate, so that the load does not wait for the broker.
+    /// Requests in flight per connection. The default is 5, or 1000 at a rate, so that the load does not wait for the
+    /// broker.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub(crate) in_flight: Option<u32>,
     /// Measured seconds of load.

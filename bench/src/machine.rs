@@ -1,4 +1,4 @@
-//! The machine and the commit of a measurement.
+//! Identifies the machine and the git commit on which a measurement ran.
 
 use std::fs;
 use std::process::Command;
@@ -22,7 +22,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Reads the data of this machine. Missing values are `unknown` or 0.
+    /// Reads this machine's hardware and kernel details. Missing values are `unknown` or 0.
     pub(crate) fn read() -> Self {
         let text = |path: &str| fs::read_to_string(path).unwrap_or_default();
         Self {
@@ -45,7 +45,7 @@ pub(crate) fn kib(text: &str, key: &str) -> Option<u64> {
     value(text, key)?.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the CPU time that the hypervisor has taken away since the start of the machine, in seconds.
+/// Returns the CPU time stolen by the hypervisor since boot, in seconds.
 pub(crate) fn stolen_seconds() -> Option<f64> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     let ticks: f64 = text.lines().next()?.split_whitespace().nth(8)?.parse().ok()?;

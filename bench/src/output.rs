@@ -1,4 +1,4 @@
-//! Options about the results, which several commands have.
+//! Output options that several commands share.
 
 use std::path::PathBuf;
 

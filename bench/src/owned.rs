@@ -13,8 +13,8 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Time between two checks whether a process has exited.
 const POLL: Duration = Duration::from_millis(2);
 
-/// All existing processes and folders. Processes are reaped only under this lock, so a process id in the set cannot belong to
-/// another process.
+/// The processes and folders that this tool must clean up. Processes are reaped only under this lock, so a process id
+/// in the set cannot belong to another process.
 static OWNED: Mutex<Owned> = Mutex::new(Owned { processes: BTreeSet::new(), folders: BTreeSet::new() });
 static WATCH: Once = Once::new();
 
@@ -70,22 +70,22 @@ impl Process {
         Ok(Self(child))
     }
 
-    /// Its process id.
+    /// The child's process id.
     pub(crate) fn id(&self) -> u32 {
         self.0.id()
     }
 
-    /// Takes its standard input, if that is a pipe and was not taken before.
+    /// Takes the child's standard input, if that is a pipe and was not taken before.
     pub(crate) fn input(&mut self) -> Option<ChildStdin> {
         self.0.stdin.take()
     }
 
-    /// Takes its standard output, if that is a pipe and was not taken before.
+    /// Takes the child's standard output, if that is a pipe and was not taken before.
     pub(crate) fn output(&mut self) -> Option<ChildStdout> {
         self.0.stdout.take()
     }
 
-    /// Sends it a signal. Fails if the process has exited.
+    /// Sends a signal to the child. Fails if the process has exited.
     pub(crate) fn signal(&mut self, signal: Signal) -> io::Result<()> {
         match self.ended()? {
             Some(_) => Err(io::ErrorKind::NotFound.into()),
@@ -93,7 +93,7 @@ impl Process {
         }
     }
 
-    /// Returns its exit status, or `None` while it runs.
+    /// Returns the child's exit status, or `None` while it runs.
     pub(crate) fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         let mut owned = owned();
         let ended = self.0.try_wait()?;
@@ -103,7 +103,7 @@ impl Process {
         Ok(ended)
     }
 
-    /// Waits up to `patience` until it has exited. Returns `None` if it is still running.
+    /// Waits up to `patience` until the child has exited. Returns `None` if it is still running.
     pub(crate) fn wait(&mut self, patience: Duration) -> io::Result<Option<ExitStatus>> {
         let deadline = Instant::now() + patience;
         loop {
@@ -141,7 +141,7 @@ impl Folder {
         Ok(Self(path))
     }
 
-    /// Its path.
+    /// The folder's path.
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }

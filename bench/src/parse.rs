@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-/// A number of seconds, with or without `s` behind it.
+/// Parses a number of seconds, with an optional `s` suffix.
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     let number: f64 = text.trim_end_matches('s').parse().map_err(|_| "expected a number of seconds".to_owned())?;
     Duration::try_from_secs_f64(number).map_err(|error| error.to_string())
 }
 
-/// A number of milliseconds, with or without `ms` behind it.
+/// Parses a number of milliseconds, with an optional `ms` suffix.
 pub(crate) fn millis(text: &str) -> Result<Duration, String> {
     let number: f64 =
         text.trim_end_matches("ms").parse().map_err(|_| "expected a number of milliseconds".to_owned())?;
     Duration::try_from_secs_f64(number / 1e3).map_err(|error| error.to_string())
 }
 
-/// A key, which is not empty, and its value.
+/// Parses `key=value`. The key must not be empty.
 pub(crate) fn key_value(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("expected KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))

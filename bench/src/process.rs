@@ -43,7 +43,8 @@ impl Usage {
     }
 }
 
-/// Parses user and system time from a `/proc/PID/stat` line. Its second field is a name that may contain spaces and parentheses.
+/// Parses user and system time from a `/proc/PID/stat` line. Its second field is a name that may contain spaces and
+/// parentheses.
 fn cpu_seconds(stat: &str) -> Option<(f64, f64)> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);
@@ -51,17 +52,17 @@ fn cpu_seconds(stat: &str) -> Option<(f64, f64)> {
     Some((seconds()?, seconds()?))
 }
 
-/// Measures the usage of processes between two calls.
+/// Measures the resource usage of processes between `start` and `stop`.
 #[derive(Debug)]
 pub(crate) struct Meter {
     pids: Vec<u32>,
     before: Vec<Option<Usage>>,
 }
 
-/// Usage of the brokers during a measurement.
+/// Resource usage of the brokers during a measurement.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct BrokerUse {
-    /// The processes.
+    /// Process ids of the measured brokers.
     pub(crate) pids: Vec<u32>,
     /// Total CPU seconds.
     pub(crate) cpu_s: f64,
@@ -83,7 +84,8 @@ impl Meter {
     /// Starts a measurement, and resets the peak of the resident memory if the system allows that.
     pub(crate) fn start(pids: &[u32]) -> Self {
         for pid in pids {
-            // This fails for processes of another user. Then the peak counts from the start of the process.
+            // Resetting the memory peak fails for processes of another user. Then the peak counts from the start of the
+            // process.
             let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
         }
         Self { pids: pids.to_vec(), before: pids.iter().map(|pid| Usage::read(*pid)).collect() }

@@ -1,4 +1,4 @@
-//! A progress bar on standard error. It is hidden if that is not a terminal.
+//! A progress bar on standard error. It is hidden if standard error is not a terminal.
 
 use indicatif::{ProgressBar, ProgressStyle};
 

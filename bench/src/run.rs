@@ -26,19 +26,19 @@ const LEAD_NS: u64 = 200_000_000;
 pub(crate) struct RunResult {
     /// Name of the cluster.
     pub(crate) label: String,
-    /// Its bootstrap addresses.
+    /// The cluster's bootstrap addresses.
     pub(crate) bootstrap: String,
     /// Name of the workload.
     pub(crate) name: &'static str,
     /// The workload with all settings.
     pub(crate) workload: Workload,
-    /// When it started, in milliseconds since the Unix epoch.
+    /// When the run started, in milliseconds since the Unix epoch.
     pub(crate) started_unix_ms: i64,
-    /// Length of the measured part, in seconds.
+    /// Length of the measurement window, in seconds.
     pub(crate) seconds: f64,
-    /// Records in the measured part.
+    /// Records in the measurement window.
     pub(crate) records: u64,
-    /// Bytes in the measured part.
+    /// Bytes in the measurement window.
     pub(crate) bytes: u64,
     /// Records per second.
     pub(crate) records_per_s: f64,
@@ -46,17 +46,17 @@ pub(crate) struct RunResult {
     pub(crate) mb_per_s: f64,
     /// Latencies by the name of the measurement.
     pub(crate) latencies: BTreeMap<&'static str, LatencySummary>,
-    /// Number of faults by name. The figures of a run with faults do not count.
+    /// Error counts by name. The measurements of a run with errors are invalid.
     pub(crate) errors: BTreeMap<String, u64>,
-    /// Usage of the brokers in the measured part, if their processes are on this machine.
+    /// Resource usage of the brokers in the measurement window, if their processes are on this machine.
     pub(crate) broker: Option<BrokerUse>,
     /// CPU seconds of the brokers per 10^9 bytes.
     pub(crate) broker_cpu_s_per_gb: Option<f64>,
     /// CPU microseconds of the brokers per record.
     pub(crate) broker_cpu_us_per_record: Option<f64>,
-    /// CPU seconds of the load generator in the measured part.
+    /// CPU seconds of the load generator in the measurement window.
     pub(crate) client_cpu_s: f64,
-    /// CPU seconds that the hypervisor has taken away.
+    /// CPU seconds stolen by the hypervisor.
     pub(crate) stolen_s: Option<f64>,
     /// Records and bytes of each second since the start, including the warm-up.
     pub(crate) timeline: Vec<(u64, u64)>,

@@ -94,16 +94,16 @@ impl Spread {
     }
 }
 
-/// One figure of two clusters.
+/// Compares one measurement between two clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(crate) struct Ratio {
-    /// The first cluster.
+    /// Median and spread on the first cluster.
     pub(crate) a: Spread,
-    /// The second cluster.
+    /// Median and spread on the second cluster.
     pub(crate) b: Spread,
-    /// Median of the second divided by that of the first, or `None` if that is zero.
+    /// The median of `b` divided by the median of `a`, or `None` if the median of `a` is zero.
     pub(crate) b_by_a: Option<f64>,
-    /// Lowest and highest ratio between consecutive runs.
+    /// Lowest and highest ratio of `b` to `a` among the pairs of back-to-back runs.
     pub(crate) pairs: Option<(f64, f64)>,
 }
 

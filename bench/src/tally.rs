@@ -11,7 +11,7 @@ use crate::stats::Latencies;
 /// Counters that all workers of a run share.
 #[derive(Debug)]
 pub(crate) struct Tally {
-    /// The times of the run.
+    /// When the run starts, finishes its warm-up, and ends.
     pub(crate) window: Window,
     records: AtomicU64,
     bytes: AtomicU64,
@@ -27,7 +27,8 @@ impl Tally {
         Self { window, records: AtomicU64::new(0), bytes: AtomicU64::new(0), seconds }
     }
 
-    /// Counts records and bytes that were completed at `moment`. Outside the measured part, only the timeline includes them.
+    /// Counts records and bytes that were completed at `moment`. Outside the measurement window, only the timeline
+    /// includes them.
     pub(crate) fn add(&self, moment: u64, records: u64, bytes: u64) {
         if self.window.contains(moment) {
             self.records.fetch_add(records, Ordering::Relaxed);
@@ -40,12 +41,12 @@ impl Tally {
         }
     }
 
-    /// Records in the measured part so far.
+    /// Records in the measurement window so far.
     pub(crate) fn records(&self) -> u64 {
         self.records.load(Ordering::Relaxed)
     }
 
-    /// Bytes in the measured part so far.
+    /// Bytes in the measurement window so far.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -62,7 +63,7 @@ impl Tally {
 pub(crate) struct Outcome {
     /// Latencies by the name of the measurement.
     pub(crate) latencies: BTreeMap<&'static str, Latencies>,
-    /// Faults by their name.
+    /// Error counts by name.
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
@@ -77,7 +78,7 @@ impl Outcome {
         self.fault(&format!("{:?}", ErrorCode::from_code(code)), 1);
     }
 
-    /// Counts faults of another kind.
+    /// Counts errors that have no Kafka error code, under `name`.
     pub(crate) fn fault(&mut self, name: &str, count: u64) {
         if count > 0 {
             *self.errors.entry(name.to_owned()).or_default() += count;

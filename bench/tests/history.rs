@@ -1,5 +1,5 @@
-//! Runs `millrace-bench history` with three brokers and faults. The test takes a minute and needs the broker's program in the same
-//! folder, but no special rights.
+//! Runs `millrace-bench history` with three brokers and faults. The test takes a minute and needs the broker's program
+//! in the same folder, but no special rights.
 //!
 //! `cargo build -p millrace-broker && cargo test -p millrace-bench --test history -- --ignored`
 
@@ -36,7 +36,7 @@ fn clients_see_no_anomaly_while_brokers_and_networks_fail() {
     let again = bench(&["check", file]);
     assert!(again.status.success(), "{}", text(&again));
 
-    // An acknowledgement with another offset than the one that consumers have read must be found.
+    // The checker must detect an acknowledged offset that differs from the one that consumers have read.
     let lines = std::fs::read_to_string(&history).unwrap();
     let rewritten = lines.replacen("\"offset\":5}", "\"offset\":6}", 1);
     std::fs::write(&history, rewritten).unwrap();

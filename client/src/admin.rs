@@ -24,7 +24,7 @@ pub use crate::model::admin::{
     Outcomes, Resource, TopicDescription,
 };
 
-/// The core, and the calls that wait for its results.
+/// The client's state machine, and the application calls that wait for its results.
 struct AdminFront {
     core: AdminCore,
     calls: BTreeMap<CallId, oneshot::Sender<Result<ResponseKind>>>,
@@ -55,8 +55,8 @@ impl Front for AdminFront {
     }
 }
 
-/// An admin client: topics, configuration, groups and offsets. Clones share their connections, which are closed with the last
-/// clone.
+/// An admin client: topics, configuration, groups and offsets. Clones share their connections, which are closed with
+/// the last clone.
 #[derive(Clone)]
 pub struct Admin {
     host: Arc<Host<AdminFront>>,
@@ -72,8 +72,8 @@ impl std::fmt::Debug for Admin {
 }
 
 impl Admin {
-    /// Creates a client. It connects at the first call, which waits up to 2.5 seconds for a broker that is just starting. Must be
-    /// called inside a tokio runtime.
+    /// Creates a client. It connects at the first call, which waits up to 2.5 seconds for a broker that is just
+    /// starting. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// The configuration is invalid. If the cluster cannot be reached, the first call returns that error.
@@ -85,7 +85,8 @@ impl Admin {
     /// Creates a client, and waits up to `patience` until it has reached the cluster.
     ///
     /// # Errors
-    /// The configuration is invalid, or the cluster cannot be reached. The error says what the client has found at the address.
+    /// The configuration is invalid, or the cluster cannot be reached. The error describes what the client found at the
+    /// address.
     pub async fn connect_within(config: ClientConfig, patience: Duration) -> Result<Self> {
         let admin = Self::start(config)?;
         admin.host.find(Goal::Cluster, patience).await?;
@@ -102,7 +103,7 @@ impl Admin {
     /// Creates topics. With `validate_only`, the broker checks the request and changes nothing.
     ///
     /// # Errors
-    /// No broker has responded in time. Errors of single topics are in their outcomes.
+    /// No broker has responded in time. Per-topic errors are returned in the outcomes.
     pub async fn create_topics(&self, topics: &[NewTopic], validate_only: bool) -> Result<Outcomes<String, ()>> {
         read::topics(self.call(Target::Any, AdminRequest::CreateTopics(topics, validate_only)).await?)
     }
@@ -110,7 +111,7 @@ impl Admin {
     /// Deletes topics.
     ///
     /// # Errors
-    /// No broker has responded in time. Errors of single topics are in their outcomes.
+    /// No broker has responded in time. Per-topic errors are returned in the outcomes.
     pub async fn delete_topics(&self, topics: &[&str]) -> Result<Outcomes<String, ()>> {
         read::topics(self.call(Target::Any, AdminRequest::DeleteTopics(topics)).await?)
     }
@@ -127,7 +128,7 @@ impl Admin {
     /// Describes these topics.
     ///
     /// # Errors
-    /// No broker has responded in time. Errors of single topics are in their outcomes.
+    /// No broker has responded in time. Per-topic errors are returned in the outcomes.
     pub async fn describe_topics(&self, topics: &[&str]) -> Result<Outcomes<String, TopicDescription>> {
         Ok(read::metadata(self.call(Target::Any, AdminRequest::Metadata(Some(topics))).await?)?.1)
     }
@@ -135,7 +136,7 @@ impl Admin {
     /// Adds partitions to topics. Each item is a topic and its new total number of partitions.
     ///
     /// # Errors
-    /// No broker has responded in time. Errors of single topics are in their outcomes.
+    /// No broker has responded in time. Per-topic errors are returned in the outcomes.
     pub async fn create_partitions(&self, topics: &[(&str, i32)], validate_only: bool) -> Result<Outcomes<String, ()>> {
         read::topics(self.call(Target::Any, AdminRequest::CreatePartitions(topics, validate_only)).await?)
     }
@@ -143,7 +144,7 @@ impl Admin {
     /// Deletes the records below an offset in each partition; -1 deletes all. Returns the new log start offsets.
     ///
     /// # Errors
-    /// The client is closed, or the cluster cannot be reached. Errors of single partitions are in their outcomes.
+    /// The client is closed, or the cluster cannot be reached. Per-partition errors are returned in the outcomes.
     pub async fn delete_records(
         &self,
         offsets: &BTreeMap<TopicPartition, Offset>,
@@ -163,7 +164,7 @@ impl Admin {
     /// Returns the configuration of resources. Each broker is asked for its own configuration.
     ///
     /// # Errors
-    /// No broker has responded in time. Errors of single resources are in their outcomes.
+    /// No broker has responded in time. Per-resource errors are returned in the outcomes.
     pub async fn describe_configs(&self, resources: &[Resource]) -> Result<Outcomes<Resource, Vec<ConfigEntry>>> {
         let mut outcomes = Vec::with_capacity(resources.len());
         for (target, resources) in self.by_target(resources.iter().map(|resource| (resource, resource.clone()))).await?
@@ -177,7 +178,7 @@ impl Admin {
     /// Changes the configuration of resources. The request for a broker's configuration goes to that broker.
     ///
     /// # Errors
-    /// No broker has responded in time. Errors of single resources are in their outcomes.
+    /// No broker has responded in time. Per-resource errors are returned in the outcomes.
     pub async fn alter_configs(
         &self,
         changes: &[(Resource, Vec<ConfigChange>)],
@@ -195,14 +196,15 @@ impl Admin {
     /// Returns the groups of all brokers, sorted by id.
     ///
     /// # Errors
-    /// A broker has not responded in time. If one cannot be reached, the code is `COORDINATOR_NOT_AVAILABLE`, and the message
-    /// contains the broker's id.
+    /// A broker has not responded in time. If one cannot be reached, the code is `COORDINATOR_NOT_AVAILABLE`, and the
+    /// message contains the broker's id.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
         let brokers = self.brokers().await?;
         let mut groups = Vec::new();
         for broker in brokers {
             let listed = self.call(Target::Broker(broker), AdminRequest::ListGroups).await;
-            // Another broker has responded and listed this one, so only this one cannot be reached. Its groups remain unknown.
+            // Another broker has just listed this one, so the cluster is up and only this broker is unreachable. Its
+            // groups remain unknown.
             let listed = listed.map_err(|error| match error {
                 ClientError::NoBroker { reason, .. } => {
                     let message = format!(
@@ -222,7 +224,7 @@ impl Admin {
     /// Describes these groups.
     ///
     /// # Errors
-    /// The client is closed, or the cluster cannot be reached. Errors of single groups are in their outcomes.
+    /// The client is closed, or the cluster cannot be reached. Per-group errors are returned in the outcomes.
     pub async fn describe_groups(&self, groups: &[&str]) -> Result<Outcomes<String, GroupDescription>> {
         let mut outcomes = Vec::with_capacity(groups.len());
         for group in groups {
@@ -236,7 +238,7 @@ impl Admin {
     /// Deletes groups without members.
     ///
     /// # Errors
-    /// The client is closed, or the cluster cannot be reached. Errors of single groups are in their outcomes.
+    /// The client is closed, or the cluster cannot be reached. Per-group errors are returned in the outcomes.
     pub async fn delete_groups(&self, groups: &[&str]) -> Result<Outcomes<String, ()>> {
         let mut outcomes = Vec::with_capacity(groups.len());
         for group in groups {
@@ -257,7 +259,7 @@ impl Admin {
     /// Commits offsets for a group without members.
     ///
     /// # Errors
-    /// The coordinator has not responded in time. Errors of single partitions are in their outcomes.
+    /// The coordinator has not responded in time. Per-partition errors are returned in the outcomes.
     pub async fn alter_group_offsets(
         &self,
         group: &str,
@@ -269,7 +271,8 @@ impl Admin {
     /// Deletes the committed offsets of partitions. No member of the group may be subscribed to their topics.
     ///
     /// # Errors
-    /// The coordinator has refused the request, or has not responded in time. Errors of single partitions are in their outcomes.
+    /// The coordinator has refused the request, or has not responded in time. Per-partition errors are returned in the
+    /// outcomes.
     pub async fn delete_group_offsets(
         &self,
         group: &str,
@@ -282,7 +285,7 @@ impl Admin {
     /// Looks up an offset in each partition, by the rule in `specs`.
     ///
     /// # Errors
-    /// The client is closed, or the cluster cannot be reached. Errors of single partitions are in their outcomes.
+    /// The client is closed, or the cluster cannot be reached. Per-partition errors are returned in the outcomes.
     pub async fn offsets(
         &self,
         specs: &BTreeMap<TopicPartition, OffsetSpec>,
@@ -293,7 +296,7 @@ impl Admin {
     /// Waits up to `timeout` until every partition of `topic` has a leader.
     ///
     /// # Errors
-    /// After that time, the topic does not exist or a partition has no leader.
+    /// After `timeout`, the topic does not exist or a partition has no leader.
     pub async fn wait_for_topic(&self, topic: &str, timeout: Duration) -> Result<TopicDescription> {
         let end = tokio::time::Instant::now() + timeout;
         let mut pause = Duration::from_millis(10);
@@ -350,7 +353,7 @@ impl Admin {
     }
 
     async fn call(&self, target: Target, request: AdminRequest<'_>) -> Result<ResponseKind> {
-        // A request to a certain broker needs the address that the cluster advertises for it.
+        // A request to a specific broker needs the address that the cluster advertises for it.
         let goal = if target == Target::Any { Goal::Cluster } else { Goal::Broker };
         self.host.find(goal, self.patience).await?;
         let (send, receive) = oneshot::channel();

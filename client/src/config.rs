@@ -1,5 +1,5 @@
-//! Settings of the clients. The documentation of each field starts with the name of Kafka's setting. Defaults are those of Kafka
-//! unless stated otherwise.
+//! Settings of the clients. The documentation of each field starts with the name of Kafka's setting. Defaults are those
+//! of Kafka unless stated otherwise.
 
 use std::time::Duration;
 
@@ -9,28 +9,30 @@ use crate::record::Codec;
 /// Settings that all clients share.
 #[derive(Debug, Clone)]
 pub struct ClientConfig {
-    /// `bootstrap.servers`: addresses of some brokers as `host:port`, with IPv6 addresses in brackets. The client learns the other
-    /// brokers from them.
+    /// `bootstrap.servers`: addresses of some brokers as `host:port`, with IPv6 addresses in brackets. The client
+    /// learns the other brokers from them.
     pub bootstrap: Vec<String>,
     /// `client.id`, sent with every request.
     pub client_id: String,
     /// `request.timeout.ms`: time after which a request without a response fails and its connection is closed.
     pub request_timeout: Duration,
-    /// Time after which a broker without a response counts as silent. It starts after the time for which the request may wait at the
-    /// broker. The client then asks another broker for the current leaders. If there is a new leader, it closes the connection to the
-    /// silent broker.
+    /// How long a response may be overdue before the broker counts as silent (unresponsive). Time that the request is
+    /// allowed to wait at the broker does not count. The client then asks another broker for the current leaders. If
+    /// there is a new leader, the client closes the connection to the silent broker.
     pub silence_timeout: Duration,
     /// `default.api.timeout.ms`: time limit for one call of the application, including retries.
     pub api_timeout: Duration,
     /// `socket.connection.setup.timeout.ms`: time limit for name resolution, connecting and version negotiation.
     pub connect_timeout: Duration,
-    /// `reconnect.backoff.ms`: first pause before the client connects to a failed broker again. It doubles with each failure.
+    /// `reconnect.backoff.ms`: initial backoff before the client connects to a failed broker again. It doubles with
+    /// each failure.
     pub reconnect_backoff: Duration,
-    /// `reconnect.backoff.max.ms`: maximum of that pause.
+    /// `reconnect.backoff.max.ms`: upper bound of the reconnect backoff.
     pub reconnect_backoff_max: Duration,
-    /// `retry.backoff.ms`: first pause before the client sends a failed request again. It doubles with each failure.
+    /// `retry.backoff.ms`: initial backoff before the client sends a failed request again. It doubles with each
+    /// failure.
     pub retry_backoff: Duration,
-    /// `retry.backoff.max.ms`: maximum of that pause.
+    /// `retry.backoff.max.ms`: upper bound of the retry backoff.
     pub retry_backoff_max: Duration,
     /// `metadata.max.age.ms`: maximum age of metadata before the client refreshes it.
     pub metadata_max_age: Duration,
@@ -41,8 +43,8 @@ pub struct ClientConfig {
 }
 
 impl ClientConfig {
-    /// The default settings. `bootstrap` is a comma-separated list of addresses. Each may start with the protocol as in a broker's
-    /// `advertised.listeners`: `PLAINTEXT://host:port`.
+    /// The default settings. `bootstrap` is a comma-separated list of addresses. Each may start with the protocol as in
+    /// a broker's `advertised.listeners`: `PLAINTEXT://host:port`.
     #[must_use]
     pub fn new(bootstrap: &str) -> Self {
         Self {
@@ -119,7 +121,7 @@ pub enum Acks {
 }
 
 impl Acks {
-    /// The number on the wire.
+    /// The value of the `acks` field in a Produce request.
     #[must_use]
     pub const fn wire(self) -> i16 {
         match self {
@@ -148,8 +150,8 @@ pub struct ProducerConfig {
     /// `max.request.size`: maximum size of a single record with its batch. `buffer_memory` must be at least as large.
     ///
     /// The default is 100 MiB, the largest request that brokers accept by default. So the limit of the topic applies
-    /// (`max.message.bytes`). With [`Acks::None`] the default is 1 MiB, because the producer gets no error if the broker refuses the
-    /// record.
+    /// (`max.message.bytes`). With [`Acks::None`] the default is 1 MiB, because the producer gets no error if the
+    /// broker refuses the record.
     pub max_request_size: usize,
     /// `delivery.timeout.ms`: time from `send` until the producer gives up a record.
     pub delivery_timeout: Duration,
@@ -159,7 +161,8 @@ pub struct ProducerConfig {
     pub idempotence: bool,
     /// `max.in.flight.requests.per.connection`, 1 to 5 with idempotence.
     pub max_in_flight: usize,
-    /// `partitioner.adaptive.partitioning.enable` (KIP-794): partitions with longer queues get fewer records without a key.
+    /// `partitioner.adaptive.partitioning.enable` (KIP-794): partitions with longer queues get fewer records without a
+    /// key.
     pub adaptive_partitioning: bool,
 }
 
@@ -167,8 +170,8 @@ pub struct ProducerConfig {
 const MAX_REQUEST_SIZE: usize = 100 << 20;
 
 impl ProducerConfig {
-    /// Returns the maximum size of a record with its batch. With [`Acks::None`] it is lower by default: a broker that refuses such a
-    /// record closes the connection, and the valid records after it are lost.
+    /// Returns the maximum size of a record with its batch. With [`Acks::None`] the limit is lower by default: a broker
+    /// that refuses an oversized record closes the connection, and the valid records after it are lost.
     pub(crate) fn record_limit(&self) -> usize {
         let is_unconfirmed = self.acks == Acks::None && self.max_request_size == MAX_REQUEST_SIZE;
         let limit = if is_unconfirmed { 1 << 20 } else { self.max_request_size };
@@ -228,7 +231,7 @@ pub enum OffsetReset {
     Earliest,
     /// At the log end offset.
     Latest,
-    /// None: `poll` returns [`ClientError::NoPosition`].
+    /// No automatic reset: `poll` returns [`ClientError::NoPosition`].
     None,
 }
 
@@ -248,8 +251,8 @@ pub enum Assignor {
     Range,
     /// The partitions of all topics go to the members in turn.
     RoundRobin,
-    /// Members get equal numbers of partitions, and a rebalance moves as few as possible. Members continue to read all partitions that
-    /// do not move (KIP-429).
+    /// Members get equal numbers of partitions, and a rebalance moves as few as possible. Members continue to read all
+    /// partitions that do not move (KIP-429).
     CooperativeSticky,
 }
 
@@ -290,8 +293,8 @@ pub struct ConsumerConfig {
     pub fetch_max_bytes: i32,
     /// `max.partition.fetch.bytes`.
     pub max_partition_fetch_bytes: i32,
-    /// Maximum bytes of fetched records that `poll` has not returned yet. Above it, the consumer sends no further fetch. Records of
-    /// paused partitions do not count; each of these holds at most the records of two responses.
+    /// Maximum bytes of fetched records that `poll` has not returned yet. Above it, the consumer sends no further
+    /// fetch. Records of paused partitions do not count; each of these holds at most the records of two responses.
     pub prefetch_max_bytes: usize,
     /// `check.crcs`.
     pub check_crcs: bool,

@@ -27,8 +27,8 @@ const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 type Found = BTreeMap<TopicPartition, Result<FoundOffset>>;
 
-/// Gets a call when the assignment of a [`Consumer`] changes. The calls happen inside [`Consumer::poll`], and the rebalance waits
-/// for them. If that poll is cancelled, the next one repeats the call.
+/// Callbacks that run when the assignment of a [`Consumer`] changes. The calls happen inside [`Consumer::poll`], and
+/// the rebalance waits for them. If that poll is cancelled, the next one repeats the call.
 pub trait RebalanceListener: Send + Sync {
     /// These partitions are now assigned to this consumer.
     fn assigned<'a>(&'a self, consumer: &'a Consumer, partitions: &'a [TopicPartition]) -> BoxFuture<'a, ()>;
@@ -38,7 +38,7 @@ pub trait RebalanceListener: Send + Sync {
     fn lost<'a>(&'a self, consumer: &'a Consumer, partitions: &'a [TopicPartition]) -> BoxFuture<'a, ()>;
 }
 
-/// The core, and the calls that wait for its results.
+/// The client's state machine, and the application calls that wait for its results.
 struct ConsumerFront {
     core: ConsumerCore,
     commits: BTreeMap<CallId, oneshot::Sender<Result<()>>>,
@@ -83,15 +83,16 @@ impl Front for ConsumerFront {
     }
 }
 
-/// Reads records, alone or as a member of a group. Clones share their positions and connections, which are closed with the last
-/// clone.
+/// Reads records, alone or as a member of a group. Clones share their positions and connections, which are closed with
+/// the last clone.
 #[derive(Clone)]
 pub struct Consumer {
     host: Arc<Host<ConsumerFront>>,
     changed: Arc<Notify>,
     listener: Arc<Mutex<Option<Arc<dyn RebalanceListener>>>>,
     max_poll_records: usize,
-    /// Interval at which a waiting poll reports to the core, so that the consumer stays in its group.
+    /// Interval at which a blocked `poll` tells the core that the application is still polling, so that the consumer
+    /// stays in its group.
     patience: Duration,
     api_timeout: Duration,
 }
@@ -103,13 +104,14 @@ impl std::fmt::Debug for Consumer {
 }
 
 impl Consumer {
-    /// Creates a consumer, and waits up to 2.5 seconds until it has reached the cluster. That is enough for a broker that is just
-    /// starting. Must be called inside a tokio runtime.
+    /// Creates a consumer, and waits up to 2.5 seconds until it has reached the cluster. That is enough for a broker
+    /// that is just starting. Must be called inside a tokio runtime.
     ///
-    /// [`Consumer::connect_within`] takes another time limit. [`Consumer::connect_lazy`] does not wait.
+    /// [`Consumer::connect_within`] takes a custom timeout. [`Consumer::connect_lazy`] does not wait.
     ///
     /// # Errors
-    /// The configuration is invalid, or the cluster cannot be reached. The error says what the client has found at the address.
+    /// The configuration is invalid, or the cluster cannot be reached. The error describes what the client found at the
+    /// address.
     pub async fn connect(config: ConsumerConfig) -> Result<Self> {
         Self::connect_within(config, PATIENCE).await
     }
@@ -117,15 +119,15 @@ impl Consumer {
     /// Creates a consumer, and waits up to `patience` until it has reached the cluster.
     ///
     /// # Errors
-    /// Those of [`Consumer::connect`].
+    /// The same errors as [`Consumer::connect`].
     pub async fn connect_within(config: ConsumerConfig, patience: Duration) -> Result<Self> {
         let consumer = Self::connect_lazy(config)?;
         consumer.host.find(Goal::Broker, patience).await?;
         Ok(consumer)
     }
 
-    /// Creates a consumer that connects in the background. Polls return nothing until it has reached the cluster. Must be called
-    /// inside a tokio runtime.
+    /// Creates a consumer that connects in the background. Polls return nothing until it has reached the cluster. Must
+    /// be called inside a tokio runtime.
     ///
     /// # Errors
     /// The configuration is invalid.
@@ -146,8 +148,8 @@ impl Consumer {
         Ok(Self { host, changed, listener, max_poll_records, patience, api_timeout: client.api_timeout })
     }
 
-    /// Subscribes to these topics as a member of the group. This replaces an earlier subscription. The consumer joins the group at the
-    /// next poll.
+    /// Subscribes to these topics as a member of the group. This replaces an earlier subscription. The consumer joins
+    /// the group at the next poll.
     ///
     /// # Errors
     /// The consumer has no group id, or partitions were assigned with [`Consumer::assign`].
@@ -158,7 +160,7 @@ impl Consumer {
     /// Subscribes to these topics like [`Consumer::subscribe`], with a listener for changes of the assignment.
     ///
     /// # Errors
-    /// Those of [`Consumer::subscribe`].
+    /// The same errors as [`Consumer::subscribe`].
     pub fn subscribe_with(&self, topics: &[&str], listener: Arc<dyn RebalanceListener>) -> Result<()> {
         *self.listener.lock().unwrap_or_else(PoisonError::into_inner) = Some(listener);
         self.subscribe(topics)
@@ -177,8 +179,8 @@ impl Consumer {
         receive.await.map_err(|_| ClientError::Closed)
     }
 
-    /// Assigns these partitions to the consumer, without the group's assignment. Each starts at the committed offset if the consumer
-    /// has a group with one, or else as `offset_reset` says.
+    /// Assigns these partitions to the consumer, bypassing the group's assignment. Each starts at the committed offset
+    /// if the consumer's group has one, or else as `offset_reset` says.
     ///
     /// # Errors
     /// The consumer is subscribed to topics.
@@ -192,8 +194,8 @@ impl Consumer {
         self.host.peek(|front, _| front.core.assignment())
     }
 
-    /// Returns the partitions of a topic from the cached metadata, without waiting. The list is empty while the topic is unknown. The
-    /// call adds the topic to the cache, which is refreshed every `metadata_max_age`.
+    /// Returns the partitions of a topic from the cached metadata, without waiting. The list is empty while the topic
+    /// is unknown. The call adds the topic to the cache, which is refreshed every `metadata_max_age`.
     #[must_use]
     pub fn known_partitions(&self, topic: &str) -> Vec<PartitionDescription> {
         self.host.with(|front, now| {
@@ -204,11 +206,11 @@ impl Consumer {
         })
     }
 
-    /// Returns the next records, in the order of their offsets in each partition, or an empty list after `timeout`. The call also
-    /// confirms that the application has processed all records of earlier polls.
+    /// Returns the next records, in the order of their offsets in each partition, or an empty list after `timeout`. The
+    /// call also confirms that the application has processed all records of earlier polls.
     ///
     /// # Errors
-    /// An error that the application should know. The next poll continues, unless the error
+    /// An error that the application should handle. The next poll continues, unless the error
     /// [`is_fatal`](ClientError::is_fatal).
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>> {
         self.poll_by(timeout, ConsumerCore::poll).await
@@ -226,13 +228,14 @@ impl Consumer {
         };
         let mut report = begin();
         loop {
-            // Checked in each round, because responses without records wake this task more often than the timer.
+            // Check the report deadline in every iteration: empty fetch responses wake this task before its timer
+            // fires.
             if report <= Instant::now() {
                 report = begin();
             }
             let changed = self.changed.notified();
             tokio::pin!(changed);
-            // Registered before the call of the core, so that no change in between is missed.
+            // Register for notifications before calling the core, so that no change in between is missed.
             changed.as_mut().enable();
             match self.host.with(|front, _| poll(&mut front.core, self.max_poll_records))? {
                 Polled::Records(records) => return Ok(records),
@@ -266,9 +269,9 @@ impl Consumer {
 
     /// Returns the records as a stream. It ends when the consumer is closed or has a fatal error.
     ///
-    /// The stream fetches records in polls. The records of a poll count as processed when the application has taken all of them and
-    /// requests the next one. Records that the stream has not returned are never committed. If the stream is dropped, the next poll or
-    /// stream returns them.
+    /// The stream fetches records in polls. The records of a poll count as processed when the application has taken all
+    /// of them and requests the next one. Records that the stream has not returned are never committed. If the stream
+    /// is dropped, the next poll or stream returns them.
     pub fn stream(&self) -> impl Stream<Item = Result<ConsumerRecord>> + Send + use<> {
         futures_util::stream::unfold((self.clone(), false), |(consumer, ended)| async move {
             if ended {
@@ -432,8 +435,8 @@ impl Consumer {
         self.host.peek(|front, _| front.core.high_watermarks())
     }
 
-    /// Closes the consumer. With `auto_commit` it commits the positions after the returned records. Then it waits for pending commits,
-    /// leaves the group and closes the connections.
+    /// Closes the consumer. With `auto_commit` it commits the positions after the returned records. Then it waits for
+    /// pending commits, leaves the group and closes the connections.
     ///
     /// # Errors
     /// The commit has failed. The consumer is closed nevertheless.

@@ -46,15 +46,15 @@ pub enum ClientError {
     /// The operation has timed out.
     #[error("{what} was not finished in time{}", cause_text(.cause.as_deref()))]
     Timeout {
-        /// The operation.
+        /// The operation that timed out.
         what: &'static str,
-        /// The last error before the time-out.
+        /// The last error before the timeout.
         cause: Option<Box<ClientError>>,
     },
     /// The producer has given up a record without an acknowledgement.
     #[error("record not acknowledged: {cause}")]
     NotDelivered {
-        /// The reason.
+        /// The error that made the delivery fail.
         cause: Box<ClientError>,
         /// Whether the record may still be in the log.
         possibly_written: bool,
@@ -70,7 +70,7 @@ pub enum ClientError {
     NoBroker {
         /// The addresses, separated by commas.
         addresses: Arc<str>,
-        /// The reason for each of them.
+        /// Why each address could not be reached.
         reason: Arc<str>,
     },
     /// The broker and this client have no version of an API in common.
@@ -82,9 +82,9 @@ pub enum ClientError {
     /// Data from a broker does not follow the protocol.
     #[error("{what} does not follow the protocol: {reason}")]
     Protocol {
-        /// The kind of data.
+        /// The kind of data that was malformed.
         what: &'static str,
-        /// Description of the fault.
+        /// Description of the protocol violation.
         reason: Arc<str>,
     },
     /// A record batch is corrupt.
@@ -92,11 +92,11 @@ pub enum ClientError {
     Corrupt {
         /// Name of the topic.
         topic: Arc<str>,
-        /// Number of the partition.
+        /// The partition index.
         partition: i32,
         /// Base offset of the batch, or the offset that was fetched.
         offset: Offset,
-        /// Description of the fault.
+        /// Description of the corruption.
         reason: Arc<str>,
     },
     /// A record is larger than the producer may send.
@@ -106,7 +106,7 @@ pub enum ClientError {
     RecordTooLarge {
         /// Size of the record in a batch of its own, in bytes.
         size: usize,
-        /// The limit, in bytes.
+        /// The maximum record size, in bytes.
         limit: usize,
     },
     /// The producer's buffer is full of records without an acknowledgement.
@@ -127,7 +127,7 @@ pub enum ClientError {
     NoPosition {
         /// Name of the topic.
         topic: Arc<str>,
-        /// Number of the partition.
+        /// The partition index.
         partition: i32,
     },
     /// The log was truncated below the consumer's position after a leader had lost records (KIP-320).
@@ -135,7 +135,7 @@ pub enum ClientError {
     Truncated {
         /// Name of the topic.
         topic: Arc<str>,
-        /// Number of the partition.
+        /// The partition index.
         partition: i32,
         /// The consumer's position.
         position: Offset,
@@ -147,41 +147,42 @@ pub enum ClientError {
     NotAssigned {
         /// Name of the topic.
         topic: Arc<str>,
-        /// Number of the partition.
+        /// The partition index.
         partition: i32,
     },
     /// A setting, or a combination of settings, is not allowed.
     #[error("configuration: {reason}")]
     Config {
-        /// Description of the fault.
+        /// Why the configuration is invalid.
         reason: Arc<str>,
     },
-    /// The client is not in the right state for the operation. For example, a consumer without a group id cannot commit.
+    /// The client is not in the right state for the operation. For example, a consumer without a group id cannot
+    /// commit.
     #[error("not possible in this state: {reason}")]
     State {
-        /// The missing condition.
+        /// The precondition that is not met.
         reason: &'static str,
     },
     /// The client was closed.
     #[error("the client is closed")]
     Closed,
-    /// The servers at all bootstrap addresses are not Kafka brokers.
+    /// None of the servers at the bootstrap addresses is a Kafka broker.
     #[error("{address} is {protocol}, not a Kafka broker")]
     NotKafka {
-        /// The first of the addresses.
+        /// The first bootstrap address.
         address: Arc<str>,
-        /// The protocol of the server there.
+        /// The protocol that the server at this address speaks.
         protocol: OtherProtocol,
     },
-    /// The cluster responds at a bootstrap address, but its brokers cannot be reached at the addresses that they advertise to clients
-    /// (`advertised.listeners`).
+    /// The cluster responds at a bootstrap address, but its brokers cannot be reached at the addresses that they
+    /// advertise to clients (`advertised.listeners`).
     #[error(
         "the cluster responds at {bootstrap}, but its brokers cannot be reached at their advertised addresses: {reason}"
     )]
     AdvertisedUnreachable {
         /// The bootstrap addresses.
         bootstrap: Arc<str>,
-        /// The advertised addresses, and the reason for each of them.
+        /// The advertised addresses, and why each could not be reached.
         reason: Arc<str>,
     },
     /// A partition has no leader. No records can be written or read until one is elected.
@@ -189,12 +190,13 @@ pub enum ClientError {
     NoLeader {
         /// Name of the topic.
         topic: Arc<str>,
-        /// Number of the partition.
+        /// The partition index.
         partition: i32,
-        /// Ids of the brokers with its replicas.
+        /// Ids of the brokers that hold the partition's replicas.
         replicas: Arc<[i32]>,
     },
-    /// The address that a broker advertises leads to another cluster than the bootstrap addresses. The client does not use it.
+    /// The address that a broker advertises leads to another cluster than the bootstrap addresses. The client does not
+    /// use it.
     #[error("{address} leads to another cluster: its id is {found}, not {expected}")]
     OtherCluster {
         /// The advertised address.
@@ -215,7 +217,7 @@ impl ClientError {
             Self::NotDelivered { cause, .. } => cause.is_retriable(),
             Self::Timeout { .. } | Self::Disconnected { .. } | Self::NoBroker { .. } | Self::BufferFull => true,
             Self::Corrupt { .. } | Self::AdvertisedUnreachable { .. } | Self::NoLeader { .. } => true,
-            // The cluster may have been created again, which the next metadata shows.
+            // The cluster may have been recreated with a new id, which the next metadata refresh would reveal.
             Self::OtherCluster { .. } => true,
             Self::NotKafka { .. }
             | Self::UnsupportedVersion { .. }
@@ -292,7 +294,7 @@ impl ClientError {
     }
 }
 
-/// Whether the request can be repeated after `code`, as in Kafka's own clients.
+/// Whether the request can be retried after `code`, as in Kafka's own clients.
 #[must_use]
 pub(crate) fn code_is_retriable(code: ErrorCode) -> bool {
     matches!(

@@ -12,14 +12,14 @@ use crate::error::Result;
 use crate::net::{Front, Host};
 use crate::recognise;
 
-/// Default time limit for finding the cluster. It is long enough for a broker that is just starting, and an error still arrives within
-/// three seconds.
+/// Default time limit for finding the cluster. It is long enough for a broker that is just starting, and an error still
+/// arrives within three seconds.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(2500);
 
-/// Time after which the client first tries to identify the protocol at silent addresses.
+/// Time after which the client first tries to identify the protocol at unresponsive addresses.
 const FIRST_PROBE: Duration = Duration::from_millis(1500);
 
-/// Time limit for that.
+/// Time limit for identifying the protocol at an address.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Upper bound for waits, since the runtime's clock overflows with [`Duration::MAX`].
@@ -29,9 +29,9 @@ impl<F: Front> Host<F> {
     /// Waits up to `patience` until the client has reached `goal`.
     ///
     /// # Errors
-    /// The reason why it has not, such as another protocol at the address.
+    /// The reason why `goal` was not reached, such as another protocol at the address.
     pub(crate) async fn find(self: &Arc<Self>, goal: Goal, patience: Duration) -> Result<()> {
-        // This call starts the search, and succeeds immediately if an earlier one has found the cluster.
+        // Starts connecting, and succeeds immediately if an earlier call has already reached the cluster.
         if self.with(|front, _| front.machine().cluster().find(goal)) == Finding::Found {
             return Ok(());
         }
@@ -39,7 +39,7 @@ impl<F: Front> Host<F> {
         let start = Instant::now();
         let end = start + patience;
         let last_probe = end - PROBE_TIMEOUT.min(patience / 2);
-        // The first attempt leaves the pending connections open, since they may lead to a slow broker.
+        // The first protocol probe leaves the pending connections open, since they may lead to a slow broker.
         for (at, hang_up) in [(start + FIRST_PROBE, false), (last_probe, true)] {
             if !hang_up && at + PROBE_TIMEOUT > last_probe {
                 continue;
@@ -56,12 +56,12 @@ impl<F: Front> Host<F> {
         outcome.unwrap_or_else(|| Err(self.with(|front, _| front.machine().cluster().obstacle())))
     }
 
-    /// Waits until `end` for the outcome of the search.
+    /// Waits until the client has reached `goal` or cannot reach it. Returns `None` if `end` comes first.
     async fn found_by(self: &Arc<Self>, goal: Goal, end: Instant) -> Option<Result<()>> {
         loop {
             let moved = self.moved.notified();
             tokio::pin!(moved);
-            // Registered before the call of the core, so that no change in between is missed.
+            // Register for notifications before calling the core, so that no change in between is missed.
             moved.as_mut().enable();
             match self.peek(|front, _| front.machine().cluster().find(goal)) {
                 Finding::Found => return Some(Ok(())),

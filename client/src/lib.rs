@@ -1,5 +1,5 @@
-//! A Kafka client in pure Rust: producer, consumer and administration. It works with Millrace and with Apache Kafka 2.1 and
-//! later.
+//! A Kafka client in pure Rust: producer, consumer and administration. It works with Millrace and with Apache Kafka 2.1
+//! and later.
 //!
 //! The client runs on tokio, so a program needs both crates:
 //!
@@ -47,18 +47,20 @@
 //!
 //! # The three clients
 //!
-//! - [`Producer`] sends records in batches. [`Producer::send`] returns a [`Delivery`]: await it to get the offset, or drop
-//!   it. The producer is idempotent by default, so a retry does not write a record twice.
-//! - [`Consumer`] reads records with [`Consumer::poll`] or [`Consumer::stream`]. After [`Consumer::subscribe`], the members
-//!   of a group share the partitions of the topics. With [`Consumer::assign`], the application chooses the partitions.
+//! - [`Producer`] sends records in batches. [`Producer::send`] returns a [`Delivery`]: await it to get the offset, or
+//!   drop it. The producer is idempotent by default, so a retry does not write a record twice.
+//! - [`Consumer`] reads records with [`Consumer::poll`] or [`Consumer::stream`]. After [`Consumer::subscribe`], the
+//!   members of a group share the partitions of the topics. With [`Consumer::assign`], the application chooses the
+//!   partitions.
 //! - [`Admin`] manages topics, configuration, groups and their offsets.
 //!
 //! # Errors
 //!
 //! Every error is a [`ClientError`]. Three of its methods tell an application how to continue:
-//! [`is_retriable`](ClientError::is_retriable) means that another attempt may succeed, [`is_fatal`](ClientError::is_fatal)
-//! that the client cannot be used any more, and [`possibly_written`](ClientError::possibly_written) that the record may be
-//! in the log although its delivery has failed.
+//! [`is_retriable`](ClientError::is_retriable) means that another attempt may succeed,
+//! [`is_fatal`](ClientError::is_fatal) that the client cannot be used any more, and
+//! [`possibly_written`](ClientError::possibly_written) that the record may be in the log although its delivery has
+//! failed.
 //!
 //! # Other runtimes
 //!

@@ -14,7 +14,7 @@ use millrace_types::{LeaderEpoch, Offset, Timestamp};
 pub struct TopicPartition {
     /// Name of the topic.
     pub topic: Arc<str>,
-    /// Number of the partition, 0 or greater.
+    /// The partition index, 0 or greater.
     pub partition: i32,
 }
 
@@ -101,16 +101,16 @@ impl ProducerRecord {
     }
 }
 
-/// Position and timestamp of an acknowledged record.
+/// Offset and timestamp of an acknowledged record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordMetadata {
     /// Name of the topic.
     pub topic: Arc<str>,
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
     /// Offset of the record, or -1 with [`Acks::None`](crate::Acks::None).
     pub offset: Offset,
-    /// The record's timestamp in milliseconds, or that of the broker if the topic has LogAppendTime.
+    /// The record's timestamp in milliseconds, or the broker's append time if the topic has LogAppendTime.
     pub timestamp: Timestamp,
 }
 
@@ -119,7 +119,7 @@ pub struct RecordMetadata {
 pub struct ConsumerRecord {
     /// Name of the topic.
     pub topic: Arc<str>,
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
     /// Offset of the record.
     pub offset: Offset,
@@ -149,7 +149,7 @@ impl ConsumerRecord {
     }
 }
 
-/// A committed offset, which is that of the next record to read.
+/// A committed offset: the offset of the next record to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetAndMetadata {
     /// Offset of the next record to read.
@@ -171,7 +171,8 @@ impl From<Offset> for OffsetAndMetadata {
 pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
-    /// The high watermark, or the last stable offset with [`Isolation::ReadCommitted`](crate::Isolation::ReadCommitted).
+    /// The high watermark, or the last stable offset with
+    /// [`Isolation::ReadCommitted`](crate::Isolation::ReadCommitted).
     Latest,
     /// The first record with this timestamp or a later one, in milliseconds since the Unix epoch.
     Timestamp(Timestamp),
@@ -206,20 +207,20 @@ pub struct FoundOffset {
 /// A broker of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broker {
-    /// Its id.
+    /// The broker's id.
     pub id: i32,
-    /// Its advertised host.
+    /// The broker's advertised host.
     pub host: String,
-    /// Its advertised port.
+    /// The broker's advertised port.
     pub port: u16,
-    /// Its rack, if it has one.
+    /// The broker's rack, if it has one.
     pub rack: Option<String>,
 }
 
 /// Description of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// Its number.
+    /// The partition index.
     pub partition: i32,
     /// Broker id of the leader, or -1 if there is none.
     pub leader: i32,

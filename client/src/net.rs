@@ -1,8 +1,8 @@
-//! The host of the clients' cores on tokio. It provides sockets, the clock and the seed.
+//! Drives the clients' state machines (cores) on tokio, and provides their sockets, clock and random seed.
 //!
-//! The core is behind a mutex. Each thread that has called the core also executes the resulting tasks: it passes frames to the writer
-//! tasks of their connections, and events to the client. A separate task calls the core at its deadlines. The tasks that read
-//! sockets pass their frames directly to the core.
+//! The core is behind a mutex. Each thread that has called the core also executes the resulting effects: it passes
+//! frames to the writer tasks of their connections, and events to the client. A separate task calls the core at its
+//! deadlines. The tasks that read sockets pass their frames directly to the core.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -23,13 +23,13 @@ use crate::recognise;
 use crate::resolve::resolve;
 use crate::wire::FrameReader;
 
-/// Maximum frames that wait for a writer. The core limits the requests in flight to fewer, so a full queue is an error, which ends
-/// the connection.
+/// Maximum frames that wait for a writer. The core keeps fewer requests than this in flight, so a full queue is an
+/// error, which ends the connection.
 const WRITE_QUEUE: usize = 256;
 
-/// A core with a receiver for its events.
+/// A client state machine, together with the code that delivers its events to the application.
 pub(crate) trait Front: Send + 'static {
-    /// The core.
+    /// The type of the client state machine.
     type Machine: Machine + Send + 'static;
 
     /// Returns the core.
@@ -52,8 +52,8 @@ struct Link {
     tasks: Vec<AbortHandle>,
 }
 
-/// A running core. The application's client and the tasks of the connections share it. The tasks have weak references, so they end
-/// when the application drops its client.
+/// A running core. The application's client and the tasks of the connections share it. The tasks have weak references,
+/// so they end when the application drops its client.
 pub(crate) struct Host<F: Front> {
     inner: Mutex<Inner<F>>,
     clock: Clock,
@@ -62,7 +62,7 @@ pub(crate) struct Host<F: Front> {
     pub(crate) moved: Notify,
     max_response_bytes: usize,
     connect_timeout: Duration,
-    /// Whether the core needs reports of written frames.
+    /// Whether the core must be told when a frame has been written to its socket.
     counts_writes: bool,
 }
 
@@ -84,8 +84,8 @@ impl Clock {
     }
 
     fn tokio(self, at: Instant) -> tokio::time::Instant {
-        // The clock would overflow with a time in the far future. So the timer sleeps for a day at most, finds nothing due and sleeps
-        // again.
+        // The clock would overflow with a time in the far future. So the timer sleeps for a day at most, finds nothing
+        // due and sleeps again.
         let after = Duration::from_micros(at.as_micros().min(self.now().instant.as_micros() + 86_400_000_000));
         tokio::time::Instant::from_std(self.start + after)
     }
@@ -118,7 +118,7 @@ impl<F: Front> Host<F> {
         host
     }
 
-    /// Calls the core, and executes the resulting tasks.
+    /// Calls the core, and executes the resulting effects.
     pub(crate) fn with<T>(self: &Arc<Self>, call: impl FnOnce(&mut F, Now) -> T) -> T {
         let mut inner = self.lock();
         let now = self.clock.now();
@@ -127,7 +127,7 @@ impl<F: Front> Host<F> {
         result
     }
 
-    /// Calls the core, without executing any tasks. For calls that only read the state, or whose tasks can wait.
+    /// Calls the core, without executing any effects. For calls that only read the state, or whose effects can wait.
     pub(crate) fn peek<T>(&self, call: impl FnOnce(&mut F, Now) -> T) -> T {
         let mut inner = self.lock();
         let now = self.clock.now();
@@ -184,7 +184,8 @@ impl<F: Front> Host<F> {
             }
         }
         let deadline = inner.front.machine().deadline(now);
-        // Only an earlier deadline has to wake the timer. With a later one, it wakes up, finds nothing due and sleeps again.
+        // Only an earlier deadline has to wake the timer. If the deadline has moved later, the timer fires early, finds
+        // nothing due and sleeps again.
         if deadline < inner.deadline {
             self.timer.notify_one();
         }

@@ -31,7 +31,8 @@ enum BatchOutcome {
 }
 
 impl BatchOutcome {
-    /// Returns the outcome of the record at `position`: its offset, or -1 if the broker does not report it, and the time of the append.
+    /// Returns the outcome of the record at `position`: its offset, or -1 if the broker does not report it, and the
+    /// time of the append.
     fn of(&self, position: i32) -> Result<Written> {
         let (first, result) = match self {
             Self::Whole(result) => (0, result),
@@ -49,7 +50,7 @@ impl BatchOutcome {
 /// The future outcome of a batch, which the deliveries of its records share.
 type Outcome = Shared<oneshot::Receiver<BatchOutcome>>;
 
-/// The core, and the calls that wait for its results.
+/// The client's state machine, and the application calls that wait for its results.
 struct ProducerFront {
     core: ProducerCore,
     batches: BTreeMap<BatchId, (oneshot::Sender<BatchOutcome>, Outcome)>,
@@ -98,8 +99,8 @@ impl ProducerFront {
     }
 }
 
-/// A future for the outcome of one record. It is ready when the record is acknowledged or given up. Dropping it does not cancel the
-/// record.
+/// A future for the outcome of one record. It is ready when the record is acknowledged or given up. Dropping it does
+/// not cancel the record.
 #[derive(Debug)]
 pub struct Delivery {
     outcome: Outcome,
@@ -124,8 +125,8 @@ impl Future for Delivery {
     }
 }
 
-/// Sends records. Clones share their connections, their buffer and their producer id. When the last clone is dropped, records that
-/// were not sent yet are lost, so call [`Producer::flush`] or [`Producer::close`] before.
+/// Sends records. Clones share their connections, their buffer and their producer id. When the last clone is dropped,
+/// records that were not sent yet are lost, so call [`Producer::flush`] or [`Producer::close`] before.
 #[derive(Clone)]
 pub struct Producer {
     host: Arc<Host<ProducerFront>>,
@@ -140,13 +141,14 @@ impl std::fmt::Debug for Producer {
 }
 
 impl Producer {
-    /// Creates a producer, and waits up to 2.5 seconds until it has reached the cluster. That is enough for a broker that is just
-    /// starting. Must be called inside a tokio runtime.
+    /// Creates a producer, and waits up to 2.5 seconds until it has reached the cluster. That is enough for a broker
+    /// that is just starting. Must be called inside a tokio runtime.
     ///
-    /// [`Producer::connect_within`] takes another time limit. [`Producer::connect_lazy`] does not wait.
+    /// [`Producer::connect_within`] takes a custom timeout. [`Producer::connect_lazy`] does not wait.
     ///
     /// # Errors
-    /// The configuration is invalid, or the cluster cannot be reached. The error says what the client has found at the address.
+    /// The configuration is invalid, or the cluster cannot be reached. The error describes what the client found at the
+    /// address.
     pub async fn connect(config: ProducerConfig) -> Result<Self> {
         Self::connect_within(config, PATIENCE).await
     }
@@ -154,15 +156,15 @@ impl Producer {
     /// Creates a producer, and waits up to `patience` until it has reached the cluster.
     ///
     /// # Errors
-    /// Those of [`Producer::connect`].
+    /// The same errors as [`Producer::connect`].
     pub async fn connect_within(config: ProducerConfig, patience: Duration) -> Result<Self> {
         let producer = Self::connect_lazy(config)?;
         producer.host.find(Goal::Broker, patience).await?;
         Ok(producer)
     }
 
-    /// Creates a producer that connects in the background. Records wait for the cluster, up to `max_block` and `delivery_timeout`. Must
-    /// be called inside a tokio runtime.
+    /// Creates a producer that connects in the background. Records wait for the cluster, up to `max_block` and
+    /// `delivery_timeout`. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// The configuration is invalid. If no broker can be reached, the first record fails with that error.
@@ -178,8 +180,8 @@ impl Producer {
         Ok(Self { host: Host::start(front, &client), changed, max_block })
     }
 
-    /// Adds `record` to the buffer, and returns a future for its outcome. Waits if the topic's metadata is not known yet or the buffer is
-    /// full.
+    /// Adds `record` to the buffer, and returns a future for its outcome. Waits if the topic's metadata is not known
+    /// yet or the buffer is full.
     ///
     /// # Errors
     /// The record is invalid, or the wait has taken longer than `max_block`.
@@ -203,14 +205,14 @@ impl Producer {
         loop {
             let changed = self.changed.notified();
             tokio::pin!(changed);
-            // Registered before the call of the core, so that no change in between is missed.
+            // Register for notifications before calling the core, so that no change in between is missed.
             changed.as_mut().enable();
             match self.append(record) {
                 Ok(Some(delivery)) => return Ok(delivery),
                 Ok(None) | Err(ClientError::BufferFull) => {}
                 Err(error) => return Err(error),
             }
-            // This sends the waiting batches and requests the metadata.
+            // An empty call advances the core, which sends the waiting batches and requests the metadata.
             self.host.with(|_, _| ());
             changed.await;
         }
@@ -219,8 +221,8 @@ impl Producer {
     /// Adds `record` to the buffer like [`Producer::send`], but never waits.
     ///
     /// # Errors
-    /// [`ClientError::BufferFull`] if the buffer is full, [`ClientError::State`] if the topic's metadata is not known yet, and the errors
-    /// of [`Producer::send`].
+    /// [`ClientError::BufferFull`] if the buffer is full, [`ClientError::State`] if the topic's metadata is not known
+    /// yet, and the errors of [`Producer::send`].
     pub fn try_send(&self, record: &ProducerRecord) -> Result<Delivery> {
         let missing = || {
             self.host.with(|_, _| ());

@@ -1,5 +1,5 @@
-//! Identifies the protocol at an address that should be that of a Kafka broker. The first bytes of a response show it. If a server
-//! does not respond to a Kafka client, the module sends it a TLS and an HTTP request.
+//! Identifies the protocol at an address where a Kafka broker was expected. The first bytes of a response show it. If a
+//! server does not respond to a Kafka client, the module sends it a TLS and an HTTP request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const HTTP: &[u8] = b"HEAD / HTTP/1.0\r\n\r\n";
 pub(crate) fn protocol_of(bytes: &[u8]) -> Option<OtherProtocol> {
     match bytes.first()? {
         0 => None,
-        // An alert or a handshake record.
+        // A TLS alert or handshake record.
         0x15 | 0x16 => Some(OtherProtocol::Tls),
         // Some servers respond to unknown requests with just an HTML page.
         b'H' | b'<' => Some(OtherProtocol::Http),
@@ -49,7 +49,8 @@ async fn exchange(address: &(Arc<str>, u16), request: &[u8]) -> std::io::Result<
     Ok(response)
 }
 
-/// Returns a minimal ClientHello of TLS 1.2. A server responds with a handshake or an alert, and both start with a TLS record.
+/// Returns a minimal ClientHello of TLS 1.2. A server responds with a handshake or an alert, and both start with a TLS
+/// record.
 fn client_hello() -> Vec<u8> {
     let mut body = vec![3, 3];
     body.extend([0x5a; 32]);

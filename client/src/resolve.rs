@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-/// Returns the socket addresses of a host. A separate thread resolves the name, because a runtime waits for its own threads when it
-/// shuts down, and a resolver without a response takes many seconds.
+/// Returns the socket addresses of a host. A separate thread resolves the name, because a runtime waits for its own
+/// threads when it shuts down, and an unresponsive resolver blocks for many seconds.
 pub(crate) async fn resolve((host, port): &(Arc<str>, u16)) -> std::io::Result<Vec<SocketAddr>> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, *port)]);

@@ -18,7 +18,7 @@ use millrace_client::{
     ProducerRecord, TopicPartition,
 };
 
-/// Lets a test that hangs fail.
+/// Fails the test if `future` hangs.
 async fn within<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(30), future).await.expect("done in time")
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// Prepares a call of the cargo that runs this program, or else of the one on the path.
+/// Builds a command for the cargo binary that runs this program, or else for the one on `PATH`.
 fn command(root: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root).args(arguments);

@@ -1,4 +1,4 @@
-//! The gate before a commit: it runs every check, the cheapest first, and stops at the first fault.
+//! The pre-commit checks. They run cheapest first, and stop at the first failure.
 
 use std::path::Path;
 use std::time::Instant;
@@ -19,7 +19,7 @@ const PURE_CRATES: &[&str] = &[
 /// Runtimes, actor frameworks, sockets and random sources.
 const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio", "mio", "socket2", "rand"];
 
-/// Runs the gate in `root`. With `skip_tests` the caller runs `cargo test --workspace` itself.
+/// Runs all pre-commit checks in `root`. With `skip_tests` the caller runs `cargo test --workspace` itself.
 pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     step("rustfmt", || cargo::run(root, &["fmt", "--all", "--", "--check"], &[]))?;
     step("tidy", || tidy::run(root))?;

@@ -1,7 +1,8 @@
 //! Checks licences, banned crates and sources of all dependencies by the rules in `deny.toml`.
 //!
-//! `cargo deny` runs the checks if it is installed. Building that tool takes minutes, so this file has a substitute. It reads
-//! the same rules and compares them with the output of `cargo metadata`. It does not check advisories or search licence texts.
+//! `cargo deny` runs the checks if it is installed. Building that tool takes minutes, so this file has a substitute. It
+//! reads the same rules and compares them with the output of `cargo metadata`. It does not check advisories or search
+//! licence texts.
 
 use std::fs;
 use std::path::Path;

@@ -62,8 +62,8 @@ enum Command {
         /// List violations instead of stopping at the first one.
         #[arg(long)]
         go_on: bool,
-        /// First build a faster simulator, optimised with the profile of a short run. The build takes ten minutes; sweeps then run three
-        /// times as many seeds in the same time. Needs `rustup component add llvm-tools`.
+        /// First build a faster simulator, optimised with the profile of a short run. The build takes ten minutes;
+        /// sweeps then run three times as many seeds in the same time. Needs `rustup component add llvm-tools`.
         #[arg(long)]
         trained: bool,
     },

@@ -1,4 +1,4 @@
-//! Breaks every rule on purpose, and prints a table of the rules and the tests that notice it.
+//! Runs the mutation tests, which break each rule on purpose, and prints which test catches each mutation.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,7 +16,7 @@ const RULES: &[(&str, &str)] = &[
     ("storage", "storage/src/mutation.rs"),
 ];
 
-/// The tests that have to notice the mutations: a package, its target, and arguments for the test runner.
+/// The tests that have to catch the mutations: a package, its target, and arguments for the test runner.
 const FINDERS: &[(&str, &[&str], &[&str])] = &[
     ("millrace-raft", &["--test", "cluster"], &["mutations::", "--include-ignored", "--skip", "print_trace"]),
     ("millrace-metadata", &["--test", "cluster"], &["mutations::", "--include-ignored"]),
@@ -28,10 +28,10 @@ const FINDERS: &[(&str, &[&str], &[&str])] = &[
     ("millrace-node", &["--lib"], &[]),
 ];
 
-/// Printed by a finder before the name of a rule that it has noticed.
+/// Prefix that a test prints before the name of a mutation that it has caught.
 const NOTICED: &str = "noticed ";
 
-/// Runs all finders and prints a row for each rule. Fails if a rule has no finder.
+/// Runs the mutation tests and prints a row for each mutation. Fails if a mutation is not caught by any test.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
     let begin = Instant::now();
     let mut noticed: BTreeMap<String, String> = BTreeMap::new();
@@ -60,7 +60,7 @@ pub(crate) fn run(root: &Path) -> Result<(), String> {
     if missed.is_empty() { Ok(()) } else { Err(format!("no test notices: {}", missed.join(", "))) }
 }
 
-/// Parses a line in the output of a finder into the rule and the test that noticed it. The test runner may have written other
+/// Parses a line of test output into the mutation and the test that caught it. The test runner may have written other
 /// text at the start of the line.
 fn row(line: &str) -> Option<(&str, &str)> {
     let (_, found) = line.split_once(NOTICED)?;
@@ -68,7 +68,7 @@ fn row(line: &str) -> Option<(&str, &str)> {
     rule.chars().all(char::is_alphanumeric).then_some((rule, by))
 }
 
-/// Returns the rules that a file lists, which are the variants of its `Mutation`.
+/// Returns the mutations that a file lists, which are the variants of its `Mutation`.
 fn listed(root: &Path, file: &str) -> Result<Vec<String>, String> {
     let text = std::fs::read_to_string(root.join(file)).map_err(|error| format!("{file}: {error}"))?;
     let (_, rest) = text.split_once("pub enum Mutation {").ok_or_else(|| format!("{file} lists no rules"))?;

@@ -8,8 +8,8 @@ use crate::cargo;
 /// The target folder, relative to the project's folder.
 const FOLDER: &str = "target/package";
 
-/// Builds `millrace` and splits it into the program and `millrace.debug`. Backtraces, debuggers and perf find the symbols if
-/// both files are in the same folder.
+/// Builds `millrace` and splits it into the program and `millrace.debug`. Backtraces, debuggers and perf find the
+/// symbols if both files are in the same folder.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
     // The release profile strips the binary, but objcopy needs the symbols.
     let build = ["build", "--release", "--locked", "-p", "millrace-broker", "--bin", "millrace"];

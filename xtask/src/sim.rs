@@ -5,11 +5,11 @@ use std::process::Command;
 
 use crate::cargo;
 
-/// First seed and number of seeds of the run that records the profile. They differ from those of sweeps, and are enough for a
-/// stable profile.
+/// First seed and number of seeds of the training run for profile-guided optimisation. These seeds differ from those of
+/// normal runs, and are enough for a stable profile.
 const PROFILE_SEEDS: (u64, u64) = (10_000_000, 40);
 
-/// The options of a sweep.
+/// Options of a sweep: a simulator run over a range of seeds.
 pub(crate) struct Sweep {
     /// The first seed.
     pub(crate) from: u64,
@@ -21,7 +21,7 @@ pub(crate) struct Sweep {
     pub(crate) threads: usize,
     /// Whether violations are listed instead of ending the sweep.
     pub(crate) go_on: bool,
-    /// Whether to build the simulator with a recorded profile first, which makes it faster.
+    /// Whether to build the simulator with profile-guided optimisation first, which makes it faster.
     pub(crate) trained: bool,
 }
 

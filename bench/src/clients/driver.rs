@@ -1,4 +1,4 @@
-//! The program of one client: builds it, runs it, and records when it reports acknowledgements.
+//! Builds and runs the test program of one Kafka client, and records when it reports acknowledgements.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -14,7 +14,7 @@ use crate::owned::Process;
 
 /// Exit code of a build whose toolchain is missing (`EX_UNAVAILABLE`).
 const UNAVAILABLE: i32 = 69;
-/// Time that a client has to exit. It is a little more than the longest time after which any of the clients gives up a record.
+/// Time limit for a client to exit. It is slightly longer than the longest delivery timeout of any client.
 const END_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// A client's program, the script `drive` in its folder.
@@ -88,15 +88,15 @@ impl Driver {
 /// The outcomes that a client has printed so far.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Outcomes {
-    /// The highest number of an acknowledged record.
+    /// The highest sequence number among the acknowledged records.
     highest: Option<u64>,
     /// Time of the last acknowledgement.
     last_ns: u64,
     /// The longest time between two acknowledgements.
     longest_ns: u64,
-    /// Records that the client has given up.
+    /// Number of records that the client has failed to deliver.
     pub(super) given_up: u64,
-    /// The client's error for the first of them.
+    /// The client's error message for the first failed record.
     pub(super) first_error: Option<String>,
     has_ended: bool,
 }
@@ -167,8 +167,8 @@ impl Running {
         outcomes.longest_ns.max(current) as f64 / 1e6
     }
 
-    /// Waits up to `patience` until the client has an acknowledgement for a record that it sent at least `records` records after the
-    /// last acknowledged one. Returns false if the time is up.
+    /// Waits up to `patience` until the client has an acknowledgement for a record that it sent at least `records`
+    /// records after the last acknowledged one. Returns false if the time is up.
     pub(super) fn await_more(&self, records: u64, patience: Duration) -> Result<bool, BenchError> {
         let outcomes = self.results.lock();
         let enough = outcomes.highest.unwrap_or(0).saturating_add(records);

@@ -1,8 +1,8 @@
-//! Measures how long popular clients get no acknowledgement after a leader has failed. Each client is a program of its own with
-//! the default settings.
+//! Measures how long popular clients get no acknowledgement after a leader has failed.
 //!
-//! The tool starts three brokers. One client after the other produces to a partition. The tool stops or kills the leader, starts
-//! it again, and records the longest time without an acknowledgement. `bench/clients/README.md` describes the programs.
+//! The tool starts three brokers. Each client, a separate program with default settings, produces to a partition in
+//! turn. The tool stops or kills the leader, restarts it, and records the longest time without an acknowledgement. See
+//! `bench/clients/README.md` for the programs.
 
 mod driver;
 mod options;
@@ -21,7 +21,7 @@ use result::{Measured, Report, Trial};
 
 const BROKERS: u16 = 3;
 const TOPIC: &str = "clients";
-/// Seconds of records that must be acknowledged after the leader has failed, so that a second pause of the client counts too.
+/// Seconds' worth of records that must be acknowledged after the leader fails, to catch a second client stall too.
 const SECONDS_AFTER: u64 = 2;
 /// How long a trial continues after the broker is in sync again.
 const BACK: Duration = Duration::from_secs(1);
@@ -57,7 +57,7 @@ struct TestCluster<'a> {
     bootstrap: String,
     logs: PathBuf,
     brokers: Brokers,
-    /// Dropped after the brokers that write into it.
+    /// The brokers' folder. It must be dropped after the brokers, which write into it.
     _folder: Folder,
 }
 
@@ -95,8 +95,7 @@ impl<'a> TestCluster<'a> {
         Ok(measured)
     }
 
-    /// Runs one trial with a new client. A client that still remembers the previous trial would wait longer before it connects to the
-    /// failed broker again or refreshes its metadata.
+    /// Runs one trial with a new client: a reused one would back off longer before reconnecting or refreshing metadata.
     fn trial(&mut self, driver: &Driver, action: Action) -> Result<(Trial, Outcomes), BenchError> {
         let options = self.options;
         let log = self.logs.join(format!("{}.log", driver.name));

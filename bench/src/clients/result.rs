@@ -20,7 +20,7 @@ pub(super) struct Trial {
     pub(super) leader: i32,
     /// The longest time without an acknowledgement.
     pub(super) longest_ms: f64,
-    /// Whether records that were sent after the failure were acknowledged in time.
+    /// Whether records that were sent after the failure were acknowledged before the timeout.
     pub(super) recovered: bool,
     /// The longest time without an acknowledgement while the broker was coming back.
     pub(super) return_ms: f64,

@@ -23,7 +23,7 @@ pub(crate) struct Launch {
     pub(crate) id: i32,
     /// Program and arguments.
     pub(crate) command: Vec<String>,
-    /// File to which its standard error is appended. If `None`, it goes to that of this tool.
+    /// File to which the broker's standard error is appended. If `None`, the broker inherits this tool's.
     pub(crate) log: Option<PathBuf>,
 }
 

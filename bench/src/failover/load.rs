@@ -13,19 +13,19 @@ use super::Failover;
 use crate::clock;
 use crate::error::BenchError;
 
-/// Maximum records without an acknowledgement, more than the longest trial sends.
+/// Maximum number of unacknowledged records. Even the longest trial sends fewer.
 const UNACKNOWLEDGED: usize = 1 << 20;
 
 /// The acknowledgements so far.
 #[derive(Debug, Default)]
 struct Acknowledged {
-    /// Number of records with an outcome.
+    /// Number of records that were acknowledged or have failed.
     count: u64,
-    /// Time of the last outcome.
+    /// Time when a record was last acknowledged or failed.
     last_ns: u64,
-    /// The longest time between two outcomes.
+    /// The longest time in which no record was acknowledged or failed.
     longest_ns: u64,
-    /// Records that the client has given up.
+    /// Number of records that the client has failed to deliver.
     failed: u64,
 }
 
@@ -46,7 +46,8 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Starts to send copies of `record`, `rate` per second. Returns when as many as that have been acknowledged.
+    /// Starts to send copies of `record`, `rate` per second. Returns once the first `rate` records have been
+    /// acknowledged.
     pub(crate) fn start(config: ProducerConfig, record: ProducerRecord, rate: u64) -> Result<Self, BenchError> {
         let progress = Arc::<Progress>::default();
         let written = Arc::clone(&progress);

@@ -1,10 +1,12 @@
-//! Measures how long a partition accepts no record after its leader has failed: the longest time without an acknowledgement in
-//! each trial.
+//! Measures how long a partition accepts no record after its leader has failed: the longest time without an
+//! acknowledgement in each trial.
 //!
-//! The tool starts the brokers and produces at a rate, with an idempotent producer and `acks=all`. In each trial it stops or kills
-//! the leader, and waits until records that it sent afterwards are acknowledged. Then it restores the cluster.
+//! The tool starts the brokers and produces at a rate, with an idempotent producer and `acks=all`. In each trial it
+//! stops or kills the leader, and waits until records that it sent afterwards are acknowledged. Then it restores the
+//! cluster.
 //!
-//! With `--leaders`, one broker leads many partitions. The tool measures the time until the last of them accepts records again.
+//! With `--leaders`, one broker leads many partitions. The tool measures the time until the last of them accepts
+//! records again.
 
 mod brokers;
 mod load;
@@ -28,7 +30,7 @@ pub(crate) use watched::Watched;
 /// Time limit for acknowledgements after a failure, and for the recovery of the cluster.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Time between two polls of a state.
+/// Polling interval while waiting for a broker to reach an expected state.
 const POLL: Duration = Duration::from_millis(20);
 
 /// Runs the trials and writes their results.
@@ -66,7 +68,7 @@ fn trial(options: &Failover, brokers: &mut Brokers, cluster: &Watched<'_>, load:
     let sent = load.begin();
     let begun = clock::now_ns();
     brokers.end(leader, options.action)?;
-    // Records of one second after the failure must be acknowledged, so that a second pause counts as well.
+    // Wait for one second's worth of records sent after the failure, to catch a second stall as well.
     let enough = sent.saturating_add(options.rate);
     load.await_acknowledged(enough, PATIENCE)?;
     let longest_ms = load.longest().as_secs_f64() * 1e3;

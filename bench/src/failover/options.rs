@@ -38,8 +38,8 @@ pub(crate) struct Failover {
     /// Bootstrap addresses of the cluster, separated by commas.
     #[arg(long, short)]
     pub(crate) bootstrap: String,
-    /// Id of a broker and the command that runs it, as in `1=millrace serve --broker-id 1`. Repeat it for each broker. The
-    /// command is split at spaces.
+    /// Id of a broker and the command that runs it, as in `1=millrace serve --broker-id 1`. Repeat it for each broker.
+    /// The command is split at spaces.
     #[arg(long = "broker", value_name = "ID=COMMAND", required = true)]
     broker: Vec<String>,
     /// Topic to produce to. It is created if it does not exist.
@@ -48,8 +48,9 @@ pub(crate) struct Failover {
     /// Partition to produce to.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..=100_000))]
     pub(crate) partition: i32,
-    /// Let the first `--broker` lead this number of partitions, and measure its failure instead of that of one partition's leader.
-    /// The measured time ends when each partition has acknowledged a record that was sent after the failure.
+    /// Let the first `--broker` lead this number of partitions, and measure its failure instead of that of one
+    /// partition's leader. The measured time ends when each partition has acknowledged a record that was sent after the
+    /// failure.
     #[arg(long, conflicts_with_all = ["partition", "rate"], value_parser = clap::value_parser!(i32).range(1..=100_000))]
     pub(crate) leaders: Option<i32>,
     /// Replicas of the created topic.

@@ -18,7 +18,7 @@ pub(super) struct Trial {
     pub(super) steady_ms: f64,
     /// The longest time without an acknowledgement after the failure.
     pub(super) longest_ms: f64,
-    /// Time from the failure until the records of one second were acknowledged.
+    /// Time from the failure until one second's worth of records were acknowledged.
     pub(super) took_ms: f64,
 }
 
@@ -26,9 +26,9 @@ pub(super) struct Trial {
 #[derive(Debug, Serialize)]
 pub(super) struct Summary<'a> {
     options: &'a Failover,
-    /// Median, minimum and maximum of the longest times.
+    /// Median, minimum and maximum of each trial's longest time without an acknowledgement.
     longest_ms: Option<Spread>,
-    /// Records that the client has given up.
+    /// Number of records that the client has failed to deliver.
     failed: u64,
     trials: Vec<Trial>,
 }

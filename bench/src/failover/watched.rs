@@ -10,9 +10,9 @@ use crate::raw::Cluster;
 pub(crate) struct Watched<'a> {
     /// Bootstrap addresses of the cluster, separated by commas.
     pub(crate) bootstrap: &'a str,
-    /// Its topic.
+    /// Name of the topic.
     pub(crate) topic: &'a str,
-    /// Its number.
+    /// The partition index.
     pub(crate) partition: i32,
 }
 

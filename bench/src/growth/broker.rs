@@ -15,9 +15,9 @@ use crate::owned::{Folder, Process};
 use crate::process::{BrokerUse, Meter};
 use crate::raw::{Cluster, Connection};
 
-/// Time limit of a command or a stop. A measurement that reaches it has failed.
+/// Time limit for running a command or stopping the broker. A measurement that reaches it has failed.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
-/// Time between two polls of a state.
+/// Polling interval while waiting for a broker to reach an expected state.
 pub(super) const POLL: Duration = Duration::from_millis(5);
 
 /// Options of a broker, besides its addresses.
@@ -36,7 +36,7 @@ pub(super) struct Broker {
     port: u16,
     setup: Setup,
     process: Process,
-    /// Dropped after the process that writes into it.
+    /// The broker's folder. It must be dropped after the process, which writes into it.
     folder: Folder,
 }
 

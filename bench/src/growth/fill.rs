@@ -17,7 +17,7 @@ const IN_FLIGHT: usize = 50;
 
 /// The smallest allowed `segment.bytes`.
 pub(super) const SEGMENT: (&str, &str) = ("segment.bytes", "4096");
-/// Size of a value that fills such a segment alone.
+/// Size of a record value that fills a segment of the smallest size by itself.
 const SEGMENT_VALUE: usize = 3_900;
 
 /// Returns a batch with one record whose value has this size.

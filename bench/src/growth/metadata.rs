@@ -17,7 +17,7 @@ use crate::failover::Load;
 use crate::raw::METADATA;
 use crate::raw::connection::encode;
 
-/// Records per second of the producer that runs at the same time.
+/// Records per second of the background producer that runs during the measurement.
 const RATE: u64 = 200;
 /// Maximum partitions that one request may create, in Millrace and in Kafka.
 const TOPIC_PARTITIONS: usize = 10_000;

@@ -1,8 +1,7 @@
-//! Measures how the work of the broker and of the command line grows with its size: each job at one size, and at ten times that
-//! size.
+//! Measures how the broker and its command line scale: each job runs at one size, and at ten times that size.
 //!
-//! The tool starts a new broker for each measurement. A figure that grows faster than its job shows a fault: for example a full
-//! scan for each item, or a log line for each repetition.
+//! The tool starts a new broker for each measurement. A figure that grows faster than the job's size reveals a bug: for
+//! example a full scan for each item, or a log line for each repetition.
 
 mod broker;
 mod commands;
@@ -27,7 +26,8 @@ use table::{Figure, Report, Row};
 /// A job has failed. The table says which.
 pub(crate) fn run(options: &Growth) -> Result<(), BenchError> {
     let mut limit = getrlimit(Resource::Nofile);
-    // Connections need more descriptors than a shell usually allows. If the limit stays too low, the run fails with that error.
+    // Connections need more descriptors than a shell usually allows. If the limit stays too low, the run fails with
+    // "too many open files".
     limit.current = limit.maximum;
     let _ignored = setrlimit(Resource::Nofile, limit);
     let mut rows = Vec::new();

@@ -15,7 +15,8 @@ pub(crate) enum Job {
     Metadata,
     /// Retention removes this number of segments.
     Retention,
-    /// Records are written to this number of partitions with `flush.messages` above 1, under a limit of 1,024 descriptors.
+    /// Records are written to this number of partitions with `flush.messages` above 1, under a limit of 1,024
+    /// descriptors.
     Descriptors,
     /// A broker with this number of segments restarts.
     Restart,

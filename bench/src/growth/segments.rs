@@ -12,14 +12,14 @@ use crate::child::failed;
 use crate::error::BenchError;
 use crate::failover::{Load, pause};
 
-/// Records per second of the producer that runs at the same time.
+/// Records per second of the background producer that runs during the measurement.
 const RATE: u64 = 200;
 
 const SETUP: Setup =
     Setup { settings: &["log.segment.initial.bytes=4096", "log.retention.check.interval.ms=500"], descriptors: None };
 
-/// Measures retention that removes `size` segments while a producer writes and a topic is created. Then retention removes as many
-/// again while the broker stops.
+/// Measures retention that removes `size` segments while a producer writes and a topic is created. Then retention
+/// removes as many again while the broker stops.
 pub(super) fn remove(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchError> {
     let mut broker = Broker::start(options, SETUP)?;
     let (mut cluster, mut connection) = (broker.await_ready()?, broker.connect()?);
@@ -70,8 +70,8 @@ fn segments(broker: &Broker) -> Result<usize, BenchError> {
     Ok(count)
 }
 
-/// Waits until at most `most` segments are left. Listing the files delays their removal, so only a twentieth of the time is
-/// spent on it.
+/// Waits until at most `most` segments are left. Listing the files delays their removal, so only a twentieth of the
+/// time is spent on it.
 fn await_segments(broker: &Broker, most: usize) -> Result<(), BenchError> {
     let deadline = Instant::now() + LIMIT;
     loop {

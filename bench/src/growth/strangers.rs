@@ -13,10 +13,10 @@ use crate::failover::pause;
 
 /// Time between two attempts of a broker to accept a connection for which it has no descriptor.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Limits on descriptors that are too low for all clients. If a connection needs two, one of these limits leaves no descriptor in
-/// the end, and the other leaves one.
+/// File descriptor limits that are too low to accept all clients. If a connection needs two descriptors, one limit
+/// leaves the broker with none to spare, and the other with one.
 const DESCRIPTORS: [u32; 2] = [256, 257];
-/// Number of connections, which need more descriptors than that.
+/// Number of client connections, enough to exceed both descriptor limits.
 const CONNECTIONS: usize = 300;
 
 /// Size of a request, of which half is sent.
@@ -24,8 +24,8 @@ const REQUEST: usize = 1 << 20;
 /// Time that the broker has to read the sent bytes.
 const READ_BY: Duration = Duration::from_millis(500);
 
-/// Counts the warnings for connections to the port for brokers that do not come from a broker, and for clients that the broker
-/// cannot accept for lack of descriptors.
+/// Counts the warnings logged for two causes: connections to the inter-broker port that do not come from a broker, and
+/// clients that the broker cannot accept for lack of file descriptors.
 pub(super) fn warnings(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchError> {
     let mut without_descriptor = 0;
     for descriptors in DESCRIPTORS {
@@ -49,7 +49,7 @@ fn foreign(options: &Growth, size: u32) -> Result<usize, BenchError> {
     Ok(broker.warnings()? - before)
 }
 
-/// Counts the warnings while more clients than descriptors are connected, for the time of `size` attempts to accept one.
+/// Counts the warnings that a broker without free file descriptors logs during `size` attempts to accept a client.
 fn crowded(options: &Growth, size: u32, descriptors: u32) -> Result<usize, BenchError> {
     let broker = Broker::start(options, Setup { settings: &[], descriptors: Some(descriptors) })?;
     let before = broker.warnings()?;
@@ -71,16 +71,17 @@ pub(super) fn frames(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchEr
     ])
 }
 
-/// Returns the first `bytes` bytes of a Produce request that states this length.
+/// Returns the first `bytes` bytes of a Produce request whose length prefix is `length`.
 fn started(length: usize, bytes: usize) -> Vec<u8> {
     let mut frame = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes().to_vec();
-    // Key 0 in version 7, correlation id 1, no client id.
+    // API key 0 (Produce), version 7, correlation id 1, no client id.
     frame.extend([0, 0, 0, 7, 0, 0, 0, 1, 255, 255]);
     frame.resize(bytes + 4, 0);
     frame
 }
 
-/// Returns the memory, without mapped files, that a broker needs after this number of connections have sent these bytes.
+/// Returns the memory, without mapped files, that a broker needs after this number of connections have sent these
+/// bytes.
 fn memory(options: &Growth, connections: u32, bytes: &[u8]) -> Result<f64, BenchError> {
     let broker = Broker::start(options, Setup::default())?;
     fill::topic(&mut broker.await_ready()?, "written", 1, &[])?;

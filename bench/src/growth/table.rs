@@ -29,7 +29,7 @@ pub(super) struct Figure {
     pub(super) what: &'static str,
     value: f64,
     unit: Unit,
-    /// Whether the value is the time limit at which the tool has given up.
+    /// Whether the measurement timed out, so that the value is the time limit and only a lower bound.
     is_more: bool,
 }
 
@@ -38,12 +38,12 @@ impl Figure {
         Self { what, value, unit, is_more: false }
     }
 
-    /// A duration.
+    /// Creates a figure for a duration.
     pub(super) fn time(what: &'static str, time: Duration) -> Self {
         Self::new(what, time.as_secs_f64() * 1e3, Unit::Milliseconds)
     }
 
-    /// A duration, or the time limit that was exceeded.
+    /// Creates a figure for a duration, or for the time limit if the measurement timed out.
     pub(super) fn within(what: &'static str, time: Result<Duration, BenchError>) -> Result<Self, BenchError> {
         match time {
             Ok(time) => Ok(Self::time(what, time)),
@@ -54,12 +54,12 @@ impl Figure {
         }
     }
 
-    /// Memory.
+    /// Creates a figure for an amount of memory in MiB.
     pub(super) const fn mebibytes(what: &'static str, value: f64) -> Self {
         Self::new(what, value, Unit::Mebibytes)
     }
 
-    /// A count.
+    /// Creates a figure for a count.
     pub(super) fn number(what: &'static str, value: usize) -> Self {
         Self::new(what, value as f64, Unit::Number)
     }
@@ -77,7 +77,7 @@ impl Figure {
     }
 }
 
-/// A figure at both sizes, or the reason why it is missing.
+/// A table row: one measurement at the smaller and the larger job size, or the reason why it is missing.
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
     job: Job,

@@ -18,7 +18,7 @@ use crate::error::BenchError;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit for a graceful stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time between two polls of a state.
+/// Polling interval while waiting for a broker to reach an expected state.
 pub(crate) const POLL: Duration = Duration::from_millis(20);
 
 /// Brokers with ids from 1. Dropping the value ends their processes and deletes their files.
@@ -114,7 +114,7 @@ impl Cluster {
         &self.folder
     }
 
-    /// Keeps the folder at the end.
+    /// Prevents the run's folder from being deleted when the cluster is dropped.
     pub(crate) fn keep(&mut self) {
         self.keep = true;
     }
@@ -154,7 +154,8 @@ impl Cluster {
         self.processes.get_mut(&id).ok_or_else(|| BenchError::Options(format!("broker {id} was never started")))
     }
 
-    /// Stops all brokers gracefully, runs `millrace check` on their data directories, and compares their logs. Returns the faults.
+    /// Stops all brokers gracefully, runs `millrace check` on their data directories, and compares their logs. Returns
+    /// the problems found.
     ///
     /// # Errors
     /// A process cannot be signalled, does not stop in time, or the program does not run.

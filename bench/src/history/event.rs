@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 /// A partition as `topic-partition`.
 pub(crate) type Key = String;
 
-/// One line of a history. An operation starts with [`Phase::Invoke`], and the following events of the same process complete it.
+/// One line of a history. An operation starts with [`Phase::Invoke`], and the following events of the same process
+/// complete it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Event {
     /// Number of the process. A process has one operation at a time.
@@ -29,13 +30,13 @@ pub(crate) struct Event {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Phase {
-    /// It starts.
+    /// The operation starts.
     Invoke,
-    /// It has succeeded.
+    /// The operation has succeeded.
     Ok,
-    /// It has failed and has no effect.
+    /// The operation has failed and has no effect.
     Fail,
-    /// Its outcome is unknown: it may have taken effect, or may do so later.
+    /// The operation's outcome is unknown: it may have taken effect, or may do so later.
     Info,
 }
 
@@ -43,8 +44,8 @@ pub(crate) enum Phase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub(crate) enum Op {
-    /// A producer sends records, listed in the order of the calls. The records of one operation may have different outcomes, each in a
-    /// line of its own.
+    /// A producer sends records, listed in the order of the calls. The records of one operation may have different
+    /// outcomes, each in a line of its own.
     Send {
         /// The records.
         sends: Vec<Sent>,
@@ -55,7 +56,7 @@ pub(crate) enum Op {
         #[serde(default)]
         polls: BTreeMap<Key, Vec<(i64, u64)>>,
     },
-    /// A request for the ends of partitions.
+    /// A request for the end offsets of partitions.
     Ends {
         /// The first offset that cannot be read yet, by partition.
         #[serde(default)]
@@ -65,7 +66,8 @@ pub(crate) enum Op {
     Assign {
         /// The partitions.
         keys: Vec<Key>,
-        /// Whether it reads all of them from the beginning. If not, it keeps its position in those that it was reading before.
+        /// Whether the consumer reads all partitions from the beginning. If not, it keeps its position in those it
+        /// already had.
         from_start: bool,
     },
     /// A consumer joins a group.
@@ -104,31 +106,31 @@ pub(crate) enum Op {
     Drain,
 }
 
-/// A record of a send.
+/// One record of a send operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sent {
-    /// Its partition.
+    /// The record's partition.
     pub(crate) key: Key,
-    /// Its value, which no other record has.
+    /// The record's value, which no other record has.
     pub(crate) value: u64,
-    /// Its offset, once acknowledged.
+    /// The record's offset, once acknowledged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) offset: Option<i64>,
 }
 
-/// Writes one line.
+/// Writes one event as a line of JSON.
 ///
 /// # Errors
-/// Those of the writer.
+/// Writing fails.
 pub(crate) fn write(event: &Event, to: &mut impl Write) -> std::io::Result<()> {
     serde_json::to_writer(&mut *to, event)?;
     to.write_all(b"\n")
 }
 
-/// Reads all lines, and sorts them by time.
+/// Reads all events of a history, and sorts them by time.
 ///
 /// # Errors
-/// Those of the reader, or a line is not an event. The error contains its number.
+/// Reading fails, or a line is not a valid event. The error contains the line number.
 pub(crate) fn read(from: impl BufRead) -> std::io::Result<Vec<Event>> {
     let mut events = Vec::new();
     for (number, line) in (1..).zip(from.lines()) {
@@ -138,8 +140,8 @@ pub(crate) fn read(from: impl BufRead) -> std::io::Result<Vec<Event>> {
         })?;
         events.push(event);
     }
-    // Threads may overtake each other between reading the clock and writing the line. The sort is stable, so the lines of a process
-    // keep their order.
+    // Threads may overtake each other between reading the clock and writing the line. The sort is stable, so the lines
+    // of a process keep their order.
     events.sort_by_key(|event| event.at);
     Ok(events)
 }

@@ -81,12 +81,12 @@ pub(crate) struct Run {
     /// Maximum bytes of a segment of the topic.
     #[arg(long, default_value_t = 262_144, value_parser = clap::value_parser!(u32).range(4_096..))]
     pub(crate) segment_bytes: u32,
-    /// Use producers with acks=1 and without idempotence. Faults then lose and duplicate acknowledged records, and the checker must
-    /// report that.
+    /// Use producers with acks=1 and without idempotence. Faults then lose and duplicate acknowledged records, and the
+    /// checker must report that.
     #[arg(long)]
     pub(crate) weak: bool,
-    /// Milliseconds by which reported ends and committed offsets may be out of date. An isolated leader reports old values until it
-    /// notices that it cannot reach a majority. 0 allows no delay.
+    /// Milliseconds by which reported ends and committed offsets may be out of date. An isolated leader reports old
+    /// values until it notices that it cannot reach a majority. 0 allows no delay.
     #[arg(long, default_value = STALE_MS, value_parser = crate::parse::millis)]
     #[serde(skip)]
     pub(crate) stale: Duration,

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use super::faults::corruption::{segments_of, used};
 use super::network::Node;
 
-/// Returns the differences between replicas. The batches of all replicas must be the same bytes, but may be split into other
-/// segments.
+/// Returns the differences between replicas. The batches of all replicas must be the same bytes, but may be split into
+/// segments differently.
 ///
 /// # Errors
 /// A folder or file cannot be read.

@@ -25,12 +25,12 @@ use crate::error::BenchError;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Duration of the load before and after the faults.
 const UNDISTURBED: Duration = Duration::from_secs(2);
-/// Time limit for clients to stop. It is longer than the delivery time-out of the last record.
+/// Time limit for clients to stop. It is longer than the delivery timeout of the last record.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time without a change after which the first join of the group counts as complete.
+/// The group's first join counts as complete once no assignment has changed for this long.
 const JOIN_SETTLED: Duration = Duration::from_secs(4);
 
-/// Process numbers. Those of clients start at 0.
+/// Process numbers in the history. Client processes are numbered from 0.
 const MEMBERS: u32 = 100;
 const OBSERVER: u32 = 200;
 const READERS: [u32; 2] = [300, 301];
@@ -74,7 +74,7 @@ struct Experiment<'a> {
 type Clients = JoinSet<Result<(), BenchError>>;
 
 impl<'a> Experiment<'a> {
-    /// Performs the run. Returns whether the verdict is good.
+    /// Performs the run. Returns whether the cluster has passed.
     async fn run(options: &'a Run) -> Result<bool, BenchError> {
         let experiment = Self::start(options).await?;
         let mut group = Clients::new();
@@ -196,7 +196,7 @@ impl<'a> Experiment<'a> {
         Ok(clients)
     }
 
-    /// Repairs the network and waits until all replicas are in sync again. Returns the remaining faults.
+    /// Repairs the network and waits until all replicas are in sync again. Returns the remaining problems.
     async fn recover(&self) -> Vec<String> {
         locked(&self.cluster).network().routes.heal();
         let mut faults: Vec<String> =
@@ -224,8 +224,8 @@ impl<'a> Experiment<'a> {
         })
     }
 
-    /// Waits until every partition of the topics has a leader and all its replicas are in sync. After a timeout, the error lists the
-    /// other partitions.
+    /// Waits until every partition of the topics has a leader and all its replicas are in sync. After a timeout, the
+    /// error lists the unhealthy partitions.
     async fn await_healthy(&self, topics: &[&str]) -> Result<(), String> {
         let begun = Instant::now();
         let brokers = usize::from(self.options.brokers);

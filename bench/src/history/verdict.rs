@@ -26,13 +26,13 @@ pub(crate) struct Verdict<'a> {
     pub(crate) findings: Findings,
     /// Assignments after the first join. A correct run has none, since no member leaves.
     pub(crate) later_rebalances: u64,
-    /// Faults that remained after the recovery.
+    /// Problems that remained after the cluster was given time to recover.
     #[serde(rename = "disorder")]
     pub(crate) faults: Vec<String>,
 }
 
 impl Verdict<'_> {
-    /// Whether the run has found no fault of the cluster.
+    /// Whether the cluster has passed all checks.
     pub(crate) fn is_good(&self) -> bool {
         let is_repaired = self.injected.unrepaired.is_empty();
         self.findings.anomalies.is_empty() && is_repaired && self.later_rebalances == 0 && self.faults.is_empty()

@@ -51,8 +51,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Connects to the first address in `bootstrap` that accepts the connection, and checks that the broker supports the required
-    /// versions.
+    /// Connects to the first address in `bootstrap` that accepts the connection, and checks that the broker supports
+    /// the required versions.
     pub(crate) fn open(bootstrap: &str) -> Result<Self, BenchError> {
         let mut last = BenchError::Options("no bootstrap address".to_owned());
         for address in bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty()) {
@@ -150,8 +150,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until each partition has a leader that serves it, and returns the partitions by leader. The metadata may name a leader
-    /// before that broker knows it.
+    /// Waits until each partition has a leader that serves it, and returns the partitions by leader. The metadata may
+    /// name a leader before that broker knows that it leads.
     pub(crate) fn leaders(&mut self, name: &str) -> Result<Vec<Led>, BenchError> {
         let deadline = clock::now_ns() + LEADERS_SECONDS * 1_000_000_000;
         loop {
@@ -181,7 +181,8 @@ impl Cluster {
         }))
     }
 
-    /// Requests the election of the preferred leader in every partition of a topic. The metadata show whether it has succeeded.
+    /// Requests the election of the preferred leader in every partition of a topic. The metadata show whether it has
+    /// succeeded.
     pub(crate) fn elect_preferred(&mut self, name: &str, partitions: i32) -> Result<(), BenchError> {
         let requested =
             TopicPartitions::default().with_topic(TopicName(text(name))).with_partitions((0..partitions).collect());
@@ -207,7 +208,8 @@ impl Cluster {
     }
 }
 
-/// Groups the partitions of the response's only topic by the address of their leader. Returns `None` if a leader is missing.
+/// Groups the partitions of the response's only topic by the address of their leader. Returns `None` if a leader is
+/// missing.
 fn by_leader(response: &MetadataResponse) -> Option<Vec<Led>> {
     let topic = response.topics.first().filter(|topic| topic.error_code == 0 && !topic.partitions.is_empty())?;
     let mut by_address: BTreeMap<String, Vec<i32>> = BTreeMap::new();
@@ -273,7 +275,7 @@ pub(crate) fn offsets(
     Ok(offsets)
 }
 
-/// Converts text to the codec's type.
+/// Converts a string to the string type of `kafka-protocol`.
 pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }

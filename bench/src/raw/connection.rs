@@ -187,7 +187,7 @@ fn put_i32(frame: &mut [u8], at: usize, value: i32) {
     }
 }
 
-/// Skips the tagged fields of a flexible response header. Brokers send none there, so any others are an error.
+/// Skips the tagged fields of a flexible response header. Brokers send none there, so any tagged field is an error.
 fn skip_tags(response: &mut Bytes) -> Result<(), &'static str> {
     match response.first() {
         Some(0) => {

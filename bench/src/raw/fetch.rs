@@ -17,7 +17,7 @@ use crate::error::BenchError;
 pub(crate) struct Limits {
     /// Maximum time that the broker waits for `min_bytes`, in milliseconds.
     pub(crate) wait_ms: i32,
-    /// Minimum bytes for a response before that time.
+    /// Minimum bytes that the broker collects before it responds, unless `wait_ms` expires first.
     pub(crate) min_bytes: i32,
     /// Maximum bytes per partition in a response.
     pub(crate) partition_bytes: i32,
@@ -44,7 +44,8 @@ pub(crate) struct Fetcher {
     correlation: i32,
 }
 
-/// An incremental fetch session: its id, and the epoch of the next request. The id is 0 until the broker has assigned one.
+/// An incremental fetch session: its id, and the epoch of the next request. The id is 0 until the broker has assigned
+/// one.
 #[derive(Debug, Clone, Copy)]
 struct Session {
     id: i32,
@@ -56,9 +57,9 @@ struct Session {
 pub(crate) struct Fetched<'a> {
     /// The partition.
     pub(crate) partition: i32,
-    /// Its error code, or 0.
+    /// The partition's error code, or 0.
     pub(crate) error: i16,
-    /// Its high watermark.
+    /// The partition's high watermark.
     pub(crate) high_watermark: Offset,
     /// Complete batches, and possibly a part of another one.
     pub(crate) records: &'a [u8],
@@ -143,7 +144,8 @@ impl Fetcher {
     }
 }
 
-/// Returns the session for the next request. If the broker has refused or lost the session, the request starts a new one.
+/// Returns the session for the next request. If the broker has refused or lost the session, the request starts a new
+/// one.
 fn next_session(session: Session, error: i16, id: i32) -> Session {
     match (error, id) {
         (0, id) if id != 0 => Session { id, epoch: if session.epoch == i32::MAX { 1 } else { session.epoch + 1 } },
@@ -160,7 +162,7 @@ fn visit_partitions<'a>(body: &'a [u8], mut visit: impl FnMut(Fetched<'a>)) -> R
         reader.skip_string()?;
         for _ in 0..reader.length()? {
             let (partition, error, high_watermark) = (reader.i32()?, reader.i16()?, reader.i64()?);
-            // Last stable offset and log start offset.
+            // Skip the last stable offset and the log start offset.
             reader.take(16)?;
             let aborted = reader.length()?;
             reader.take(aborted.checked_mul(16).ok_or(Truncated)?)?;

@@ -19,7 +19,7 @@ pub(crate) struct Prepared {
     pub(crate) bytes: Bytes,
     /// Number of records.
     pub(crate) records: u64,
-    /// Bytes of their values, before compression.
+    /// Bytes of the record values, before compression.
     pub(crate) value_bytes: u64,
 }
 

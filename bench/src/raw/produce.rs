@@ -14,7 +14,7 @@ use crate::load::Acks;
 const RESPONSE_TIMEOUT_MS: i32 = 30_000;
 
 impl Acks {
-    /// The number on the wire.
+    /// The value of the `acks` field in a Produce request.
     pub(crate) const fn number(self) -> i16 {
         match self {
             Self::None => 0,
@@ -24,7 +24,7 @@ impl Acks {
     }
 }
 
-/// A request for one partition without the batch, which is the last field in this version.
+/// An encoded Produce request for one partition, up to the batch, which is the last field in this version.
 #[derive(Debug)]
 pub(crate) struct Head(BytesMut);
 
@@ -58,7 +58,7 @@ pub(crate) fn error_code(body: &[u8]) -> Result<i16, Truncated> {
         for _ in 0..reader.length()? {
             reader.i32()?;
             let code = reader.i16()?;
-            // Base offset, time of the append and log start offset.
+            // Skip the base offset, the log append time and the log start offset.
             reader.take(24)?;
             if first == 0 {
                 first = code;

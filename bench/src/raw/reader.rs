@@ -35,12 +35,12 @@ impl<'a> Reader<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// A count or length of four bytes; null reads as zero.
+    /// Reads a four-byte count or length; null reads as zero.
     pub(crate) fn length(&mut self) -> Result<usize, Truncated> {
         self.i32().map(|length| usize::try_from(length).unwrap_or(0))
     }
 
-    /// Passes over a string with a length of two bytes.
+    /// Skips a string with a two-byte length prefix.
     pub(crate) fn skip_string(&mut self) -> Result<(), Truncated> {
         let length = usize::try_from(self.i16()?).unwrap_or(0);
         self.take(length).map(drop)

@@ -16,7 +16,7 @@ use crate::machine::{self, Machine};
 use crate::output::Output;
 use crate::run::RunResult;
 
-/// All results of one call of the program.
+/// All results of one invocation of the program.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Report {
     /// Version of this program.
@@ -69,7 +69,8 @@ pub(crate) fn publish(report: &Report, output: &Output) -> Result<(), BenchError
     Ok(())
 }
 
-/// Writes a result as JSON to `to`, if given. Also prints it with `print_text`, unless the JSON goes to standard output.
+/// Writes a result as JSON to `to`, if given. Also prints it with `print_text`, unless the JSON goes to standard
+/// output.
 pub(crate) fn show(result: &impl Serialize, to: Option<&Path>, print_text: impl FnOnce()) -> Result<(), BenchError> {
     let to_stdout = to == Some(Path::new("-"));
     if let Some(path) = to {

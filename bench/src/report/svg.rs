@@ -14,9 +14,9 @@ const COLOURS: &[&str] = &["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00"
 /// A named line.
 #[derive(Debug, Clone)]
 pub(crate) struct Series {
-    /// Its name in the legend. Lines with the same name have the same colour.
+    /// The line's name in the legend. Lines with the same name have the same colour.
     pub(crate) name: String,
-    /// Its points, in the order of x.
+    /// The line's points, in the order of x.
     pub(crate) points: Vec<(f64, f64)>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Plot<'a> {
     pub(crate) title: &'a str,
     /// The label of the x axis.
     pub(crate) x_label: &'a str,
-    /// Marks on the x axis, each with position and text. If empty, round numbers are marked.
+    /// Tick marks on the x axis, each with position and label. If empty, ticks are placed at round numbers.
     pub(crate) x_marks: Vec<(f64, String)>,
     /// Whether the y axis is logarithmic.
     pub(crate) is_log: bool,
@@ -74,7 +74,8 @@ pub(crate) fn lines(plot: &Plot<'_>, series: &[Series]) -> String {
     out
 }
 
-/// Returns a plot of horizontal bars. Each row has name, median, minimum and maximum; a line on the bar shows the range.
+/// Returns a plot of horizontal bars. Each row has name, median, minimum and maximum; a line on the bar shows the
+/// range.
 pub(crate) fn bars(title: &str, rows: &[(String, f64, f64, f64)]) -> String {
     let high = rows.iter().map(|row| row.3).fold(0.0, f64::max);
     let x = Scale::linear((0.0, high), LEFT + 40.0, WIDTH - RIGHT - 70.0);
@@ -148,7 +149,7 @@ impl Scale {
         self.from + share * (self.to - self.from)
     }
 
-    /// Returns round values within the bounds, with their texts.
+    /// Returns the tick marks of the axis: round values within its bounds, with their labels.
     fn marks(&self) -> Vec<(f64, String)> {
         if self.is_log {
             let powers = (self.low as i32)..=(self.high as i32);
@@ -161,7 +162,7 @@ impl Scale {
     }
 }
 
-/// Returns the distance between marks, so that `range` has about five: 1, 2 or 5 times a power of ten.
+/// Returns the distance between tick marks, so that `range` has about five: 1, 2 or 5 times a power of ten.
 fn step(range: f64) -> f64 {
     let rough = range / 5.0;
     let power = 10f64.powf(rough.log10().floor());

@@ -34,7 +34,7 @@ pub(crate) struct Invocation<W: Args> {
 }
 
 impl<W: Args> Invocation<W> {
-    /// The run; `wrap` names its workload.
+    /// Converts these options into a single run. `wrap` turns the workload's options into a `Workload`.
     pub(crate) fn single(self, wrap: impl FnOnce(W) -> Workload) -> Single {
         Single { cluster: self.cluster, output: self.output, workload: wrap(self.workload) }
     }
@@ -47,7 +47,8 @@ pub(crate) struct Target {
     pub(crate) label: String,
     /// Bootstrap addresses, separated by commas.
     pub(crate) bootstrap: String,
-    /// Process ids of its brokers on this machine. If empty, the tool looks for the process that listens on the bootstrap port.
+    /// Process ids of the cluster's brokers on this machine. If empty, the tool looks for the process that listens on
+    /// the bootstrap port.
     pub(crate) pids: Vec<u32>,
 }
 
@@ -56,7 +57,8 @@ struct ClusterOptions {
     /// Bootstrap addresses of the cluster, separated by commas.
     #[arg(long, short, env = "BOOTSTRAP", default_value = "127.0.0.1:9092")]
     bootstrap: String,
-    /// Process ids of the brokers, to measure their CPU and memory. By default, the process that listens on the bootstrap port.
+    /// Process ids of the brokers, to measure their CPU and memory. By default, the process that listens on the
+    /// bootstrap port.
     #[arg(long, value_delimiter = ',')]
     pid: Vec<u32>,
     /// Name of the cluster in the results.

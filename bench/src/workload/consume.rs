@@ -1,5 +1,5 @@
-//! Reads a filled topic repeatedly. Every connection fetches its partitions from the log start to the high watermark, and then starts
-//! again.
+//! Reads a filled topic repeatedly. Every connection fetches its partitions from the log start to the high watermark,
+//! and then starts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ impl Reader<'_> {
             if self.verify {
                 verify(batch).map_err(wrong)?;
             }
-            // The first batch contains the position, and the others follow without a gap.
+            // The first batch contains the fetch offset, and the others follow without a gap.
             let follows = if read.records == 0 { header.base_offset <= at } else { header.base_offset == read.next };
             if !follows || header.last_offset() < read.next {
                 return Err(wrong(format!("batch at offset {} instead of {}", header.base_offset, read.next)));

@@ -1,6 +1,8 @@
-//! Produces records at a rate and consumes them. The latency of a record is the time from when it was due until it was read.
+//! Produces records at a rate and consumes them. The latency of a record is the time from when it was due until it was
+//! read.
 //!
-//! A record's value starts with the time when it was due, and with its number in its partition. So lost and duplicate records show.
+//! A record's value starts with its scheduled send time and its sequence number in the partition. The sequence numbers
+//! reveal lost and duplicate records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,11 +24,12 @@ use crate::raw::produce::{Head, error_code};
 use crate::raw::{Connection, Led, Receiver, Sender};
 use crate::tally::{Outcome, Tally};
 
-/// Minimum time between two requests of a connection, in nanoseconds. At higher rates, each request has several records.
+/// Minimum time between two requests of a connection, in nanoseconds. At higher rates, each request has several
+/// records.
 const TICK_NS: f64 = 1e6;
 /// Time that consumers wait for the last records, in nanoseconds.
 const DRAIN_NS: u64 = 30_000_000_000;
-/// Size of the time and the number at the start of a value.
+/// Size of the scheduled send time and the sequence number at the start of a record's value.
 const STAMP_BYTES: usize = 16;
 /// Limit for the decompressed size of a batch. This workload sends much smaller ones.
 const BATCH_BYTES_MAX: usize = 64 << 20;
@@ -70,7 +73,7 @@ fn load(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::SeqCst)
 }
 
-/// A request without a response: its correlation id, the time when its records were due, and their number.
+/// An in-flight request: its correlation id, its scheduled send time, and its record count.
 #[derive(Debug, Clone, Copy)]
 struct Pending {
     correlation: i32,
@@ -130,7 +133,7 @@ struct Producer<'a> {
     led: &'a Led,
     sender: Sender,
     sent: usize,
-    /// Number of the next record by partition.
+    /// Sequence number of the next record, by partition.
     numbers: BTreeMap<i32, u64>,
 }
 
@@ -215,7 +218,8 @@ fn consume(mut fetcher: Fetcher, tally: &Tally, account: &Account) -> Result<Out
     }
 }
 
-/// Calls `visit` for each record of a partition, with the time when it was due, its number and its size. Returns the next offset.
+/// Calls `visit` for each record of a partition, with its scheduled send time, its sequence number and its size.
+/// Returns the next offset.
 fn read(fetched: &Fetched<'_>, mut visit: impl FnMut(u64, u64, u64)) -> Result<Option<Offset>, BenchError> {
     if fetched.error != 0 {
         let operation = format!("fetching partition {}", fetched.partition);
@@ -239,11 +243,11 @@ fn read(fetched: &Fetched<'_>, mut visit: impl FnMut(u64, u64, u64)) -> Result<O
     Ok(next)
 }
 
-/// Checks the numbers of records per partition.
+/// Checks that the records of each partition arrive with consecutive sequence numbers.
 #[derive(Debug, Default)]
 struct Sequences {
     next: BTreeMap<i32, u64>,
-    /// Records whose number was not the expected one.
+    /// Records whose sequence number was not the expected one.
     faults: u64,
 }
 

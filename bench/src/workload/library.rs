@@ -19,7 +19,7 @@ use crate::load::{Acks, Load};
 use crate::raw::payload::Values;
 use crate::tally::{Outcome, Tally};
 
-/// Maximum records without an outcome. The producer's own buffer limits those that wait to be sent.
+/// Maximum number of records whose delivery is pending. The producer's own buffer limits those that wait to be sent.
 const DELIVERIES_MAX: usize = 100_000;
 const POLL: Duration = Duration::from_millis(100);
 /// Time that the consumer waits for the last records, in nanoseconds.
@@ -113,7 +113,7 @@ async fn produce(
     Ok(outcome)
 }
 
-/// Returns a value that starts with the time when it was due and its number, if they fit.
+/// Returns a value that starts with the record's scheduled send time and sequence number, if they fit.
 fn stamped(due: u64, number: u64, filler: &[u8]) -> Bytes {
     let Some(rest) = filler.get(STAMP_BYTES..) else { return Bytes::copy_from_slice(filler) };
     let mut value = BytesMut::with_capacity(filler.len());
@@ -123,7 +123,7 @@ fn stamped(due: u64, number: u64, filler: &[u8]) -> Bytes {
     value.freeze()
 }
 
-/// Awaits the outcomes in the order of sending.
+/// Awaits the delivery of each record, in send order.
 async fn acknowledge(
     mut deliveries: mpsc::Receiver<(u64, Delivery)>,
     bytes: u64,
@@ -150,19 +150,20 @@ async fn acknowledge(
 /// Offsets of the topic's partitions.
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
-/// Creates a consumer of all partitions that starts at `start`. Also returns the offsets of `start` and of the ends.
+/// Creates a consumer of all partitions that starts at `start`. Also returns the offsets of `start` and the end
+/// offsets.
 async fn consumer(bench_topic: &BenchTopic, start: OffsetSpec) -> Result<(Consumer, Offsets, Offsets), BenchError> {
     let mut config = ConsumerConfig::new(&bench_topic.bootstrap);
     if start == OffsetSpec::Earliest {
-        // At the end of a partition, the broker would delay the response to wait for records that never arrive. Other fetches on the
-        // same connection would have to wait for it.
+        // At the end of a partition, the broker would delay the response to wait for records that never arrive. Other
+        // fetches on the same connection would have to wait for it.
         config.fetch_max_wait = Duration::from_millis(1);
     }
     let consumer = Consumer::connect(config).await?;
     let numbers = bench_topic.leaders.iter().flat_map(|led| &led.partitions);
     let partitions: Vec<TopicPartition> =
         numbers.map(|partition| TopicPartition::new(bench_topic.topic.as_str(), *partition)).collect();
-    // These requests come before the first fetch, because their responses would otherwise wait for its response.
+    // Look up the offsets before the first fetch, or these requests would queue behind it on the connection.
     let starts = offsets(&consumer, &partitions, start).await?;
     let ends = offsets(&consumer, &partitions, OffsetSpec::Latest).await?;
     consumer.assign(&partitions)?;

@@ -27,8 +27,8 @@ pub(crate) struct BenchTopic {
 }
 
 impl BenchTopic {
-    /// Distributes the partitions over `per_broker` connections to each leader. If there are more connections than partitions, the
-    /// additional ones share partitions with others, or are omitted if `is_exclusive` is set.
+    /// Distributes the partitions over `per_broker` connections to each leader. If there are more connections than
+    /// partitions, the additional ones share partitions with others, or are omitted if `is_exclusive` is set.
     fn connections(&self, per_broker: u32, is_exclusive: bool) -> Vec<Led> {
         let count = usize::try_from(per_broker).unwrap_or(usize::MAX);
         let mut spread = Vec::new();
@@ -65,7 +65,8 @@ pub(crate) fn drive(workload: &Workload, bench_topic: &BenchTopic, tally: &Arc<T
     }
 }
 
-/// Runs one worker per item, each on its own thread, and adds up their results. Returns the first error if a worker fails.
+/// Runs one worker per item, each on its own thread, and adds up their results. Returns the first error if a worker
+/// fails.
 fn on_threads<T: Send>(
     items: Vec<T>,
     work: impl Fn(T) -> Result<Outcome, BenchError> + Sync,

@@ -31,7 +31,8 @@ pub(crate) fn run(produce: &Produce, bench_topic: &BenchTopic, tally: &Arc<Tally
     on_threads(workers, |(led, number)| {
         let worker = Worker::new(&led, &bench_topic.topic, load, &batches, tally, gap.is_some())?;
         match gap {
-            // The first requests of the connections are spread over one gap, so that they do not all send at the same time.
+            // The first requests of the connections are spread over one send interval, so that they do not all send at
+            // the same time.
             Some(gap) => worker.paced(gap, tally.window.start + gap * number / count),
             None => worker.unpaced(),
         }
@@ -71,12 +72,12 @@ impl Requests<'_> {
     }
 }
 
-/// A request without a response.
+/// An in-flight request.
 #[derive(Debug, Clone, Copy)]
 struct Pending {
-    /// Its correlation id.
+    /// The request's correlation id.
     correlation: i32,
-    /// The time when it was sent, or when it was due at a rate.
+    /// When the request was sent, or, at a fixed rate, when it was scheduled to be sent.
     since: u64,
 }
 
@@ -130,8 +131,8 @@ impl<'a> Worker<'a> {
         Ok(outcome)
     }
 
-    /// Sends a request every `gap` nanoseconds from `first` on. It waits for responses only when the maximum number of requests is in
-    /// flight. Latencies count from the time when a request was due.
+    /// Sends a request every `gap` nanoseconds from `first` on. It waits for responses only when the maximum number of
+    /// requests is in flight. Latencies count from the time when a request was due.
     fn paced(self, gap: u64, first: u64) -> Result<Outcome, BenchError> {
         let Self { mut sender, mut receiver, mut requests, acks, in_flight, tally } = self;
         let size = size(requests.batches);
@@ -200,12 +201,12 @@ fn receive(
     Ok(())
 }
 
-/// Returns the number of records and the bytes of their values in a request. All batches have the same.
+/// Returns the number of records and the bytes of their values in a request. All batches are equal in both.
 fn size(batches: &[Prepared]) -> (u64, u64) {
     batches.first().map_or((0, 0), |batch| (batch.records, batch.value_bytes))
 }
 
-/// Returns the correlation id of the request after `sent` others.
+/// Returns the correlation id of the next request, after `sent` requests have been sent.
 fn correlation(sent: usize) -> i32 {
     i32::try_from(sent & 0x7fff_ffff).unwrap_or(0)
 }

@@ -1,12 +1,12 @@
-//! Pauses between attempts.
+//! Exponential backoff between retries.
 
 use std::time::Duration;
 
 use millrace_types::Random;
 
 pub(crate) trait Backoff {
-    /// Returns the pause before attempt number `attempt` (from 0). It is `first`, doubled per attempt up to `longest`. A random change
-    /// of up to a fifth prevents clients that failed together from retrying together (KIP-580).
+    /// Returns the backoff before attempt number `attempt` (from 0). It is `first`, doubled per attempt up to
+    /// `longest`. Jitter of up to 20 % prevents clients that failed together from retrying together (KIP-580).
     fn backoff(&mut self, first: Duration, longest: Duration, attempt: u32) -> Duration;
 }
 

@@ -1,4 +1,5 @@
-//! Calls: requests that are repeated until they succeed or their time is up. All requests except Produce and Fetch use them.
+//! Calls: requests that are retried until they succeed or their time is up. All requests except Produce and Fetch use
+//! them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -38,8 +39,8 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
-    /// Starts a call that is repeated until `deadline`. The time limit of each attempt is `timeout`, or else the configured request
-    /// timeout.
+    /// Starts a call that is retried until `deadline`. The time limit of each attempt is `timeout`, or else the
+    /// configured request timeout.
     pub(crate) fn begin(
         &mut self,
         cluster: &Cluster,
@@ -81,7 +82,7 @@ impl Calls {
         }
     }
 
-    /// Handles a response. Returns it if it belongs to no call.
+    /// Handles the response to a call. Hands the response back if it belongs to no call.
     pub(crate) fn answered(
         &mut self,
         now: Instant,
@@ -115,7 +116,7 @@ impl Calls {
         None
     }
 
-    /// Sends the calls that are due, and ends those whose time is up.
+    /// Sends the calls that are due, and ends those that have timed out.
     pub(crate) fn advance(&mut self, now: Instant, cluster: &mut Cluster) {
         let mut late = Vec::new();
         for (id, call) in &mut self.calls {
@@ -134,7 +135,7 @@ impl Calls {
                 self.running.remove(&request);
             }
             let name = api_of(&call.request).map_or("request", |(_, name)| name);
-            // An error code of the broker is more useful than the state of the connections.
+            // Prefer the broker's error code as the cause: it is more useful than a connection error.
             let has_code = call.last_error.as_ref().is_some_and(|error| error.code().is_some());
             let trouble = if has_code { None } else { cluster.trouble() };
             let error = match trouble.or(call.last_error) {
@@ -188,7 +189,8 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
         ResponseKind::CreateTopics(response) => first(uniform(response.topics.iter().map(|topic| topic.error_code))),
         ResponseKind::DeleteTopics(response) => {
             let codes = response.responses.iter().map(|topic| topic.error_code);
-            // The first attempt may have deleted the topics. So only a change of the controller justifies another attempt.
+            // The first attempt may have deleted the topics. So only a change of the controller justifies another
+            // attempt.
             first(uniform(codes).filter(|code| *code == ErrorCode::NotController.code()))
         }
         ResponseKind::CreatePartitions(response) => first(
@@ -202,7 +204,7 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
     (code != ErrorCode::None && code != ErrorCode::RebalanceInProgress && code_is_retriable(code)).then_some(code)
 }
 
-/// Returns the code that all items have in common, if there is one.
+/// Returns the error code that all items have in common, if there is one.
 fn uniform(mut codes: impl Iterator<Item = i16>) -> Option<i16> {
     let first = codes.next()?;
     codes.all(|code| code == first).then_some(first)

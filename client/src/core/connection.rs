@@ -1,7 +1,7 @@
-//! The state of one connection: version negotiation, correlation ids, requests in flight and their time-outs.
+//! The state of one connection: version negotiation, correlation ids, requests in flight and their timeouts.
 //!
-//! A broker responds to the requests of one connection in their order. So the requests in flight are a queue, and a response with
-//! another correlation id than that of the first one is an error.
+//! A broker responds to the requests of one connection in their order. So the requests in flight are a queue, and a
+//! response whose correlation id does not match the oldest request is an error.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,12 +45,12 @@ struct InFlight {
 /// Time for which a member may normally wait for others in JoinGroup and SyncGroup.
 const REBALANCE_WAIT: Duration = Duration::from_secs(3);
 
-/// A received frame.
+/// The result of handling a received frame.
 #[derive(Debug)]
 pub(crate) enum Arrival {
     /// The connection is ready.
     Ready,
-    /// Send these bytes, to continue the negotiation with another version or with the cluster id.
+    /// Send these bytes to continue the handshake: ApiVersions in another version, or a request for the cluster id.
     Renegotiate(Bytes),
     /// The response to a request.
     Answer(RequestId, Box<Result<ResponseKind>>),
@@ -66,7 +66,7 @@ pub(crate) struct Connection {
     client_id: StrBytes,
     state: State,
     in_flight: VecDeque<InFlight>,
-    /// Requests without a response. They are in flight until the host has written them.
+    /// Requests that expect no response (acks=0). They are in flight until the host has written them.
     unwritten: VecDeque<InFlight>,
     next_correlation_id: i32,
     /// Deadline for connecting and negotiating.
@@ -135,7 +135,7 @@ impl Connection {
         self.in_flight.len() + self.unwritten.len()
     }
 
-    /// The oldest request.
+    /// The oldest in-flight request.
     fn first(&self) -> Option<&InFlight> {
         self.in_flight.front().or_else(|| self.unwritten.front())
     }
@@ -145,7 +145,7 @@ impl Connection {
         self.throttled_until = self.throttled_until.max(now.after(pause));
     }
 
-    /// Returns the frame of `request`. A request without a response is in flight until [`Connection::written`].
+    /// Returns the frame of `request`. A request that expects no response is in flight until [`Connection::written`].
     ///
     /// # Errors
     /// The broker supports no version of the API that can express the request.
@@ -169,7 +169,7 @@ impl Connection {
         Ok(bytes)
     }
 
-    /// The host has written `frame`. Returns the request that is completed by that.
+    /// The host has written `frame`. If its request expects no response, returns that request as complete.
     pub(crate) fn written(&mut self, frame: &[u8]) -> Option<RequestId> {
         // The correlation id follows the length of the frame, the API key and the version.
         let correlation_id = frame.get(8..12)?.get_i32();
@@ -242,7 +242,7 @@ impl Connection {
         }
     }
 
-    /// Makes the connection ready, unless the broker reports another cluster. A broker need not report any.
+    /// Makes the connection ready, unless the broker reports another cluster. A broker need not report a cluster id.
     fn identified(&mut self, found: Option<&str>) -> Result<Arrival> {
         if let (Some(expected), Some(found)) = (&self.expected_cluster, found)
             && !found.is_empty()
@@ -262,8 +262,8 @@ impl Connection {
         self.in_flight.drain(..).chain(self.unwritten.drain(..)).filter_map(|in_flight| in_flight.request).collect()
     }
 
-    /// Returns the time at which the broker counts as silent, unless it sends something before. That is `patience` after the latest time
-    /// at which a normal response to the oldest request arrives, or after the start of a connection that is not ready.
+    /// Returns when the broker will count as unresponsive, unless it sends something first. This is `patience` after
+    /// the response to the oldest request is due, or after the connection attempt began if the connection is not ready.
     pub(crate) fn silent_at(&self, patience: Duration) -> Instant {
         match self.first() {
             _ if !self.is_ready() => self.begun.after(patience),
@@ -272,7 +272,7 @@ impl Connection {
         }
     }
 
-    /// The requests without a response so far.
+    /// The requests that still wait for a response.
     pub(crate) fn unanswered(&self) -> impl Iterator<Item = RequestId> + '_ {
         self.in_flight.iter().filter_map(|in_flight| in_flight.request)
     }

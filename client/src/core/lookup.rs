@@ -1,4 +1,5 @@
-//! Lookups: requests to the leaders of partitions for offsets by time, ends of leader epochs, and the deletion of records.
+//! Lookups: requests to the leaders of partitions for offsets by time, ends of leader epochs, and the deletion of
+//! records.
 //!
 //! A lookup groups its partitions by leader. After a change of the leader it repeats the request, until a deadline.
 
@@ -38,8 +39,8 @@ pub(crate) enum Ask {
     Delete(Offset),
 }
 
-/// The results by partition. For [`Ask::Delete`] the offset is the new log start offset. For [`Ask::EpochEnd`] it is the end
-/// offset, with the epoch to which it belongs.
+/// The results by partition. For [`Ask::Delete`] the offset is the new log start offset. For [`Ask::EpochEnd`] it is
+/// the end offset, with the epoch to which it belongs.
 pub(crate) type Told = BTreeMap<TopicPartition, Result<FoundOffset>>;
 
 #[derive(Debug)]
@@ -71,7 +72,7 @@ pub(crate) struct Lookups {
 }
 
 impl Lookups {
-    /// Starts a lookup that is repeated until `deadline`.
+    /// Starts a lookup that is retried until `deadline`.
     pub(crate) fn begin(
         &mut self,
         cluster: &Cluster,
@@ -98,8 +99,8 @@ impl Lookups {
         self.done.pop_front()
     }
 
-    /// Returns the time of the next call of [`Lookups::advance`]. Requests that are already due wait for metadata, and the owner calls
-    /// `advance` after that response.
+    /// Returns the time of the next call of [`Lookups::advance`]. Requests that are already due wait for metadata, and
+    /// the client calls `advance` after that response.
     pub(crate) fn deadline(&self, now: Instant) -> Instant {
         let times = self.lookups.values().flat_map(|lookup| {
             let retries = lookup.items.values().filter(|item| item.running.is_none()).map(|item| item.retry_at);
@@ -108,7 +109,7 @@ impl Lookups {
         times.min().unwrap_or(Instant::NEVER)
     }
 
-    /// Sends the requests that are due, and ends the lookups that are complete or whose time is up.
+    /// Sends the requests that are due, and ends the lookups that are complete or that have timed out.
     pub(crate) fn advance(&mut self, now: Instant, cluster: &mut Cluster) {
         let ids: Vec<LookupId> = self.lookups.keys().copied().collect();
         for id in ids {
@@ -139,7 +140,7 @@ impl Lookups {
         }
     }
 
-    /// Handles a response. Returns it if it belongs to no lookup.
+    /// Handles the response to a lookup. Hands the response back if it belongs to no lookup.
     pub(crate) fn answered(
         &mut self,
         now: Instant,
@@ -181,7 +182,7 @@ impl Lookup {
             cluster.metadata.want(now, &partition.topic);
             match locate(cluster, partition, cluster.metadata.version >= self.metadata_version + DENIALS) {
                 Ok(Some(leader)) => leaders.entry(leader).or_default().push(partition.clone()),
-                // The owner calls this again after the next metadata response.
+                // The client calls this again after the next metadata response.
                 Ok(None) if cluster.metadata.asking.is_none() => cluster.metadata.look_again(),
                 Ok(None) => {}
                 Err(error) => impossible.push((partition.clone(), error)),
@@ -296,7 +297,8 @@ impl Lookup {
     }
 }
 
-/// Returns the leader of `partition`, or `None` while it is unknown. Returns an error if the topic or partition does not exist.
+/// Returns the leader of `partition`, or `None` while it is unknown. Returns an error if the topic or partition does
+/// not exist.
 pub(crate) fn locate(cluster: &Cluster, partition: &TopicPartition, believe_denial: bool) -> Result<Option<i32>> {
     let Some(topic) = cluster.metadata.topics.get(&partition.topic) else { return Ok(None) };
     match topic.error {
@@ -315,7 +317,7 @@ pub(crate) fn locate(cluster: &Cluster, partition: &TopicPartition, believe_deni
     Ok(cluster.metadata.leader(&partition.topic, partition.partition).map(|(leader, _)| leader))
 }
 
-/// Returns the results in a response.
+/// Extracts the offset or error of each partition from a response.
 fn read(response: ResponseKind) -> Vec<(TopicPartition, Result<FoundOffset>)> {
     let check = |api, code, found| match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(found),

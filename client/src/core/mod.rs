@@ -1,15 +1,16 @@
-//! The clients as state machines, without a socket, clock, thread or random source. A host connects them to these.
+//! The clients as state machines, without a socket, clock, thread or random source. The code that drives a state
+//! machine, its host, provides those.
 //!
 //! # The loop of a host
-//! 1. Report events: call [`Machine::opened`], [`Machine::frame`] and [`Machine::closed`], and also [`Machine::written`] if
-//!    [`Machine::counts_writes`]. For requests of the application, call the methods of the client's own type. All of them take the
-//!    time as an argument.
+//! 1. Report events: call [`Machine::opened`], [`Machine::frame`] and [`Machine::closed`], and also
+//!    [`Machine::written`] if [`Machine::counts_writes`]. For requests of the application, call the methods of the
+//!    client's own type. All of them take the time as an argument.
 //! 2. Call [`Machine::advance`]. It does the work that is due, including time-outs.
 //! 3. Execute all tasks of [`Machine::poll_output`] in order, then deliver all events of [`Machine::poll_event`].
 //! 4. Sleep until [`Machine::deadline`], or until something happens.
 //!
-//! [`FrameReader`](crate::FrameReader) splits received bytes into frames. The behaviour depends only on the seed and on the order and
-//! times of the calls.
+//! [`FrameReader`](crate::FrameReader) splits received bytes into frames. The behaviour depends only on the seed and on
+//! the order and times of the calls.
 
 pub mod admin;
 pub mod assignor;
@@ -58,7 +59,8 @@ pub trait Machine {
         self.cluster().frame(now.instant, connection, frame);
     }
 
-    /// Whether the machine sends requests without a response. These are complete when the host has written them.
+    /// Whether the machine sends requests that expect no response (acks=0). These are complete when the host has
+    /// written them.
     fn counts_writes(&self) -> bool {
         false
     }
@@ -73,7 +75,7 @@ pub trait Machine {
         self.cluster().closed(now.instant, connection, reason);
     }
 
-    /// The next task for the host.
+    /// Returns the next network operation for the host to perform.
     fn poll_output(&mut self) -> Option<NetOutput> {
         self.cluster().poll_output()
     }

@@ -1,4 +1,5 @@
-//! For tests: a simulated network in virtual time. It decodes the requests of a machine, and tests provide the responses.
+//! For tests: a simulated network in virtual time. It decodes the requests of a client state machine, and tests provide
+//! the responses.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use super::{ConnectionId, Machine, NetOutput};
 use crate::error::ClientError;
 use crate::wire::{supported, text};
 
-/// A request of a machine.
+/// A request that the client under test has sent.
 #[derive(Debug)]
 pub(crate) struct Sent {
     pub(crate) connection: ConnectionId,
@@ -36,14 +37,14 @@ pub(crate) struct Net {
     pub(crate) dead: Vec<u16>,
     /// Ports of brokers that hang: they accept connections, but do not respond.
     pub(crate) stopped: Vec<u16>,
-    /// Whether sockets accept no data, so that the machine gets no reports of written frames.
+    /// Whether sockets accept no data, so that the client gets no reports of written frames.
     pub(crate) clogged: bool,
     /// The broker in FindCoordinator responses.
     pub(crate) coordinator: i32,
     /// Brokers in Metadata responses.
     pub(crate) brokers: Vec<i32>,
-    /// Topics in Metadata responses: the name, and for each partition the leader and its epoch. A topic without partitions does not
-    /// exist.
+    /// Topics in Metadata responses: the name, and for each partition the leader and its epoch. A topic without
+    /// partitions does not exist.
     pub(crate) topics: Vec<(&'static str, Vec<(i32, i32)>)>,
     /// Number of times that the topics were deleted and created again. Each time changes their ids.
     pub(crate) recreated: u64,
@@ -60,7 +61,7 @@ impl Net {
         net
     }
 
-    /// Runs the machine until it waits for the test.
+    /// Runs the client until it needs input from the test.
     pub(crate) fn run<M: Machine>(&mut self, machine: &mut M) {
         for _ in 0..200 {
             machine.advance(self.now);
@@ -77,7 +78,7 @@ impl Net {
         panic!("the machine never becomes idle");
     }
 
-    /// Advances the time, and runs the machine at each of its deadlines, as a host would.
+    /// Advances the time, and runs the client at each of its deadlines, as a host would.
     pub(crate) fn pass<M: Machine>(&mut self, machine: &mut M, time: Duration) {
         let end = self.now.instant.after(time);
         for _ in 0..10_000 {
@@ -114,7 +115,7 @@ impl Net {
         }
     }
 
-    /// Sends a standard response to the first request of a connection, if there is one.
+    /// Answers the oldest request of a connection, if that request has a default response.
     fn respond_by_default<M: Machine>(&mut self, machine: &mut M) -> bool {
         let first =
             |at: usize, sent: &Sent| self.sent.iter().position(|other| other.connection == sent.connection) == Some(at);
@@ -134,7 +135,7 @@ impl Net {
         self.sent.retain(|sent| sent.connection != connection);
     }
 
-    /// Returns the response to a request for which all tests need the same one.
+    /// Returns the default response to a request that all tests answer the same way.
     fn default_response(&self, sent: &Sent) -> Option<ResponseKind> {
         match &sent.request {
             _ if self.stopped.contains(&sent.port) => None,

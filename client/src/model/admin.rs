@@ -11,13 +11,13 @@ pub type Outcomes<K, T> = Vec<(K, Result<T>)>;
 /// A topic to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
     /// Number of partitions, or -1 for the broker's default (KIP-464).
     pub partitions: i32,
     /// Number of replicas, or -1 for the broker's default.
     pub replication_factor: i16,
-    /// The brokers of each partition. If not empty, it replaces the two numbers above.
+    /// The brokers of each partition. If not empty, this overrides `partitions` and `replication_factor`.
     pub assignment: Vec<Vec<i32>>,
     /// Topic configuration by key.
     pub configs: BTreeMap<String, String>,
@@ -41,20 +41,20 @@ impl NewTopic {
 /// Description of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// Its id as a UUID in text, or `None` if the broker does not support topic ids.
+    /// The topic's id as a UUID in text, or `None` if the broker does not support topic ids.
     pub id: Option<String>,
     /// Whether it is an internal topic of the cluster.
     pub internal: bool,
-    /// Its partitions, in order.
+    /// The topic's partitions, in order.
     pub partitions: Vec<PartitionDescription>,
 }
 
 /// Description of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// Its id.
+    /// The cluster's id.
     pub cluster_id: Option<String>,
     /// Id of the controller, or -1 for none.
     pub controller: i32,
@@ -78,13 +78,13 @@ pub enum Resource {
 pub struct ConfigEntry {
     /// The key.
     pub name: String,
-    /// Its value, or `None` if it is sensitive or not set.
+    /// The entry's value, or `None` if it is sensitive or not set.
     pub value: Option<String>,
     /// Whether the value is the default, because it was not set for this resource.
     pub is_default: bool,
-    /// Whether it cannot be changed while the broker is running.
+    /// Whether the entry cannot be changed while the broker is running.
     pub read_only: bool,
-    /// Whether its value is secret.
+    /// Whether the value is secret.
     pub sensitive: bool,
 }
 
@@ -104,11 +104,11 @@ pub enum ConfigChange {
 /// A group in the list of all groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupListing {
-    /// Its id.
+    /// The group's id.
     pub group: String,
-    /// Its protocol type, which is `consumer` for consumers.
+    /// The group's protocol type, which is `consumer` for consumers.
     pub protocol_type: String,
-    /// Its state, or empty if the broker does not report it.
+    /// The group's state, or empty if the broker does not report it.
     pub state: String,
 }
 
@@ -121,25 +121,25 @@ pub struct MemberDescription {
     pub instance_id: Option<String>,
     /// The client id.
     pub client_id: String,
-    /// The host from which it connects.
+    /// The host from which the member connects.
     pub host: String,
-    /// The partitions assigned to it.
+    /// The partitions assigned to the member.
     pub assignment: Vec<TopicPartition>,
 }
 
 /// Description of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its id.
+    /// The group's id.
     pub group: String,
     /// `Empty`, `Stable`, `PreparingRebalance`, `CompletingRebalance` or `Dead`.
     pub state: String,
-    /// Its protocol type.
+    /// The group's protocol type.
     pub protocol_type: String,
     /// The assignor in use.
     pub assignor: String,
     /// Broker id of the coordinator.
     pub coordinator: i32,
-    /// Its members.
+    /// The group's members.
     pub members: Vec<MemberDescription>,
 }

@@ -21,7 +21,7 @@ pub enum Codec {
 }
 
 impl Codec {
-    /// The number in a batch's attributes.
+    /// The codec's id in a batch's attributes.
     #[must_use]
     pub const fn number(self) -> i16 {
         self.shared() as i16

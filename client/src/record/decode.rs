@@ -1,4 +1,5 @@
-//! Reads fetched bytes: the batches, and the records of each batch. Uncompressed records share the memory of the fetched buffer.
+//! Reads fetched bytes: the batches, and the records of each batch. Uncompressed records share the memory of the
+//! fetched buffer.
 
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use crate::model::Header;
 /// A header of a consumed record.
 pub type RecordHeader = Header;
 
-/// The complete batches at the start of a fetched buffer. An incomplete one at the end is ignored, because brokers may truncate the
-/// last batch of a response.
+/// The complete batches at the start of a fetched buffer. An incomplete one at the end is ignored, because brokers may
+/// truncate the last batch of a response.
 #[derive(Debug, Clone)]
 pub struct Batches {
     rest: Bytes,
@@ -27,7 +28,8 @@ impl Batches {
         Self { rest: bytes }
     }
 
-    /// Number of bytes that were not read. If there was no complete batch before them, the fetch size is too small for the batch.
+    /// Number of bytes that were not read. If there was no complete batch before them, the fetch size is too small for
+    /// the batch.
     #[must_use]
     pub fn remaining(&self) -> usize {
         self.rest.len()
@@ -57,7 +59,7 @@ impl Iterator for Batches {
 /// A complete batch.
 #[derive(Debug, Clone)]
 pub struct Batch {
-    /// Its header.
+    /// The batch header.
     pub header: BatchHeader,
     bytes: Bytes,
 }
@@ -84,7 +86,8 @@ impl Batch {
         RecordIter::with_limit(&self.bytes, limit).map(Records).map_err(RecordError::of_batch)
     }
 
-    /// Returns the transaction marker of a control batch: true for commit, false for abort. Returns `None` for other batches.
+    /// Returns the transaction marker of a control batch: true for commit, false for abort. Returns `None` for other
+    /// batches.
     ///
     /// # Errors
     /// The marker is malformed.
@@ -105,9 +108,9 @@ impl Batch {
 /// A record of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset.
+    /// The record's offset.
     pub offset: Offset,
-    /// Its timestamp in milliseconds.
+    /// The record's timestamp in milliseconds.
     pub timestamp: Timestamp,
     /// The key, or none.
     pub key: Option<Bytes>,
@@ -142,8 +145,8 @@ fn headers(record: &RawRecord<'_>, memory: &Bytes) -> Result<Vec<RecordHeader>, 
     let raw = record.headers()?;
     let mut headers = Vec::with_capacity(raw.at_most());
     for header in raw {
-        // Brokers accept any bytes as the key of a header. As in the Java client, invalid UTF-8 is replaced by U+FFFD, so that the record
-        // can still be read.
+        // Brokers accept any bytes as the key of a header. As in the Java client, invalid UTF-8 is replaced by U+FFFD,
+        // so that the record can still be read.
         let (key, value) = header?;
         let key = Arc::from(String::from_utf8_lossy(key.unwrap_or_default()));
         headers.push(Header { key, value: value.map(|value| memory.slice_ref(value)) });

@@ -28,12 +28,12 @@ impl<'a> RecordFields<'a> {
     }
 }
 
-/// The idempotent producer of a batch, which is written into its header.
+/// The producer id, epoch and base sequence that are written into a batch's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerStamp {
     /// The producer id, or -1.
     pub id: ProducerId,
-    /// Its epoch, or -1.
+    /// The producer epoch, or -1.
     pub epoch: i16,
     /// Sequence number of the first record, or -1.
     pub sequence: i32,

@@ -33,19 +33,19 @@ pub enum RecordError {
     Compression {
         /// The codec.
         codec: Codec,
-        /// Its error message.
+        /// The codec's error message.
         reason: String,
     },
     /// The decompressed records are larger than allowed.
     #[error("more than {limit} bytes after decompression (max_response_bytes)")]
     TooLarge {
-        /// The limit in bytes.
+        /// The maximum decompressed size, in bytes.
         limit: usize,
     },
 }
 
 impl RecordError {
-    /// Converts the error of a header.
+    /// Converts a batch header error of `millrace-protocol`.
     pub(super) fn of_header(error: HeaderError) -> Self {
         match error {
             HeaderError::Magic { magic } => Self::Magic(magic),
@@ -54,7 +54,7 @@ impl RecordError {
         }
     }
 
-    /// Converts the error of a batch.
+    /// Converts a batch error of `millrace-protocol`.
     pub(super) fn of_batch(error: BatchError) -> Self {
         match error {
             BatchError::Header(error) => Self::of_header(error),
@@ -69,7 +69,7 @@ impl RecordError {
         }
     }
 
-    /// Converts the error of a record's field.
+    /// Converts a record field error of `millrace-protocol`.
     pub(super) fn of_field(error: FieldError) -> Self {
         match error {
             FieldError::Truncated(field) => Self::Truncated(field),

@@ -15,7 +15,7 @@ pub struct BatchHeader {
     pub base_offset: Offset,
     /// Bytes after the length field.
     pub batch_length: i32,
-    /// Epoch of the leader that has appended the batch, or -1 in the batch of a producer.
+    /// Epoch of the leader that has appended the batch, or -1 in a batch that a producer sends.
     pub leader_epoch: LeaderEpoch,
     /// CRC-32C of all bytes after this field.
     pub crc: u32,
@@ -23,13 +23,13 @@ pub struct BatchHeader {
     pub attributes: i16,
     /// Offset of the last record minus the base offset.
     pub last_offset_delta: i32,
-    /// Timestamp in milliseconds to which those of the records are relative.
+    /// Base timestamp in milliseconds. Record timestamps are stored as deltas from it.
     pub base_timestamp: Timestamp,
     /// Greatest timestamp of the batch, in milliseconds.
     pub max_timestamp: Timestamp,
-    /// The idempotent producer, or -1.
+    /// The id of the idempotent producer, or -1.
     pub producer_id: ProducerId,
-    /// Its epoch, or -1.
+    /// The producer epoch, or -1.
     pub producer_epoch: i16,
     /// Sequence number of the first record, or -1.
     pub base_sequence: i32,
@@ -43,7 +43,8 @@ impl BatchHeader {
     /// # Errors
     /// The header is incomplete, has another format, or has an impossible value.
     pub fn read(bytes: &[u8]) -> Result<Self, RecordError> {
-        // Batches of the formats 0 and 1 have the format number at the same position, and may be shorter than this header.
+        // Batches of the formats 0 and 1 have the format number at the same position, and may be shorter than this
+        // header.
         if let Some(&magic) = bytes.get(16)
             && magic != 2
         {
@@ -108,7 +109,8 @@ impl BatchHeader {
         Codec::from_number(i16::from(self.shared().codec_number()))
     }
 
-    /// Whether the timestamp of all records is the time of the append at the broker. That is the batch's greatest timestamp.
+    /// Whether the timestamp of all records is the time of the append at the broker. That is the batch's greatest
+    /// timestamp.
     #[must_use]
     pub fn is_log_append_time(&self) -> bool {
         self.shared().timestamp_type() == protocol::TimestampType::LogAppendTime

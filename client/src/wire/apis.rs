@@ -8,7 +8,8 @@ const UNUSED: &str = "this client does not use the API";
 
 macro_rules! apis {
     ($($api:ident),* $(,)?) => {
-        /// Returns the API of a request and its name for error messages, or `None` for requests that this client never sends.
+        /// Returns the API of a request and its name for error messages, or `None` for requests that this client never
+        /// sends.
         pub(crate) fn api_of(request: &RequestKind) -> Option<(ApiKey, &'static str)> {
             match request {
                 $(RequestKind::$api(_) => Some((ApiKey::$api, stringify!($api))),)*

@@ -1,8 +1,8 @@
 //! Adapts a request to the version of the broker.
 //!
-//! Cores fill in all fields, but the codec refuses values in fields that the version does not have. So this module clears such fields,
-//! or moves their values to the fields of the older version. It clears a field only if the older broker behaves correctly without
-//! it. Otherwise the value stays, and encoding fails.
+//! Cores fill in all fields, but the codec refuses values in fields that the version does not have. So this module
+//! clears such fields, or moves their values to the fields of the older version. It clears a field only if the older
+//! broker behaves correctly without it. Otherwise the value stays, and encoding fails.
 
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{BrokerId, GroupId, RequestKind, TopicName};
@@ -47,7 +47,7 @@ pub(crate) fn fit(request: &mut RequestKind, version: i16) {
     }
 }
 
-/// Changes requests of groups in the same way.
+/// Changes a consumer group request so that `version` can express it.
 fn fit_group(request: &mut RequestKind, version: i16) {
     match request {
         RequestKind::FindCoordinator(find) if version < 4 => {

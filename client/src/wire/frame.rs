@@ -1,4 +1,4 @@
-//! Splits a byte stream into frames, which consist of a length of four bytes and as many bytes.
+//! Splits a byte stream into frames, each with a four-byte length prefix.
 
 use bytes::{Buf, Bytes, BytesMut};
 

@@ -17,7 +17,7 @@ pub(crate) use version::supported;
 
 use kafka_protocol::protocol::StrBytes;
 
-/// Converts text to the codec's type.
+/// Converts a string to the string type of `kafka-protocol`.
 pub(crate) fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_owned())
 }

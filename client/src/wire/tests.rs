@@ -1,4 +1,5 @@
-//! The check of lengths agrees with the codec, requests can be encoded for every version, and hostile bytes are refused.
+//! The check of lengths agrees with the codec, requests can be encoded for every version, and hostile bytes are
+//! refused.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{

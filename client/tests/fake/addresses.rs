@@ -19,7 +19,8 @@ fn unused_port() -> (TcpSocket, SocketAddr) {
     (socket, address)
 }
 
-/// Returns the response to the bytes received so far, or `None` to wait for more. An empty response closes the connection.
+/// Returns the response to the bytes received so far, or `None` to wait for more. An empty response closes the
+/// connection.
 type Respond = fn(&[u8]) -> Option<&'static [u8]>;
 
 async fn serve(mut stream: TcpStream, respond: Respond) {
@@ -154,7 +155,8 @@ async fn the_client_waits_for_a_broker_that_is_starting() {
             producer.send(ProducerRecord::to("t").value("v")).await.unwrap().await.unwrap();
         };
         let start = async {
-            // The client tries its addresses in turn. So the broker's address has refused it between these two connections.
+            // The client tries its addresses in turn, so between these two connections it has tried the broker's
+            // address and was refused.
             for _ in 0..2 {
                 drop(second.accept().await.unwrap());
             }
@@ -198,7 +200,8 @@ async fn an_advertised_address_of_another_cluster_is_reported_and_gets_no_record
 
 #[tokio::test]
 async fn the_client_follows_a_cluster_that_was_created_again() {
-    // With the name, the advertised address is not a bootstrap address, so the client checks it.
+    // With "localhost", the advertised address differs from the bootstrap address, so the client checks the cluster id
+    // there.
     for host in ["127.0.0.1", "localhost"] {
         within(async {
             let broker = Broker::start().await;

@@ -1,5 +1,5 @@
-//! An in-memory broker for tests of the clients on tokio. It is a cluster of one broker, has groups with one member, and can inject
-//! faults.
+//! An in-memory broker for tests of the clients on tokio. It is a cluster of one broker, has groups with one member,
+//! and can inject faults.
 
 #![allow(unreachable_pub)]
 

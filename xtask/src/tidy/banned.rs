@@ -6,11 +6,11 @@ use super::source::Source;
 /// Folders that hold deterministic cores: no clock, random source, thread, file or socket.
 const CORES: &[&str] =
     &["types/", "protocol/", "raft/", "metadata/", "coordinator/", "replica/", "cluster/", "node/", "client/src/core/"];
-/// Code that may read the clock, except for the cores in it: hosts, and the storage threads, which measure the disk. All other
-/// code gets the time as an argument.
+/// Folders that may read the clock: hosts, and the storage threads, which time the disk. Cores inside these folders
+/// still may not. All other code gets the time as an argument.
 const CLOCKS: &[&str] =
     &["broker/src/clock.rs", "storage/src/flusher/", "client/src/", "bench/", "sim/src/main.rs", "xtask/"];
-/// Code that prints to a terminal.
+/// Paths whose code may print to the terminal.
 const TERMINALS: &[&str] =
     &["broker/src/main.rs", "broker/src/life/serve.rs", "broker/src/cli/", "bench/", "sim/src/main.rs", "xtask/"];
 /// Code that has to poll other processes, because they send no events.

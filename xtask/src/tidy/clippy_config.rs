@@ -1,14 +1,14 @@
 //! Each core has a `clippy.toml` that bans clocks, threads, files and sockets, and repeats the root's settings.
 //!
-//! A crate's own configuration replaces that of the root instead of extending it. So a setting of the root would not apply to a
-//! core whose file lacks it.
+//! A crate's own configuration replaces that of the root instead of extending it. So a setting of the root would not
+//! apply to a core whose file lacks it.
 
 use std::collections::BTreeSet;
 
 use super::{Project, Violation};
 
 const ROOT: &str = "clippy.toml";
-/// Crates with a configuration of their own.
+/// Crates with their own `clippy.toml`.
 const CORES: &[&str] = &["types", "protocol", "raft", "metadata", "coordinator", "replica", "cluster", "node"];
 /// Calls that every core's configuration must ban.
 const CORE_BANS: &[&str] = &[

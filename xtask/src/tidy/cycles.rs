@@ -19,14 +19,14 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
     crates.into_iter().filter_map(|(folder, sources)| violation(folder, &imports(folder, &sources))).collect()
 }
 
-/// The places of the imports, by importing and by imported module.
+/// The source locations of the imports, by importing and by imported module.
 type Imports = BTreeMap<String, BTreeMap<String, Vec<String>>>;
 
 fn violation(folder: &str, imports: &Imports) -> Option<Violation> {
     let cycles: Vec<Vec<&str>> = imports.keys().filter_map(|module| shortest_cycle(imports, module)).collect();
     let shortest = cycles.iter().min_by_key(|cycle| cycle.len())?;
     let pairs = shortest.iter().zip(shortest.iter().cycle().skip(1));
-    // The direction with the fewest imports is usually the wrong one.
+    // The edge of the cycle with the fewest imports is usually the one to remove.
     let (from, to, places) = pairs
         .filter_map(|(from, to)| Some((from, to, imports.get(*from)?.get(*to)?)))
         .min_by_key(|pair| pair.2.len())?;
@@ -41,7 +41,7 @@ fn violation(folder: &str, imports: &Imports) -> Option<Violation> {
     Some(Violation { check: "cycle", subject: format!("{folder}/src"), line: 0, measure: None, message })
 }
 
-/// The shortest way from `start` over its imports back to it.
+/// Returns the shortest import cycle through the module `start`.
 fn shortest_cycle<'a>(imports: &'a Imports, start: &'a str) -> Option<Vec<&'a str>> {
     let mut importers: BTreeMap<&str, &str> = BTreeMap::new();
     let mut waiting = VecDeque::from([start]);
@@ -94,10 +94,10 @@ fn module<'a>(folder: &str, path: &'a str) -> Option<Vec<&'a str>> {
     Some(parts)
 }
 
-/// A word, `::` or another character, with its line from 1.
+/// A word, `::` or another character, with its 1-based line number.
 type Token = (usize, String);
 
-/// The tokens of the code that is no test.
+/// Returns the tokens of a file, without its test code.
 fn tokens(source: &Source) -> Vec<Token> {
     let mut found: Vec<Token> = Vec::new();
     for (index, line) in source.code.iter().enumerate().filter(|(index, _)| !source.is_test_line(*index)) {
@@ -119,7 +119,7 @@ fn tokens(source: &Source) -> Vec<Token> {
     found
 }
 
-/// For each name that a `use` of the root makes visible: the module that it comes from.
+/// Returns each name that a `use` in the crate root imports, with the module that it comes from.
 fn reexports(tokens: &[Token]) -> Vec<(String, String)> {
     let mut found = Vec::new();
     for item in tokens.split(|(_, token)| token == ";") {
@@ -133,7 +133,7 @@ fn reexports(tokens: &[Token]) -> Vec<(String, String)> {
     found
 }
 
-/// The first names of the paths that begin at the root of the crate, in a module `depth` levels below it.
+/// Returns the first segment of each path that starts at the crate root, for a module `depth` levels below the root.
 fn names_from_root(tokens: &[Token], depth: usize) -> Vec<Token> {
     let mut found = Vec::new();
     let mut supers = 0;
@@ -153,7 +153,7 @@ fn names_from_root(tokens: &[Token], depth: usize) -> Vec<Token> {
     found
 }
 
-/// The first name of the path, or of each path of a group in braces.
+/// Returns the first segment of a path, or of each path in a `{...}` group.
 fn first_names(tokens: &[Token]) -> Vec<Token> {
     if tokens.first().is_none_or(|(_, token)| token != "{") {
         return tokens.first().cloned().into_iter().collect();

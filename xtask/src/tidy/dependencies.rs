@@ -7,9 +7,9 @@ use super::{Project, Violation};
 /// The allowed dependencies of one crate.
 struct Rule {
     folder: &'static str,
-    /// Crates of the workspace that it may use, by folder.
+    /// Workspace crates that this crate may depend on, by folder.
     uses: &'static [&'static str],
-    /// Other crates that it may use; `None` allows all.
+    /// External crates that this crate may depend on; `None` allows all.
     others: Option<&'static [&'static str]>,
 }
 

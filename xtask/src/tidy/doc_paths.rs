@@ -1,7 +1,8 @@
 //! Checks that the project's paths in documents exist.
 //!
-//! The check covers link targets, and words in backticks outside code blocks. A word counts as a path of the project if its
-//! first part is a folder of the project, or if it is the bare name of a `.rs` or `.md` file. `{a,b}` and `*` are expanded.
+//! The check covers link targets, and words in backticks outside code blocks. A word counts as a path of the project if
+//! its first part is a folder of the project, or if it is the bare name of a `.rs` or `.md` file. `{a,b}` and `*` are
+//! expanded.
 
 use super::{Project, Violation};
 use crate::tree::Tree;
@@ -25,7 +26,7 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
     found
 }
 
-/// Returns words that may be paths: the line from 1, the word, and whether it is the target of a link.
+/// Returns words that may be paths: the 1-based line number, the word, and whether it is the target of a link.
 fn candidates(text: &str) -> Vec<(usize, String, bool)> {
     let mut found = Vec::new();
     let mut in_block = false;
@@ -54,7 +55,7 @@ fn expand(word: &str) -> Vec<String> {
     inside.split(',').flat_map(|part| expand(&format!("{head}{}{tail}", part.trim()))).collect()
 }
 
-/// Whether `word` in `document` exists or is no path of the project.
+/// Whether `word` in `document` names an existing path, or is not a project path at all.
 fn exists(tree: &Tree, document: &str, word: &str, is_link: bool) -> bool {
     if is_link {
         return matches(tree, &join(document.rsplit_once('/').map_or("", |(folder, _)| folder), word));

@@ -3,7 +3,7 @@
 use super::Violation;
 use super::source::Source;
 
-/// Reports a file without a head.
+/// Reports a file that does not start with a `//!` comment.
 pub(crate) fn check(source: &Source) -> Option<Violation> {
     let first = source.lines.iter().find(|line| !line.trim().is_empty());
     let has_head = first.is_some_and(|line| line.starts_with("//! ") && line.trim().len() > "//! a.".len());

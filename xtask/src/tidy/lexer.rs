@@ -3,7 +3,8 @@
 //! It handles line and nested block comments, plain, byte, C and raw strings, character literals, lifetimes and raw
 //! identifiers. It does not parse. Callers can count braces and search for tokens in the resulting code.
 
-/// Returns `text` with comments and the content of literals replaced by spaces. Every character keeps its line and column.
+/// Returns `text` with comments and the content of literals replaced by spaces. Every character keeps its line and
+/// column.
 pub(crate) fn blank(text: &str) -> String {
     let mut lexer = Lexer { chars: text.chars().collect(), at: 0, out: String::with_capacity(text.len()) };
     while lexer.at < lexer.chars.len() {

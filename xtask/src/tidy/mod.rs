@@ -1,4 +1,4 @@
-//! Checks the form of the sources. Each check is one file with its tests; `xtask/waivers.txt` lists the exceptions.
+//! Style checks for the sources. Each check is one file with its tests; `xtask/waivers.txt` lists the exceptions.
 
 mod banned;
 mod blob;
@@ -22,18 +22,18 @@ use std::path::Path;
 use crate::tree::Tree;
 use source::Source;
 
-/// One fault of form.
+/// One violation of a style check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Violation {
     /// Name of the check, which waivers refer to.
     pub(crate) check: &'static str,
-    /// The file, or `file::item` if the fault concerns one item.
+    /// The file, or `file::item` if the violation concerns one item.
     pub(crate) subject: String,
-    /// Line of the fault from 1, or 0 if it concerns the whole file.
+    /// 1-based line number of the violation, or 0 if it concerns the whole file.
     pub(crate) line: usize,
-    /// The measured length, for checks with a limit. A waiver states it and may only lower it.
+    /// The measured length, for checks with a limit. A waiver records this length, which may then only shrink.
     pub(crate) measure: Option<usize>,
-    /// The fault and how to fix it.
+    /// The violation and how to fix it.
     pub(crate) message: String,
 }
 
@@ -70,7 +70,7 @@ impl Project {
     }
 }
 
-/// Runs all checks on the project in `root`, and prints each fault with its file and line.
+/// Runs all checks on the project in `root`, and prints each violation with its file and line.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
     let project = Project::read(root)?;
     let waivers = fs::read_to_string(root.join(waivers::PATH)).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The table of rules points to each mutation, by its name or by the file that lists it, and names no other.
+//! Checks that the table of rules refers to every mutation, by name or by the file that lists it, and to no unknown
+//! one.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,7 @@ use super::{Project, Violation};
 
 const PAGE: &str = "docs/internals/rules.md";
 
-/// Reports mutations that the table lacks, and names in it that are no mutation.
+/// Reports mutations that are missing from the table, and names in the table that match no mutation.
 pub(crate) fn check(project: &Project) -> Vec<Violation> {
     let lists: Vec<&Source> =
         project.sources.iter().filter(|source| source.path.ends_with("/src/mutation.rs")).collect();
@@ -34,7 +35,7 @@ fn mutations(list: &Source) -> impl Iterator<Item = &str> {
     variants.filter_map(|line| line.strip_suffix(',')).filter(|name| is_name(name))
 }
 
-/// Whether a word is written like a mutation.
+/// Whether a word looks like the name of a mutation.
 fn is_name(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_uppercase()) && word.chars().all(|c| c.is_ascii_alphanumeric())
 }

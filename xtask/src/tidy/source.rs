@@ -74,8 +74,8 @@ fn is_test_path(path: &str) -> bool {
     by_name || parts.any(|part| matches!(part, "tests" | "testing" | "fuzz" | "benches"))
 }
 
-/// Returns for each line whether it belongs to an item under `#[cfg(test)]`, and the names of the modules that are declared so
-/// without a body.
+/// Returns for each line whether it belongs to an item under `#[cfg(test)]`, and the names of the modules declared as
+/// `#[cfg(test)] mod name;`.
 fn test_items(code: &[String]) -> (Vec<bool>, Vec<String>) {
     let mut marked = vec![false; code.len()];
     let mut modules = Vec::new();

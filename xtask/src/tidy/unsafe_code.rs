@@ -8,7 +8,7 @@ const UNSAFE_FILE: &str = "storage/src/disk/mmap.rs";
 /// Maximum distance in lines from an `unsafe` back to the start of its `SAFETY:` comment.
 const REACH_LINES: usize = 12;
 
-/// Reports `unsafe` in other files, and uses without a reason.
+/// Reports `unsafe` outside the one allowed file, and uses without a safety comment.
 pub(crate) fn check(source: &Source) -> Vec<Violation> {
     let mut found = Vec::new();
     for (index, line) in source.code.iter().enumerate() {

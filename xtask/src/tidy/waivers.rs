@@ -1,14 +1,14 @@
 //! The list of exceptions. It is sorted, each entry has a reason, and the list may only shrink.
 //!
-//! A line is `check subject limit reason`. The subject is a path or `path::item`, as printed with the fault. For checks with a
-//! length, the limit is that length; for others it is `-`. A longer item fails, and a shorter one requires a lower limit. An
-//! unused waiver is a fault. Lines that start with `#` are comments.
+//! A line is `check subject limit reason`. The subject is a path or `path::item`, as printed with the violation. For
+//! checks with a length, the limit is that length; for others it is `-`. A longer item fails, and a shorter one
+//! requires a lower limit. An unused waiver is a violation. Lines that start with `#` are comments.
 
 use super::Violation;
 
-/// Path of the list.
+/// Path of the waiver list.
 pub(crate) const PATH: &str = "xtask/waivers.txt";
-/// Minimum length of a reason, since one word is not enough.
+/// Minimum length of a waiver's reason, since one word is not enough.
 const REASON_CHARS_MIN: usize = 15;
 
 struct Waiver<'a> {
@@ -19,7 +19,7 @@ struct Waiver<'a> {
     used: bool,
 }
 
-/// Removes the waived faults from `violations` and adds faults of the list itself.
+/// Removes the waived violations from `violations` and adds violations of the list itself.
 pub(crate) fn apply(text: &str, violations: Vec<Violation>) -> Vec<Violation> {
     let (mut waivers, mut faults) = parse(text);
     for violation in violations {

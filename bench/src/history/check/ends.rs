@@ -1,4 +1,4 @@
-//! Checks the reported ends of partitions.
+//! Checks the reported end offsets of partitions.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use super::index::Index;
 use super::sends::Highest;
 use super::{Anomaly, Kind, anomaly};
 
-/// Reports ends that are too low. An end must be above all offsets that were acknowledged before the request, and not below an
-/// earlier reported end. Anything newer than `stale` before the request does not count.
+/// Reports end offsets that are too low. An end offset must be above all offsets acknowledged before the request, and
+/// not below one reported earlier. Events in the last `stale` nanoseconds before the request are ignored.
 pub(super) fn stale(events: &[Event], index: &Index, stale: u64, found: &mut Vec<Anomaly>) {
     let mut requested: BTreeMap<u32, u64> = BTreeMap::new();
     let mut reported: BTreeMap<Key, Vec<(u64, i64)>> = BTreeMap::new();
@@ -26,7 +26,7 @@ pub(super) fn stale(events: &[Event], index: &Index, stale: u64, found: &mut Vec
                 let what = format!("the end was reported as {end}, although offset {offset} had been acknowledged");
                 found.push(anomaly(Kind::StaleEnd, key, what));
             }
-            // Events are in the order of time, so these entries are too.
+            // Events are sorted by time, so each partition's reported end offsets are too.
             let known = reported.entry(key.clone()).or_default();
             if let Some(before) = Highest::of(known).before(since).filter(|before| before > end) {
                 found.push(anomaly(

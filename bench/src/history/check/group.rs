@@ -20,18 +20,18 @@ struct Groups<'a> {
     known: BTreeMap<Place<'a>, Vec<(u64, i64)>>,
     /// Commits without a response so far, by process.
     under_way: BTreeMap<u32, (&'a str, &'a BTreeMap<Key, i64>)>,
-    /// Commits with an unknown outcome. Such a request may reach the coordinator long after its member has continued.
+    /// Commits with an unknown outcome. Such a request may reach the coordinator long after its member has moved on.
     unknown: BTreeMap<Place<'a>, BTreeSet<i64>>,
     /// Time of each process's last request, minus `stale`.
     requested: BTreeMap<u32, u64>,
-    /// Minimum age of a committed offset, at the time of a request, for the comparison.
+    /// A response only has to reflect commits that were known at least this many nanoseconds before its request.
     stale: u64,
 }
 
 /// Reports committed offsets that decrease, and records below them that no member has read.
 ///
-/// Members commit the position after their last record, and each continues from the committed offset. So committed offsets only
-/// increase, provided that a former member of the group cannot commit.
+/// Members commit the position after their last record, and each continues from the committed offset. So committed
+/// offsets only increase, provided that a former member of the group cannot commit.
 pub(super) fn commits(events: &[Event], index: &Index, stale: u64, found: &mut Vec<Anomaly>) {
     let mut groups = Groups { stale, ..Groups::default() };
     for event in events {

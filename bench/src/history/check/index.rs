@@ -1,4 +1,4 @@
-//! Indexes a history by values and offsets, and finds the anomalies that need nothing else.
+//! Indexes a history by values and offsets, and finds the anomalies that the index alone reveals.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,11 @@ use super::{Anomaly, Counts, Kind, anomaly};
 /// The outcome of a record, as reported to its producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// The producer does not know whether it was written.
+    /// The producer does not know whether the record was written.
     Unknown,
-    /// It was written at this offset, and acknowledged at this time.
+    /// The record was written at this offset, and acknowledged at this time.
     Acknowledged { offset: i64, at: u64 },
-    /// It was not written.
+    /// The record was not written.
     Refused,
 }
 
@@ -42,12 +42,12 @@ pub(super) struct Partition {
     pub(super) read: BTreeSet<u64>,
     /// The highest offset that consumers have read.
     pub(super) highest_read: Option<i64>,
-    /// Time and offset of the acknowledgements, in the order of time.
+    /// Time and offset of the acknowledgements, in chronological order.
     pub(super) acknowledged: Vec<(u64, i64)>,
 }
 
 impl Partition {
-    /// Returns an offset between two others at which a record is known.
+    /// Returns the offset of a known record between `low` and `high`, if there is one.
     pub(super) fn between(&self, low: i64, high: i64) -> Option<i64> {
         if low + 1 >= high {
             return None;

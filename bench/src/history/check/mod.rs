@@ -1,8 +1,9 @@
 //! The checker: a pure function that returns the anomalies of a history.
 //!
-//! An acknowledgement contains the offset of its record, so the checker does not have to search for a possible order. Each rule
-//! compares the responses that clients have received. The anomalies are those of Jepsen's Kafka workload that exist without
-//! transactions, and some for real-time order, ends of partitions and groups. docs/internals/histories.md explains each.
+//! An acknowledgement contains the offset of its record, so the checker does not have to search for a possible order.
+//! Each rule compares the responses that clients have received. The anomalies are those of Jepsen's Kafka workload that
+//! exist without transactions, and some for real-time order, end offsets of partitions and groups.
+//! docs/internals/histories.md explains each.
 
 mod ends;
 mod group;
@@ -45,37 +46,37 @@ pub(crate) enum Kind {
     PollSkip,
     /// A consumer has reported that the log was truncated below its position.
     Truncated,
-    /// Records of one operation are in the log in another order.
+    /// Records of one operation are not in the log in the order in which they were sent.
     IntNonmonotonicSend,
-    /// A record is below one that the same process sent before it.
+    /// A record has a lower offset than one that the same process sent before it.
     NonmonotonicSend,
-    /// A record is below one that was acknowledged before it was sent.
+    /// A record has a lower offset than one that was acknowledged before it was sent.
     RealtimeOrder,
-    /// The reported end of a partition is below an acknowledged record, or below an end reported before.
+    /// The reported end offset of a partition is below an acknowledged record, or below an end offset reported earlier.
     StaleEnd,
     /// The committed offset of a group has decreased.
     LostCommit,
     /// A group has committed an offset above a record that none of its members has read.
     GroupSkip,
-    /// The final reads did not reach the end, so lost records would not show.
+    /// The final reads did not reach the end of the log, so lost records could go undetected.
     Undrained,
 }
 
 /// One anomaly.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Anomaly {
-    /// Its kind.
+    /// The kind of anomaly.
     pub(crate) kind: Kind,
-    /// The partition, or empty.
+    /// The affected partition, or empty if the anomaly is not about one partition.
     pub(crate) key: String,
-    /// Description.
+    /// Description of the anomaly.
     pub(crate) what: String,
 }
 
 /// Statistics of a history.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Counts {
-    /// Operations.
+    /// Number of client operations.
     pub(crate) ops: u64,
     /// Records sent.
     pub(crate) sent: u64,
@@ -93,7 +94,7 @@ pub(crate) struct Counts {
     pub(crate) commits: u64,
     /// The longest time between two acknowledgements of any partitions, in milliseconds.
     pub(crate) longest_gap_ms: u64,
-    /// The faults during that time.
+    /// The faults that were active during the longest gap between acknowledgements.
     pub(crate) longest_gap_faults: Vec<String>,
     /// The longest time between two acknowledgements of the same partition, in milliseconds.
     pub(crate) longest_partition_gap_ms: u64,
@@ -119,8 +120,8 @@ impl Findings {
     }
 }
 
-/// Checks a history whose events are in the order of time. Reported ends and committed offsets may be out of date by `stale`
-/// nanoseconds.
+/// Checks a history whose events are in chronological order. Reported end offsets and committed offsets may be out of
+/// date by `stale` nanoseconds.
 pub(crate) fn check(events: &[Event], stale: u64) -> Findings {
     let index = Index::of(events);
     let mut anomalies = Vec::new();

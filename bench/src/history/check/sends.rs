@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::index::{Index, Outcome, SendOp};
 use super::{Anomaly, Kind, anomaly};
 
-/// Reports wrong orders within an operation, and between one operation of a process and its next.
+/// Reports records that are out of order within an operation, and between one operation of a process and its next.
 pub(super) fn order(index: &Index, found: &mut Vec<Anomaly>) {
     // The last acknowledged record of each process and partition: offset and value.
     let mut last: BTreeMap<(u32, &str), (i64, u64)> = BTreeMap::new();
@@ -58,7 +58,7 @@ pub(super) fn realtime(index: &Index, found: &mut Vec<Anomaly>) {
 pub(super) struct Highest(Vec<(u64, i64)>);
 
 impl Highest {
-    /// Computes it from times and offsets, which are in the order of time.
+    /// Computes the running maximum from pairs of time and offset, sorted by time.
     pub(super) fn of(known: &[(u64, i64)]) -> Self {
         let mut highest = i64::MIN;
         let rising = known.iter().map(|(at, offset)| {

@@ -74,7 +74,8 @@ impl History {
         self.push(process, Phase::Ok, Op::Subscribe { group: "g".to_owned() })
     }
 
-    /// Lets a new consumer read `places` as the final reads, and returns the kinds of anomalies.
+    /// Adds final reads in which a new consumer sees `places` (offset and value), and returns the kinds of anomalies
+    /// found.
     fn drained(self, places: &[(i64, u64)]) -> Vec<Kind> {
         self.assign(99, true).poll(99, places).push(99, Phase::Ok, Op::Drain).kinds()
     }
@@ -208,7 +209,7 @@ fn records_of_one_operation_keep_their_order() {
 
 #[test]
 fn records_of_operations_keep_their_order() {
-    // Both were sent before either was acknowledged, so the rule for real-time order does not apply.
+    // Both records were sent before either was acknowledged, so the rule for real-time order does not apply.
     let sent = |process, first, second| {
         History::default().invoke(0, &[10]).invoke(process, &[11]).ack(0, 10, first).ack(process, 11, second)
     };

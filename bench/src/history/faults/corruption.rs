@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::super::draw::Draw;
 
-/// Position of the length field in a batch, and the number of bytes that it does not count.
+/// Position of the length field in a batch, and the number of bytes that the length excludes.
 const LENGTH_AT: usize = 8;
 const BEFORE_LENGTH_ENDS: u64 = 12;
 /// Size of a batch's header.

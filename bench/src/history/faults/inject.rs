@@ -42,7 +42,8 @@ pub(crate) struct Tally {
     pub(crate) repaired: u64,
     /// Corruption that was not found or not repaired in time.
     pub(crate) unrepaired: Vec<String>,
-    /// The longest time from corruption to repair, in milliseconds. For a stopped broker, it counts from the broker's start.
+    /// The longest time from corruption to repair, in milliseconds. For a stopped broker, it counts from the broker's
+    /// start.
     pub(crate) longest_repair_ms: u64,
 }
 
@@ -120,7 +121,7 @@ impl Injector {
         Ok(())
     }
 
-    /// Returns the target of a fault.
+    /// Returns the broker into which the fault is injected.
     async fn broker(&self, fault: &Planned) -> Node {
         let any = 1 + (fault.bits >> 8) as Node % self.brokers;
         let found = match fault.target {
@@ -158,8 +159,8 @@ impl Injector {
         }
         self.cluster().launch(broker)?;
         self.await_ready(broker).await?;
-        // Above the flushed offset, a starting broker cannot distinguish a lost end of the log from one that was never written. So it may
-        // not report that corruption.
+        // Above the flushed offset, a starting broker cannot distinguish a lost end of the log from one that was never
+        // written. So it may not report that corruption.
         if let Some(description) = corrupted.filter(|_| corruption != Some(Corruption::Tail)) {
             self.await_repair(broker, description, 0).await?;
         }
@@ -301,7 +302,8 @@ impl Injector {
         routes.heal();
     }
 
-    /// Returns the connections that a fault affects, each with its direction, and their state during the fault.
+    /// Returns the connections that a fault affects, each with its direction, and the state of their routes during the
+    /// fault.
     fn affected(&self, broker: Node, kind: Kind, draw: &mut Draw) -> (Vec<(Node, Node)>, Route) {
         let mut others: Vec<Node> = (1..=self.brokers).filter(|other| *other != broker).collect();
         draw.shuffle(&mut others);

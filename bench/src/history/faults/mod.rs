@@ -40,8 +40,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Whether the fault affects processes and their files, not the network. Faults of one of these two groups never overlap, but those
-    /// of different groups may.
+    /// Whether the fault affects processes and their files, not the network. Faults of one of these two groups never
+    /// overlap, but those of different groups may.
     pub(crate) const fn is_of_processes(self) -> bool {
         !matches!(self, Self::Partition | Self::OneWay | Self::Delay | Self::Loss)
     }
@@ -53,7 +53,7 @@ impl Kind {
             Self::Stop => (100, 4_000),
             Self::Partition | Self::OneWay => (200, 6_000),
             Self::Delay | Self::Loss => (1_000, 6_000),
-            // These faults last until the repair. The plan reserves this time for it.
+            // Corruption lasts until the broker repairs it. The plan reserves this much time for the repair.
             Self::Rot | Self::Truncate | Self::Zero | Self::Tail => (3_000, 3_001),
         }
     }
@@ -75,11 +75,11 @@ pub(crate) enum Target {
 pub(crate) struct Planned {
     /// Time since the start of the run. The fault starts later if the previous one takes longer than planned.
     pub(crate) at: Duration,
-    /// Its kind.
+    /// The fault's kind.
     pub(crate) kind: Kind,
-    /// Its target.
+    /// The fault's target.
     pub(crate) target: Target,
-    /// Its duration.
+    /// The fault's duration.
     pub(crate) lasts: Duration,
     /// Random bits for all other choices, such as the segment to corrupt.
     pub(crate) bits: u64,
@@ -99,7 +99,7 @@ pub(crate) struct Shape {
 /// Minimum and maximum time before the first fault and between two, in milliseconds.
 const QUIET_MS: (u64, u64) = (500, 3_000);
 
-/// Returns the faults of processes and those of the network. In each list, every kind occurs once before one repeats.
+/// Returns two lists: process faults and network faults. In each list, every kind occurs once before one repeats.
 pub(crate) fn plan(seed: u64, kinds: &[Kind], shape: Shape) -> [Vec<Planned>; 2] {
     [true, false].map(|of_processes| {
         let kinds: Vec<Kind> = kinds.iter().copied().filter(|kind| kind.is_of_processes() == of_processes).collect();

@@ -1,5 +1,5 @@
-//! A client process: one idempotent producer with acks=all and one consumer with assigned partitions. It has one operation at a
-//! time.
+//! A client process: one idempotent producer with acks=all and one consumer with assigned partitions. It has one
+//! operation at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use super::super::event::{Op, Phase, Sent};
 use super::{Load, TOPIC, key, places};
 use crate::error::BenchError;
 
-/// Operations per second, if none has to wait.
+/// Operations per second of one client, if no operation blocks.
 const OPERATIONS: u64 = 50;
 /// Time that a poll waits for records.
 const POLL: Duration = Duration::from_millis(20);
-/// Delivery time-outs of the producers. Every other producer tries longer than most faults last.
+/// Delivery timeouts of the producers. Every second producer retries for longer than most faults last.
 const DELIVERY_TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_millis(1_500)];
 
 struct Client {
@@ -54,7 +54,7 @@ pub(crate) async fn client(process: u32, load: Arc<Load>) -> Result<(), BenchErr
             _ => client.replace().await?,
         }
     }
-    // These polls return records of the last sends.
+    // Keep polling briefly, to read the records that were sent last.
     let begun = Instant::now();
     while begun.elapsed() < POLL * 5 {
         client.poll().await?;
@@ -84,7 +84,8 @@ impl Client {
 
     /// Sends several records, and waits for the outcome of each.
     async fn send(&mut self) -> Result<(), BenchError> {
-        // Six of ten operations send. The number of records varies between half of the mean and one and a half times the mean.
+        // Six in ten operations are sends. The number of records varies between half of the mean and one and a half
+        // times the mean.
         let mean = (self.load.rate * 10).div_ceil(OPERATIONS * 6).max(1);
         let count = self.draw.between(mean.div_ceil(2), mean + mean / 2 + 1);
         let partitions = u64::from(self.load.partitions.unsigned_abs());

@@ -50,10 +50,10 @@ async fn drain(process: u32, load: &Load) -> Result<bool, BenchError> {
     Ok(true)
 }
 
-/// Lets several consumers read everything, one after the other, and records whether each has reached the ends.
+/// Runs several consumers in turn that each read the whole topic, and records whether each has reached the end offsets.
 ///
 /// # Errors
-/// Those of [`drain`].
+/// The same errors as [`drain`].
 pub(crate) async fn drain_all(processes: impl IntoIterator<Item = u32>, load: &Arc<Load>) -> Result<bool, BenchError> {
     let mut is_done = true;
     for process in processes {

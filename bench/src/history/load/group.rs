@@ -35,7 +35,7 @@ impl RebalanceListener for Listener {
         Box::pin(std::future::ready(()))
     }
 
-    // An assignment follows each revocation, and is recorded.
+    // Revocations are not recorded: an assignment follows each one, and that assignment is recorded.
     fn revoked<'a>(&'a self, _: &'a Consumer, _: &'a [TopicPartition]) -> Handled<'a> {
         Box::pin(std::future::ready(()))
     }
@@ -52,8 +52,8 @@ impl RebalanceListener for Listener {
 /// The client library refuses the settings, or a consumer fails for good.
 pub(crate) async fn member(process: u32, load: Arc<Load>) -> Result<(), BenchError> {
     let mut config = ConsumerConfig { group_id: Some(GROUP.to_owned()), ..load.consumer(OffsetReset::Earliest) };
-    // The range assignor has eager rebalances, which assign all partitions anew to every member. So the listener sees each
-    // rebalance.
+    // The range assignor has eager rebalances, which assign all partitions anew to every member. So the listener sees
+    // each rebalance.
     config.assignors = vec![Assignor::Range];
     config.session_timeout = Duration::from_secs(30);
     config.heartbeat_interval = Duration::from_secs(1);

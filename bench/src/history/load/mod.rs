@@ -25,7 +25,7 @@ pub(crate) const TOPIC: &str = "history";
 /// The consumer group.
 pub(crate) const GROUP: &str = "history";
 
-/// The number of the process that injects faults.
+/// The process number under which the fault injector appears in the history.
 pub(crate) const INJECTOR: u32 = 1_000;
 
 /// Settings and state that all processes of a run share.
@@ -61,7 +61,7 @@ impl Load {
         (0..self.partitions).map(|partition| TopicPartition::new(Arc::clone(&topic), partition)).collect()
     }
 
-    /// Settings of every client. Its time-outs and pauses between attempts are shorter than the defaults.
+    /// Settings of every client. Its timeouts and pauses between attempts are shorter than the defaults.
     pub(crate) fn settings(&self) -> ClientConfig {
         let mut config = ClientConfig::new(&self.bootstrap);
         config.request_timeout = Duration::from_secs(2);
@@ -93,8 +93,8 @@ impl Load {
     }
 }
 
-/// Returns the offsets and numbers of records by partition, in their order. A value without a number was never sent; it gets the
-/// number `u64::MAX`.
+/// Returns the offsets and numbers of records by partition, in their order. A value without a number was never sent; it
+/// gets the number `u64::MAX`.
 fn places(records: &[ConsumerRecord]) -> BTreeMap<Key, Vec<(i64, u64)>> {
     let mut places: BTreeMap<Key, Vec<(i64, u64)>> = BTreeMap::new();
     for record in records {

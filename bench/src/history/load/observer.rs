@@ -1,4 +1,4 @@
-//! Requests the ends of partitions and the committed offsets of the group.
+//! Requests the end offsets of partitions and the committed offsets of the group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

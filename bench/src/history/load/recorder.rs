@@ -1,4 +1,4 @@
-//! Writes the operations to the history file, in the order of time.
+//! Writes the operations to the history file, in chronological order.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,7 +16,7 @@ struct Written {
     error: Option<io::Error>,
     /// The highest offset that was acknowledged or read, by partition.
     highest: BTreeMap<Key, i64>,
-    /// Assignments by the group in the order of time: the process, and its number of partitions.
+    /// The group's assignments in chronological order: the member's process number, and how many partitions it got.
     rebalances: Vec<(u32, usize)>,
 }
 
@@ -51,7 +51,7 @@ impl Recorder {
 
     fn write(&self, process: u32, phase: Phase, op: Op, error: Option<String>) {
         let mut written = self.lock();
-        // The clock is read under the lock, so that the lines are in the order of time.
+        // The clock is read under the lock, so that the lines are in chronological order.
         let event = Event { process, at: clock::now_ns(), phase, op, error };
         written.update(&event);
         if let Err(error) = write(&event, &mut written.out) {
@@ -64,7 +64,7 @@ impl Recorder {
         self.lock().highest.clone()
     }
 
-    /// All assignments by the group in the order of time: the process, and its number of partitions.
+    /// The group's assignments in chronological order: the member's process number, and how many partitions it got.
     pub(crate) fn rebalances(&self) -> Vec<(u32, usize)> {
         self.lock().rebalances.clone()
     }

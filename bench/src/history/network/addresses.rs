@@ -12,8 +12,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const CLIENT_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 const ADMIN_PORT: u16 = 9644;
-/// On a shared address, the broker's id is added to each of these ports. A relay uses the port of its target for other brokers,
-/// plus this step times the id of its source.
+/// If brokers share an address, each adds its id to the base ports. A relay listens on the target broker's peer port
+/// plus this step times the source broker's id.
 const SHARED_PORT_STEP: u16 = 1000;
 
 /// The addresses of a run.
@@ -54,12 +54,12 @@ impl Addresses {
         format!("{}:{}", self.host(node), port + shift)
     }
 
-    /// Address of a broker for clients.
+    /// Address on which a broker listens for clients.
     pub(crate) fn client(&self, broker: Node) -> String {
         self.at(broker, CLIENT_PORT)
     }
 
-    /// Address of a broker for other brokers.
+    /// Address on which a broker listens for other brokers.
     pub(crate) fn peer(&self, broker: Node) -> String {
         self.at(broker, PEER_PORT)
     }

@@ -1,7 +1,7 @@
 //! A switch for Ethernet frames between virtual cables. It drops and delays frames according to [`Routes`].
 //!
-//! The kernel's own tools for that (netem, packet filters) are missing in some kernels, but tap devices exist in all. Delayed frames
-//! wait in a bounded queue.
+//! The kernel's own tools for dropping and delaying (netem, packet filters) are missing in some kernels, but tap
+//! devices exist in all. Delayed frames wait in a bounded queue.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -18,8 +18,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::super::draw::Draw;
 use super::{Node, Routes};
 
-/// Size of the header that a tap device puts before each frame (`struct virtio_net_hdr`). The switch passes it on unchanged. It
-/// lists work that the kernel has left to the device, such as checksums, and the device at the other end handles that.
+/// Size of the header that a tap device puts before each frame (`struct virtio_net_hdr`). The switch passes it on
+/// unchanged. It lists work that the kernel has left to the device, such as checksums, and the device at the other end
+/// handles that.
 const PREFIX_BYTES: usize = 10;
 /// Maximum size of a frame with its header. The kernel may pass on large frames and leave segmentation to the receiver.
 const FRAME_BYTES_MAX: usize = 128 << 10;
@@ -27,7 +28,7 @@ const FRAME_BYTES_MAX: usize = 128 << 10;
 const HARDWARE: [u8; 5] = [0x02, 0x4d, 0x52, 0x00, 0x00];
 /// Maximum delayed frames. Further ones are dropped, as in any full queue of a network.
 const LATE_MAX: usize = 16 << 10;
-/// Time between two checks of the threads whether they should stop.
+/// Interval at which the switch's threads check whether they should stop.
 const STOP_CHECK: Duration = Duration::from_millis(100);
 
 /// Returns the hardware address of a node.
@@ -57,7 +58,7 @@ impl Drop for Switch {
 }
 
 impl Switch {
-    /// Starts to forward frames between the ends of cables.
+    /// Starts to forward frames between the nodes' tap devices.
     pub(super) fn start(ends: BTreeMap<Node, File>, routes: &Arc<Routes>, seed: u64) -> Self {
         let stop = Arc::<AtomicBool>::default();
         let ends = Arc::new(ends);
@@ -79,7 +80,7 @@ impl Switch {
     }
 }
 
-/// One port of the switch, with the end of a cable.
+/// One port of the switch, connected to one node's virtual cable.
 struct Port {
     node: Node,
     ends: Arc<BTreeMap<Node, File>>,

@@ -1,5 +1,5 @@
-//! The network between the brokers of a run, which can fail. It consists of network namespaces with a switch in this process, or,
-//! without the rights for that, of a relay between every two brokers.
+//! The network between the brokers of a run, which can fail. It consists of network namespaces with a switch in this
+//! process, or, without the privileges to create namespaces, of a relay between every two brokers.
 
 mod addresses;
 mod frames;
@@ -48,7 +48,7 @@ pub(crate) struct Network {
     medium: Medium,
     /// Addresses of all nodes.
     pub(crate) addresses: Addresses,
-    /// The faults of the network.
+    /// The faults currently injected on the routes between nodes.
     pub(crate) routes: Arc<Routes>,
 }
 

@@ -1,7 +1,8 @@
 //! A network namespace for each broker, with a virtual cable to a switch in this process.
 //!
-//! A cable is a pair of virtual Ethernet devices. The switch reads and writes the outer end as a file, through a tap device on top
-//! of it. The hardware addresses of neighbours are configured statically, so that each direction works without the other.
+//! A cable is a pair of virtual Ethernet devices. The switch reads and writes the outer end as a file, through a tap
+//! device on top of it. The hardware addresses of neighbours are configured statically, so that each direction works
+//! without the other.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -39,17 +40,17 @@ impl Names {
         format!("{PREFIX}{}n{node}", self.0)
     }
 
-    /// The end of the cable at the node.
+    /// Name of the veth device on the node's side.
     fn near(self, node: Node) -> String {
         format!("{PREFIX}{}a{node}", self.0)
     }
 
-    /// The end of the cable at the switch.
+    /// Name of the veth device on the switch's side.
     fn far(self, node: Node) -> String {
         format!("{PREFIX}{}b{node}", self.0)
     }
 
-    /// The tap device through which the switch reads and writes its end.
+    /// Name of the tap device through which the switch reads and writes the node's frames.
     fn tap(self, node: Node) -> String {
         format!("{PREFIX}{}t{node}", self.0)
     }
@@ -59,7 +60,8 @@ impl Drop for Namespaces {
     fn drop(&mut self) {
         self.switch = None;
         for node in CLIENTS..=self.brokers {
-            // An error means that the device or namespace was never created. Deleting one end of a cable deletes the other.
+            // An error means that the device or namespace was never created. Deleting one end of a veth pair deletes
+            // the other.
             let _ignored = ip(&["link", "del", &self.names.far(node)]);
             if node != CLIENTS {
                 let _ignored = ip(&["netns", "del", &self.names.namespace(node)]);
@@ -69,10 +71,10 @@ impl Drop for Namespaces {
 }
 
 impl Namespaces {
-    /// Creates namespaces for brokers 1 to `brokers`, and a cable for the clients.
+    /// Creates namespaces for brokers 1 to `brokers`, and a veth pair for the clients.
     ///
     /// # Errors
-    /// The system does not allow this process to create them.
+    /// The system does not allow this process to create network namespaces.
     pub(super) fn make(
         addresses: &Addresses,
         brokers: Node,
@@ -89,7 +91,7 @@ impl Namespaces {
         Ok(made)
     }
 
-    /// Creates a node's namespace and cable. Returns the end at the switch.
+    /// Creates a node's namespace and veth pair. Returns the tap device for the switch.
     fn cable(&self, node: Node, addresses: &Addresses) -> io::Result<File> {
         let names = self.names;
         let (near, far, tap) = (names.near(node), names.far(node), names.tap(node));
@@ -130,7 +132,8 @@ impl Namespaces {
     pub(super) fn connect(&self, broker: Node, address: &str) -> io::Result<TcpStream> {
         let space = File::open(Path::new("/run/netns").join(self.names.namespace(broker)))?;
         let address = address.to_owned();
-        // A socket stays in the namespace of the thread that has created it. So a new thread enters the namespace, connects and ends.
+        // A socket stays in the namespace of the thread that has created it. So a new thread enters the namespace,
+        // connects and ends.
         let thread = std::thread::spawn(move || {
             move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))?;
             addresses::connect(&address)

@@ -1,8 +1,8 @@
 //! A TCP relay between every two brokers, with separate faults for each direction.
 //!
-//! A relay forwards streams, not packets. A cut direction forwards neither bytes nor the end of a connection until it heals. Then it
-//! forwards all that was written in the meantime, as TCP does after a partition. A lost chunk arrives later, by the time that TCP
-//! needs to retransmit it.
+//! A relay forwards streams, not packets. A cut direction forwards neither bytes nor the end of a connection until it
+//! heals. Then it forwards all that was written in the meantime, as TCP does after a partition. A lost chunk arrives
+//! later, by the time that TCP needs to retransmit it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -93,7 +93,7 @@ impl Direction {
 }
 
 async fn accept(listener: TcpListener, target: String, direction: Direction) {
-    // The connections end with the relay.
+    // Stopping the relay drops this set, which closes its connections.
     let mut connections = tokio::task::JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
         while connections.try_join_next().is_some() {}
@@ -106,7 +106,7 @@ async fn carry(near: TcpStream, target: String, direction: Direction) {
     direction.wait_until_open().await;
     back.wait_until_open().await;
     let Ok(far) = TcpStream::connect(target).await else { return };
-    // Without the option, the connection is slower, but works.
+    // If setting TCP_NODELAY fails, the connection is slower but still works.
     let _slower = near.set_nodelay(true).and_then(|()| far.set_nodelay(true));
     let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
     // An error in one direction closes both, like a TCP reset. A regular end of a stream closes only its direction.

@@ -14,7 +14,7 @@ pub(crate) const CLIENTS: Node = 0;
 /// The state of the route from one node to another. The opposite route has its own.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(crate) struct Route {
-    /// Whether nothing arrives.
+    /// Whether the route blocks all traffic.
     pub(crate) is_cut: bool,
     /// Time that each packet or chunk takes.
     pub(crate) delay: Duration,

@@ -25,7 +25,7 @@ use crate::model::{OffsetSpec, TopicPartition};
 pub enum AdminEvent {
     /// A call has a response, or has failed.
     Call(CallId, Box<Result<ResponseKind>>),
-    /// A lookup has finished.
+    /// An offset lookup or a record deletion has finished.
     Lookup(LookupId, BTreeMap<TopicPartition, Result<crate::model::FoundOffset>>),
 }
 
@@ -48,7 +48,7 @@ impl AdminCore {
         Ok(Self { cluster, calls: Calls::default(), lookups: Lookups::default() })
     }
 
-    /// Starts a call. It is repeated until the configured `api_timeout`.
+    /// Starts a request, which is retried until the configured `api_timeout` expires.
     pub(crate) fn call(&mut self, now: Now, target: Target, request: RequestKind) -> CallId {
         let deadline = self.deadline_of_a_call(now);
         self.calls.begin(&self.cluster, target, request, deadline, None)
@@ -108,7 +108,8 @@ impl Machine for AdminCore {
     }
 
     fn advance(&mut self, now: Now) {
-        // A response may make further calls due, and the cluster may complete these at once. So the loop runs until no response is left.
+        // A response may make further calls due, and the cluster may complete these at once. So the loop runs until no
+        // response is left.
         loop {
             self.cluster.advance(now.instant);
             self.lookups.advance(now.instant, &mut self.cluster);

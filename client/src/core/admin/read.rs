@@ -113,7 +113,8 @@ pub(crate) fn configs(requested: &[Resource], response: ResponseKind) -> Result<
         let entry = |config: m::describe_configs_response::DescribeConfigsResourceResult| ConfigEntry {
             name: config.name.to_string(),
             value: config.value.map(|value| value.to_string()),
-            // Values from the sources 1, 2, 3 and 8 were set for a topic, a broker, all brokers or a group. Others are defaults.
+            // Values from the sources 1, 2, 3 and 8 were set for a topic, a broker, all brokers or a group. Others are
+            // defaults.
             is_default: !matches!(config.config_source, 1 | 2 | 3 | 8),
             read_only: config.read_only,
             sensitive: config.is_sensitive,
@@ -182,7 +183,8 @@ pub(crate) fn group(response: ResponseKind, coordinator: i32) -> Result<GroupDes
     })
 }
 
-/// Returns the partitions of a consumer's assignment. Assignments of other types of groups cannot be parsed and give none.
+/// Returns the partitions of a consumer's assignment. Assignments of other types of groups cannot be parsed and yield
+/// an empty list.
 fn assigned(bytes: Bytes) -> Vec<TopicPartition> {
     if bytes.is_empty() { Vec::new() } else { protocol::read_assignment(bytes).unwrap_or_default() }
 }

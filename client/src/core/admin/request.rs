@@ -33,7 +33,7 @@ pub(crate) enum AdminRequest<'a> {
     DeleteGroupOffsets(&'a str, &'a [TopicPartition]),
 }
 
-/// Builds the request of the protocol. `timeout` is the time limit for its work at the broker.
+/// Builds the Kafka request for an admin operation. `timeout` limits how long the broker may work on it.
 pub(crate) fn build(request: AdminRequest<'_>, timeout: Duration) -> RequestKind {
     let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
     match request {

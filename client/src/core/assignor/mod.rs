@@ -19,12 +19,13 @@ pub struct Member {
     pub id: String,
     /// The group instance id of a static member.
     pub instance_id: Option<String>,
-    /// Its subscription.
+    /// The member's subscription.
     pub subscription: Subscription,
 }
 
 impl Member {
-    /// Sort key of members. Static ones come first, sorted by instance id, because that does not change during a restart.
+    /// Sort key of members. Static ones come first, sorted by instance id, because that does not change during a
+    /// restart.
     fn rank(&self) -> (bool, &str) {
         self.instance_id.as_deref().map_or((true, self.id.as_str()), |instance| (false, instance))
     }

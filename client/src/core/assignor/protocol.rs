@@ -8,12 +8,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crate::error::{ClientError, Result};
 use crate::model::TopicPartition;
 
-/// The version of written subscriptions. Version 1 adds the owned partitions, and 2 their generation (KIP-429, KIP-792). Readers of
-/// an older version ignore the additional fields.
+/// The version of written subscriptions. Version 1 adds the owned partitions, and 2 their generation (KIP-429,
+/// KIP-792). Readers of an older version ignore the additional fields.
 const VERSION: i16 = 2;
 
-/// Marks the partition counts that this client adds to the user data, after the generation of Java's cooperative-sticky assignor.
-/// Other clients ignore bytes there, but some refuse bytes after the last field.
+/// Magic bytes before the partition counts that this client adds to the user data. They follow the generation that
+/// Java's cooperative-sticky assignor stores there. Other clients ignore extra user data, but some reject bytes after
+/// the last field of the message.
 const SEEN: [u8; 4] = *b"seen";
 
 /// Number of partitions that each topic had when a member of the group first subscribed to it.
@@ -24,9 +25,9 @@ pub(crate) type Seen = BTreeMap<Arc<str>, usize>;
 pub struct Subscription {
     /// The subscribed topics, in order.
     pub topics: Vec<Arc<str>>,
-    /// The partitions that it currently reads.
+    /// The partitions that the member currently reads.
     pub owned: Vec<TopicPartition>,
-    /// Generation in which it got them, or -1 if unknown.
+    /// Generation in which the member was assigned its `owned` partitions, or -1 if unknown.
     pub generation: i32,
 }
 
@@ -126,7 +127,7 @@ fn put_user_data(out: &mut BytesMut, generation: Option<i32>, seen: &Seen) {
     out.put_slice(&data);
 }
 
-/// Returns the partition counts in user data, which are empty for members with other clients.
+/// Returns the partition counts in user data, which are empty for members that use another client library.
 fn get_seen(mut bytes: Bytes) -> Seen {
     if !bytes.get(4..).is_some_and(|rest| rest.starts_with(&SEEN)) {
         return Seen::new();
@@ -174,7 +175,8 @@ fn get_partitions(bytes: &mut Bytes) -> Result<Vec<TopicPartition>> {
     Ok(partitions)
 }
 
-/// Reads a count. Every element has at least two bytes, so a larger count is refused before memory is allocated for it.
+/// Reads an array length. Every element takes at least two bytes, so a length that cannot fit in the remaining input is
+/// rejected before memory is allocated.
 fn get_count(bytes: &mut Bytes) -> Result<usize> {
     let count = usize::try_from(get_i32(bytes)?.max(0)).unwrap_or(0);
     if count > bytes.remaining() / 2 { Err(truncated()) } else { Ok(count) }

@@ -1,13 +1,14 @@
-//! The cooperative-sticky assignor. It balances the numbers of partitions, moves as few partitions as possible, and never gives a
-//! partition to a new member in the same rebalance in which the old one loses it.
+//! The cooperative-sticky assignor. It balances the numbers of partitions, moves as few partitions as possible, and
+//! never gives a partition to a new member in the same rebalance in which the old one loses it.
 //!
-//! 1. Each member keeps the partitions that it owns and still subscribes to. If two members claim a partition, the one with the
-//!    later generation keeps it. With equal generations neither does, since one of them has lost it without knowing.
+//! 1. Each member keeps the partitions that it owns and still subscribes to. If two members claim a partition, the one
+//!    with the later generation keeps it. With equal generations neither does, since one of them has lost it without
+//!    knowing.
 //! 2. Each free partition goes to the subscribed member with the fewest partitions.
-//! 3. While a member has at least two partitions more than another one that subscribes to one of them, that partition moves. Each
-//!    move lowers the sum of the squares of the members' counts, so this ends.
-//! 4. A partition that would move directly from its owner to another member is not assigned. Its owner gives it up, the group
-//!    rebalances again, and step 2 finds the partition free (KIP-429).
+//! 3. While a member has at least two partitions more than another one that subscribes to one of them, that partition
+//!    moves. Each move lowers the sum of the squares of the members' counts, so this ends.
+//! 4. A partition that would move directly from its owner to another member is not assigned. Its owner gives it up, the
+//!    group rebalances again, and step 2 finds the partition free (KIP-429).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +40,8 @@ impl Plan<'_> {
         self.holdings.get(at).map_or(0, BTreeSet::len)
     }
 
-    /// Step 1. Returns the current owner of each partition, including those that the plan takes away.
+    /// Step 1: members keep the partitions that they own. Returns the current owner of each partition, including those
+    /// that the plan takes away.
     fn keep_owned(&mut self, counts: &PartitionCounts) -> BTreeMap<TopicPartition, usize> {
         let mut claims: BTreeMap<&TopicPartition, (i32, Option<usize>)> = BTreeMap::new();
         for (at, member) in self.members.iter().enumerate() {
@@ -74,7 +76,7 @@ impl Plan<'_> {
         owners
     }
 
-    /// Step 2.
+    /// Step 2: assigns each free partition to the subscribed member with the fewest partitions.
     fn give_out_free(&mut self, counts: &PartitionCounts) {
         let held: BTreeSet<TopicPartition> = self.holdings.iter().flatten().cloned().collect();
         let all = counts.iter().flat_map(|(topic, count)| partitions_of(topic, *count));
@@ -94,7 +96,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Step 3.
+    /// Step 3: moves partitions between members until the assignment is balanced.
     fn balance(&mut self) {
         while let Some((from, to, partition)) = self.next_move() {
             if let Some(holding) = self.holdings.get_mut(from) {
@@ -121,7 +123,7 @@ impl Plan<'_> {
         None
     }
 
-    /// Step 4.
+    /// Step 4: leaves partitions that would change owner unassigned until the next rebalance.
     fn without_transfers(self, owners: &BTreeMap<TopicPartition, usize>) -> Assignment {
         let rows = self.members.iter().zip(self.holdings).enumerate().map(|(at, (member, holding))| {
             let free = |partition: &TopicPartition| owners.get(partition).is_none_or(|owner| *owner == at);

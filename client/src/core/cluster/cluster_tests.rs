@@ -17,7 +17,7 @@ use crate::core::{Machine, Random};
 use crate::error::ClientError;
 use crate::wire::text;
 
-/// A machine that consists only of a cluster.
+/// A minimal client state machine that only wraps a `Cluster`.
 struct Bare(Cluster, BTreeMap<RequestId, Result<ResponseKind>>);
 
 impl Machine for Bare {

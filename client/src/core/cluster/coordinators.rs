@@ -1,4 +1,4 @@
-//! The coordinators of groups, and the requests that wait until they are known.
+//! Caches group coordinators, and queues requests until their group's coordinator is known.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::{Own, QUEUE_MAX, RequestId};
 use crate::error::{ClientError, Result};
 use crate::wire::text;
 
-/// Maximum number of cached groups. An admin client may send requests about many.
+/// Maximum number of cached groups. An admin client may send requests about many groups.
 const GROUPS_MAX: usize = 10_000;
 
 /// The coordinator in a FindCoordinator response.
@@ -30,17 +30,17 @@ struct Group {
     next_try: Instant,
     failures: u32,
     waiting: VecDeque<Queued>,
-    /// The error of the last request for the coordinator.
+    /// The error of the last FindCoordinator request.
     refusal: Option<ClientError>,
 }
 
-/// The known and the requested coordinators.
+/// The cache of group coordinators, including lookups in progress.
 #[derive(Debug, Default)]
 pub(super) struct Coordinators {
     groups: BTreeMap<Arc<str>, Group>,
     /// The groups with waiting requests. Each step checks only these, not the thousands of other cached groups.
     waited_for: BTreeSet<Arc<str>>,
-    /// Responses to the cluster's own requests.
+    /// Unhandled responses to internal Metadata and FindCoordinator requests.
     pub(super) answered: VecDeque<(Own, Result<ResponseKind>)>,
 }
 
@@ -53,7 +53,8 @@ impl Coordinators {
         self.groups.get(group).map_or(0, |group| group.failures)
     }
 
-    /// Keeps `queued` until the coordinator of `group` is known. Returns it if too many requests are waiting.
+    /// Keeps `queued` until the coordinator of `group` is known. Hands the request back if too many requests are
+    /// waiting.
     pub(super) fn wait(&mut self, now: Instant, group: Arc<str>, queued: Queued) -> Option<Queued> {
         if !self.groups.contains_key(&group) && self.groups.len() >= GROUPS_MAX {
             self.groups.retain(|_, group| group.asking || !group.waiting.is_empty());
@@ -114,7 +115,7 @@ impl Coordinators {
         times.min().unwrap_or(Instant::NEVER)
     }
 
-    /// Removes and returns the requests whose time is up, with the error of the broker if there is one.
+    /// Removes and returns the requests that have timed out, with the error of the broker if there is one.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<(RequestId, Option<ClientError>)> {
         let (groups, mut late) = (&mut self.groups, Vec::new());
         self.waited_for.retain(|name| {
@@ -135,8 +136,9 @@ impl Coordinators {
         }
     }
 
-    /// Stores the coordinator of `group`, and returns the requests that no longer have to wait. These are all of them if the
-    /// coordinator is known or the error is `fatal`. Otherwise there are none, and the coordinator is requested again after `pause`.
+    /// Stores the coordinator of `group`, and returns the requests that no longer have to wait. All are released if the
+    /// coordinator is known or the error is `fatal`. Otherwise none are, and the coordinator is requested again after
+    /// `pause`.
     pub(super) fn found(
         &mut self,
         now: Instant,

@@ -1,10 +1,11 @@
-//! Handles silent brokers, which do not respond although their connection is open. Their process may hang, or their machine may
-//! have failed.
+//! Handles silent brokers, which do not respond although their connection is open. Their process may hang, or their
+//! machine may have failed.
 //!
 //! Only another broker can tell whether such a broker has lost its leadership. So when a response is late by
-//! [`ClientConfig::silence_timeout`](crate::ClientConfig::silence_timeout), the client requests the leaders, and the coordinators of
-//! groups, from another broker. It repeats that with pauses while the broker is silent. The client closes the connection, with all
-//! its pending requests, only if the response names another broker. So it still waits for a broker that is merely slow.
+//! [`ClientConfig::silence_timeout`](crate::ClientConfig::silence_timeout), the client requests the leaders, and the
+//! coordinators of groups, from another broker. It repeats that with pauses while the broker is silent. The client
+//! closes the connection, with all its pending requests, only if the response names another broker. So it still waits
+//! for a broker that is merely slow.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::core::backoff::Backoff;
 use crate::core::connection::Connection;
 use crate::error::{ClientError, Result};
 
-/// The requests to other brokers since a broker became silent.
+/// Retry state for asking other brokers whether an unresponsive broker has been replaced.
 #[derive(Debug, Default)]
 pub(super) struct Doubt {
     /// Number of requests so far.
@@ -32,9 +33,9 @@ impl Cluster {
         connection.silent_at(self.config.silence_timeout) <= now
     }
 
-    /// Whether the connection is suitable for a request to any broker. It is not if another connection to the same broker is silent.
-    /// The broker behind a bootstrap address is unknown. So while a broker is silent, connections to brokers with a known id are
-    /// preferred.
+    /// Whether the connection may carry a request that any broker can answer. It may not if another connection to the
+    /// same broker is silent. A bootstrap address could lead to the silent broker, so connections to brokers with a
+    /// known id are preferred while any broker is silent.
     pub(super) fn may_answer(&self, now: Instant, key: LinkKey, connection: &Connection) -> bool {
         if !connection.has_room(now, self.max_in_flight) {
             return false;
@@ -49,25 +50,25 @@ impl Cluster {
         !is_silent && (key.broker().is_some() || !others())
     }
 
-    /// Whether the broker is not silent and its last connection has not failed.
+    /// Whether the broker is responsive and its last connection has not failed.
     pub(super) fn is_promising(&self, now: Instant, key: LinkKey) -> bool {
         let has_failed = self.links.get(&key).is_some_and(|link| link.failures > 0);
         !has_failed && !key.broker().is_some_and(|broker| self.is_broker_silent(now, broker))
     }
 
-    /// Whether a connection to this broker is silent.
+    /// Whether a response is overdue on any connection to this broker.
     pub(crate) fn is_broker_silent(&self, now: Instant, broker: i32) -> bool {
         let own = self.connections.values().filter(|(key, _)| key.broker() == Some(broker));
         own.map(|(_, connection)| connection).any(|connection| self.is_silent(now, connection))
     }
 
-    /// Whether the client is pausing after a failed connection to this broker, so that it cannot send anything.
+    /// Whether the client is backing off after a failed connection to this broker, so that it cannot send anything.
     pub(crate) fn is_broker_out_of_reach(&self, now: Instant, broker: i32) -> bool {
         self.links.get(&LinkKey::Data(broker)).is_some_and(|link| link.connection.is_none() && link.retry_at > now)
     }
 
-    /// Whether the client knows no other broker to ask. If it knows fewer than two brokers, there may still be one behind another
-    /// bootstrap address.
+    /// Whether the client knows no other broker to ask. If it knows fewer than two brokers, there may still be one
+    /// behind another bootstrap address.
     fn is_only(&self) -> bool {
         self.metadata.nodes.len() < 2 && self.config.bootstrap.len() < 2
     }
@@ -77,7 +78,7 @@ impl Cluster {
         silent.map(|(id, (key, _))| (*id, *key)).collect()
     }
 
-    /// Requests the leaders and coordinators from other brokers if one is silent.
+    /// If a broker is unresponsive, asks other brokers for the current leaders and coordinators.
     pub(super) fn look_for_silence(&mut self, now: Instant) {
         if self.is_only() {
             return;
@@ -87,7 +88,7 @@ impl Cluster {
             self.doubt = Doubt::default();
             return;
         }
-        // The cluster's own requests to silent brokers are repeated at others.
+        // Internal requests that are stuck at an unresponsive broker are retried on another broker.
         let stuck = silent.iter().filter_map(|(id, _)| self.connections.get(id));
         let stuck: Vec<RequestId> = stuck.flat_map(|(_, connection)| connection.unanswered()).collect();
         for id in stuck {
@@ -126,7 +127,7 @@ impl Cluster {
         }
     }
 
-    /// Handles the response of another broker about a group whose coordinator is silent.
+    /// Handles the response of another broker about a group whose coordinator is unresponsive.
     pub(super) fn probe_answer(&mut self, now: Instant, group: &str, result: Result<ResponseKind>) {
         let (Ok(found), Some(known)) = (coordinators::read(result), self.coordinators.known(group)) else { return };
         if found.id != known {
@@ -136,7 +137,7 @@ impl Cluster {
         }
     }
 
-    /// Closes the connections to silent brokers that have lost their leadership to others.
+    /// Closes the connections to unresponsive brokers that have lost their leadership to others.
     pub(super) fn give_up_left(&mut self, now: Instant) {
         for broker in std::mem::take(&mut self.metadata.left) {
             self.give_up_link(now, LinkKey::Data(broker));
@@ -153,7 +154,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the time when a broker becomes silent, or when the next request to other brokers is due.
+    /// Returns the time when a broker will count as unresponsive, or when the next request to other brokers is due.
     pub(super) fn doubt_deadline(&self, now: Instant) -> Instant {
         if self.is_only() {
             return Instant::NEVER;

@@ -1,7 +1,8 @@
 //! Keeps the client away from advertised addresses that lead to another cluster.
 //!
-//! The bootstrap addresses define the cluster, so they are never checked. If the cluster is created again with a new id, the
-//! connections to all other addresses fail. The client then falls back to a bootstrap address, and learns the new id there.
+//! The bootstrap addresses define the cluster, so they are never checked. If the cluster is created again with a new
+//! id, the connections to all other addresses fail. The client then falls back to a bootstrap address, and learns the
+//! new id there.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use super::link::LinkKey;
 use crate::error::ClientError;
 
 impl Cluster {
-    /// Makes each new connection to an advertised address request the cluster id first. A host needs this if its network can have
+    /// Makes each new connection to an advertised address request the cluster id first. Needed if the network can have
     /// more than one cluster.
     pub fn check_cluster_id(&mut self) {
         self.checks_cluster_id = true;

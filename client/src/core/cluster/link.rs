@@ -1,4 +1,4 @@
-//! A link to a broker: its connection, the pause after a failure, and the requests that wait for it.
+//! A link to a broker: its connection, the reconnect backoff, and the requests that wait for it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use crate::error::ClientError;
 pub(super) enum LinkKey {
     /// A bootstrap address, by its index in the configuration.
     Bootstrap(usize),
-    /// The data lane to this broker: Produce, Fetch and other requests.
+    /// The data connection to this broker: Produce, Fetch and other requests.
     Data(i32),
-    /// The group lane to this broker: the requests of its groups.
+    /// The connection to this broker for requests about the groups that it coordinates.
     Group(i32),
 }
 
@@ -31,7 +31,7 @@ impl LinkKey {
     }
 }
 
-/// A waiting request.
+/// A request that is queued until it can be sent.
 #[derive(Debug)]
 pub(super) struct Queued {
     pub(super) id: RequestId,
@@ -54,9 +54,9 @@ pub(super) struct Link {
     pub(super) failures: u32,
     pub(super) retry_at: Instant,
     pub(super) queue: VecDeque<Queued>,
-    /// The error that ended the last connection. It is cleared when another one is ready.
+    /// The error that ended the last connection. It is cleared when a new connection is ready.
     pub(super) error: Option<ClientError>,
-    /// Whether the address accepted the last connection, but sent no response of the Kafka protocol before it ended.
+    /// Whether the last connection was accepted, but closed without any Kafka response.
     pub(super) mute: bool,
 }
 
@@ -72,11 +72,11 @@ impl Link {
         }
     }
 
-    /// Records the end of a connection. `is_mute` tells that it had no response. Such an error does not replace an earlier one that
-    /// names the protocol at the address.
+    /// Records why the connection closed. `is_mute` means that the server never responded. Such a failure does not
+    /// overwrite an earlier `NotKafka` error, which names the server's protocol.
     pub(super) fn failed(&mut self, reason: &ClientError, is_mute: bool) {
         if matches!(reason, ClientError::OtherCluster { .. }) && self.error.as_ref() != Some(reason) {
-            tracing::warn!(%reason, "a broker is not used: check its advertised address");
+            tracing::warn!(%reason, "ignoring a broker of another cluster: check the advertised address");
         }
         self.mute = is_mute;
         if !is_mute || !matches!(self.error, Some(ClientError::NotKafka { .. })) {
@@ -84,7 +84,8 @@ impl Link {
         }
     }
 
-    /// Returns the time of the next time-out or retry. A retry that is already due waits for a request, not for a time.
+    /// Returns the time of the next timeout or retry. An expired backoff sets no deadline, since the next request
+    /// triggers the reconnect.
     pub(super) fn deadline(&self, now: Instant) -> Instant {
         let expiry = self.queue.iter().map(Queued::deadline).min().unwrap_or(Instant::NEVER);
         if self.connection.is_none() && self.retry_at > now { expiry.min(self.retry_at) } else { expiry }
@@ -92,7 +93,7 @@ impl Link {
 }
 
 impl Cluster {
-    /// Adds a request to the queue of a link. Returns it if the queue is full.
+    /// Adds a request to the queue of a link. Hands the request back if the queue is full.
     pub(super) fn enqueue(&mut self, key: LinkKey, queued: Queued) -> Option<Queued> {
         let link = self.links.entry(key).or_insert_with(Link::new);
         if link.queue.len() >= QUEUE_MAX {
@@ -102,7 +103,7 @@ impl Cluster {
         None
     }
 
-    /// Connects the link, unless it is connected, pausing, or without an address.
+    /// Connects the link, unless it is connected, backing off, or without an address.
     pub(super) fn connect(&mut self, now: Instant, key: LinkKey) {
         let Some((host, port)) = self.address(key) else {
             self.metadata.look_again();
@@ -158,9 +159,9 @@ impl Cluster {
         }
     }
 
-    /// Sends the requests to any broker, each on the ready connection with the fewest requests in flight. Among equals the choice is
-    /// random, because an isolated broker would respond fastest, but with old data. Connects to another broker if no connection is
-    /// ready.
+    /// Sends the requests that any broker can answer, each on the ready connection with the fewest requests in flight.
+    /// Ties are broken at random, because an isolated broker would respond fastest, but with stale data. Connects to
+    /// another broker if no connection is ready.
     pub(super) fn route_any(&mut self, now: Instant) {
         while !self.any.is_empty() {
             let ready = self.connections.iter().filter(|(_, (key, connection))| self.may_answer(now, *key, connection));
@@ -203,7 +204,7 @@ impl Cluster {
         key
     }
 
-    /// Returns the time when a further link can be connected for the requests to any broker.
+    /// Returns when the next connection attempt is allowed for requests that any broker can answer.
     pub(super) fn any_retry_at(&self, now: Instant) -> Option<Instant> {
         if self.any.is_empty() {
             return None;
@@ -213,7 +214,7 @@ impl Cluster {
     }
 }
 
-/// Removes and returns the requests whose time is up.
+/// Removes and returns the requests that have timed out.
 pub(super) fn take_expired(queue: &mut VecDeque<Queued>, now: Instant) -> Vec<RequestId> {
     let late = queue.iter().filter(|queued| queued.deadline() <= now).map(|queued| queued.id).collect::<Vec<_>>();
     if !late.is_empty() {

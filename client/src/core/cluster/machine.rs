@@ -1,4 +1,4 @@
-//! The state of the cluster: sends requests, handles responses, and does the work that is due.
+//! The client's view of the cluster as a state machine: sends requests, handles responses, and runs timers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::core::connection::{Arrival, Connection};
 use crate::error::{ClientError, Result};
 use crate::wire::text;
 
-/// The connections of one client, and its data about the cluster.
+/// The connections of one client, and its cached cluster metadata.
 #[derive(Debug)]
 pub struct Cluster {
     pub(crate) config: ClientConfig,
@@ -46,8 +46,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates a cluster without connections. `max_in_flight` limits the requests in flight per connection, and `auto_create` lets
-    /// metadata requests create missing topics.
+    /// Creates a cluster without connections. `max_in_flight` limits the requests in flight per connection, and
+    /// `auto_create` lets metadata requests create missing topics.
     #[must_use]
     pub fn new(config: ClientConfig, random: Random, max_in_flight: usize, auto_create: bool) -> Self {
         let mut random = random;
@@ -75,8 +75,8 @@ impl Cluster {
         }
     }
 
-    /// Sends `request` as soon as its target is connected. [`Cluster::poll_answer`] returns the response or an error. `timeout` limits
-    /// both the time until the request is sent, and the time from then until the response.
+    /// Sends `request` as soon as its target is connected. [`Cluster::poll_answer`] returns the response or an error.
+    /// `timeout` limits both the time until the request is sent, and the time from then until the response.
     pub(crate) fn send(&mut self, now: Instant, target: Target, request: RequestKind, timeout: Duration) -> RequestId {
         let id = self.allocate();
         let queued = Queued { id, request, queued_at: now, timeout, expects_answer: true };
@@ -102,8 +102,8 @@ impl Cluster {
         id
     }
 
-    /// Sends `request` immediately, to a broker that [`Cluster::ready`] has just reported. Without `expects_answer`, the request gets an
-    /// empty response as soon as the host has written it.
+    /// Sends `request` immediately, to a broker that [`Cluster::ready`] has just reported as ready. Without
+    /// `expects_answer`, the request gets an empty response as soon as the host has written it.
     pub(crate) fn send_ready(
         &mut self,
         now: Instant,
@@ -145,7 +145,7 @@ impl Cluster {
         self.coordinators.known(group)
     }
 
-    /// Delays further requests on the data lane to `broker`, as it has demanded (KIP-219).
+    /// Throttles the data connection to `broker` for the time that the broker has requested (KIP-219).
     pub(crate) fn throttle(&mut self, now: Instant, broker: i32, millis: i32) {
         let pause = Duration::from_millis(u64::try_from(millis).unwrap_or(0)).min(self.config.request_timeout);
         let connection = self.links.get(&LinkKey::Data(broker)).and_then(|link| link.connection);
@@ -161,7 +161,7 @@ impl Cluster {
         self.answers.pop_front()
     }
 
-    /// Returns the next task for the host.
+    /// Returns the next network operation for the host to perform.
     pub(crate) fn poll_output(&mut self) -> Option<NetOutput> {
         self.outputs.pop_front()
     }
@@ -203,8 +203,8 @@ impl Cluster {
         }
     }
 
-    /// The host reports the end of a connection. The error for the pending requests is always retriable, because a broker that starts
-    /// or stops may close connections at any time.
+    /// The host reports the end of a connection. The error for the pending requests is always retriable, because a
+    /// broker that starts or stops may close connections at any time.
     pub(crate) fn closed(&mut self, now: Instant, id: ConnectionId, reason: &ClientError) {
         let Some((key, connection)) = self.connections.get(&id) else { return };
         let (key, is_mute, addresses) = (*key, connection.is_negotiating(), Arc::clone(&connection.address));
@@ -233,7 +233,7 @@ impl Cluster {
         if let LinkKey::Group(broker) = key {
             self.coordinators.forget_broker(broker);
         }
-        // The end of a connection is often the first sign of a new leader.
+        // A closed connection is often the first sign of a new leader.
         if connection.is_ready() && self.metadata.asking.is_none() {
             self.metadata.invalidate_now(now);
         } else {
@@ -273,7 +273,8 @@ impl Cluster {
         self.stopped
     }
 
-    /// Does the work that is due: handles time-outs, requests metadata and coordinators, connects, and sends waiting requests.
+    /// Does the work that is due: handles timeouts, requests metadata and coordinators, connects, and sends waiting
+    /// requests.
     pub(crate) fn advance(&mut self, now: Instant) {
         if self.stopped {
             return;
@@ -356,16 +357,16 @@ impl Cluster {
         (!connected && self.last_error.is_some()).then(|| self.unreachable())
     }
 
-    /// Passes a response to the owner, or to the cluster if it is the response to one of its own requests.
+    /// Queues a response for the caller, or for internal handling if `Cluster` sent the request itself.
     pub(super) fn answer(&mut self, id: RequestId, result: Result<ResponseKind>) {
         match self.own.remove(&id) {
             None => self.answers.push_back(Answer { id, result }),
-            // The next call of `advance` handles it, because that knows the time.
+            // The next `advance` handles this response, because handling it needs the current time.
             Some(own) => self.coordinators.answered.push_back((own, result)),
         }
     }
 
-    /// Handles the responses to the cluster's own requests.
+    /// Handles the responses to internal Metadata and FindCoordinator requests.
     fn settle(&mut self, now: Instant) {
         while let Some((own, result)) = self.coordinators.answered.pop_front() {
             match own {

@@ -18,11 +18,12 @@ use crate::wire::text;
 /// Time without use after which a producer removes a topic from the cache (`metadata.max.idle.ms`).
 const INTEREST_MAX_IDLE: Duration = Duration::from_secs(300);
 
-/// Number of refreshes with a shorter pause while a leader is missing, since an election takes only a few hundred milliseconds.
+/// Number of refreshes with a shorter backoff while a leader is missing, since an election takes only a few hundred
+/// milliseconds.
 const ELECTION_ATTEMPTS: u32 = 10;
 
-/// Number of refreshes with equal pauses while a leader or topic is missing. After that it may be missing for hours, so the pause
-/// grows (KIP-580).
+/// Number of refreshes with a constant backoff while a leader or topic is missing. If it is still missing then, it may
+/// stay so for hours, so the backoff grows (KIP-580).
 const STEADY_ATTEMPTS: u32 = 30;
 
 /// Address of a broker.
@@ -33,7 +34,7 @@ pub(crate) struct Node {
     pub(crate) rack: Option<Arc<str>>,
 }
 
-/// A partition, as of the last response.
+/// A partition, as of the last Metadata response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Partition {
     /// The leader, or -1 for none.
@@ -58,7 +59,7 @@ impl Partition {
     }
 }
 
-/// A topic, as of the last response.
+/// A topic, as of the last Metadata response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Topic {
     /// The id, or nil if the broker does not report it.
@@ -70,20 +71,20 @@ pub(crate) struct Topic {
     pub(crate) partitions: Vec<Partition>,
 }
 
-/// The cache.
+/// The client's cache of brokers, topics and partition leaders.
 #[derive(Debug)]
 pub(crate) struct Metadata {
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) cluster_id: Option<Arc<str>>,
     pub(crate) controller: i32,
     pub(crate) topics: BTreeMap<Arc<str>, Topic>,
-    /// Grows with each response.
+    /// Version of the cache, incremented with each Metadata response.
     pub(crate) version: u64,
-    /// Partitions with a new leader epoch. The owner takes them out.
+    /// Partitions with a new leader epoch. The producer or consumer drains this list.
     pub(crate) moved: Vec<TopicPartition>,
-    /// Brokers that another one has replaced as a leader. The owner takes them out.
+    /// Brokers that have lost a partition's leadership to another broker. `Cluster` drains this set.
     pub(crate) left: BTreeSet<i32>,
-    /// The pending request.
+    /// The in-flight Metadata request.
     pub(crate) asking: Option<RequestId>,
     /// Whether topics stay in the cache without being used.
     pub(crate) keep_idle: bool,
@@ -91,7 +92,7 @@ pub(crate) struct Metadata {
     auto_create: bool,
     needed: bool,
     next_try: Instant,
-    /// Earliest time of the next request if the cache turns out to be out of date; `soonest <= next_try`.
+    /// Earliest time of the next Metadata request if the cache turns out to be out of date; `soonest <= next_try`.
     soonest: Instant,
     expires: Instant,
     failures: u32,
@@ -122,7 +123,7 @@ impl Metadata {
         }
     }
 
-    /// The topic, unless the last response has an error for it.
+    /// The topic, unless the last Metadata response has an error for it.
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.get(name).filter(|topic| topic.error == ErrorCode::None)
     }
@@ -147,7 +148,7 @@ impl Metadata {
         })
     }
 
-    /// Keeps `topic` in the cache, and requests it if it is new.
+    /// Keeps `topic` in the cache, and requests its metadata if it is new.
     pub(crate) fn want(&mut self, now: Instant, topic: &Arc<str>) {
         if let Some(used) = self.interest.get_mut(topic) {
             *used = now;
@@ -158,7 +159,7 @@ impl Metadata {
         }
     }
 
-    /// Keeps only `topics` in the cache, and requests the new ones.
+    /// Keeps only `topics` in the cache, and requests metadata for the new ones.
     pub(crate) fn want_only(&mut self, now: Instant, topics: impl IntoIterator<Item = Arc<str>>) {
         let before = std::mem::take(&mut self.interest);
         for topic in topics {
@@ -171,8 +172,8 @@ impl Metadata {
         self.topics.retain(|name, _| self.interest.contains_key(name));
     }
 
-    /// Requests the metadata soon, because the cache is out of date. This ends the longer pauses due to a missing leader of another
-    /// partition.
+    /// Requests the metadata soon, because the cache is out of date. This cuts short any backoff caused by another
+    /// partition that has no leader.
     pub(crate) fn invalidate(&mut self) {
         self.needed = true;
         self.leaderless = 0;
@@ -191,12 +192,12 @@ impl Metadata {
         self.needed = true;
     }
 
-    /// Whether a request is due.
+    /// Whether a metadata refresh is due.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.asking.is_none() && (self.needed || self.expires <= now) && self.next_try <= now
     }
 
-    /// Returns the time when a request becomes due.
+    /// Returns the time when a metadata refresh becomes due.
     pub(crate) fn deadline(&self) -> Instant {
         match (self.asking, self.needed) {
             (Some(_), _) => Instant::NEVER,
@@ -205,7 +206,7 @@ impl Metadata {
         }
     }
 
-    /// Builds the next request.
+    /// Builds the next Metadata request.
     pub(crate) fn request(&mut self, now: Instant) -> MetadataRequest {
         self.needed = false;
         self.interest.retain(|_, used| self.keep_idle || used.after(INTEREST_MAX_IDLE) > now);
@@ -216,7 +217,7 @@ impl Metadata {
             .with_allow_auto_topic_creation(self.auto_create)
     }
 
-    /// The request has failed, and is repeated after `pause`.
+    /// Records that the Metadata request has failed, and schedules a retry after `pause`.
     pub(crate) fn failed(&mut self, now: Instant, pause: Duration) {
         self.asking = None;
         self.needed = true;
@@ -229,17 +230,18 @@ impl Metadata {
         self.failures
     }
 
-    /// Number of times that the pause has doubled because a leader or a topic is missing.
+    /// Number of times that the refresh backoff has doubled because a leader or a topic is missing.
     pub(crate) fn doublings(&self) -> u32 {
         self.leaderless.saturating_sub(STEADY_ATTEMPTS)
     }
 
-    /// Delays the next request for missing leaders by `pause`, unless the cache turns out to be out of date before.
+    /// Delays the next Metadata request for missing leaders by `pause`, unless the cache turns out to be out of date
+    /// before.
     pub(crate) fn rest(&mut self, now: Instant, pause: Duration) {
         self.next_try = self.soonest.max(now.after(pause));
     }
 
-    /// Applies a response. `pause` is the minimum time until the next request, and `max_age` the maximum.
+    /// Applies a Metadata response. `pause` is the minimum time until the next request, and `max_age` the maximum.
     pub(crate) fn apply(&mut self, now: Instant, response: MetadataResponse, pause: Duration, max_age: Duration) {
         self.asking = None;
         self.failures = 0;
@@ -318,7 +320,8 @@ impl Metadata {
         self.topics.insert(Arc::clone(name), topic);
     }
 
-    /// Returns the newer state of a partition, by leader epoch, because the broker's metadata may be out of date (KIP-320).
+    /// Returns the newer state of a partition, by leader epoch, because the broker's metadata may be out of date
+    /// (KIP-320).
     fn merge(
         &mut self,
         topic: &Arc<str>,
@@ -341,7 +344,8 @@ impl Metadata {
             return known.clone();
         }
         if received.leader < 0 {
-            // The epoch is kept while there is no leader, so that a later response with an older epoch is still ignored.
+            // The epoch is kept while there is no leader, so that a later response with an older epoch is still
+            // ignored.
             received.leader_epoch = received.leader_epoch.max(known.leader_epoch);
             received.last_leader = known.last_leader;
         } else if known.last_leader >= 0 && known.last_leader != received.leader {
@@ -354,7 +358,7 @@ impl Metadata {
         received
     }
 
-    /// Applies the current leader in a broker's response (KIP-951). Returns whether it was new.
+    /// Applies the leader hint in a broker's response (KIP-951). Returns whether the hint was newer than the cache.
     pub(crate) fn hint(&mut self, topic: &str, partition: i32, leader: i32, leader_epoch: LeaderEpoch) -> bool {
         let Some((name, known)) = self.topics.get_key_value(topic) else { return false };
         let (name, len) = (Arc::clone(name), known.partitions.len());

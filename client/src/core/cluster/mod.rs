@@ -1,8 +1,8 @@
 //! The cluster: connections that are made on demand, metadata, coordinators, and the routing of requests.
 //!
-//! A broker handles the requests of one connection one after the other, so requests that may wait at the broker have separate
-//! connections. Fetch and Produce requests use the data lane, and the requests of a group use the group lane. All others use the
-//! connection with the fewest requests in flight.
+//! A broker handles the requests of one connection one after the other, so requests that may wait at the broker have
+//! separate connections. Fetch and Produce requests use the data lane, and the requests of a group use the group lane.
+//! All others use the connection with the fewest requests in flight.
 
 mod coordinators;
 mod doubt;
@@ -33,7 +33,7 @@ pub struct ConnectionId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RequestId(pub(crate) u64);
 
-/// A task for the host.
+/// A network operation for the host to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NetOutput {
     /// Connect, then call [`Machine::opened`](super::Machine::opened) or [`Machine::closed`](super::Machine::closed).
@@ -64,9 +64,9 @@ pub enum NetOutput {
 pub(crate) enum Target {
     /// Any broker.
     Any,
-    /// This broker, on its data lane.
+    /// This broker, on its data connection.
     Broker(i32),
-    /// The coordinator of this group, on its group lane.
+    /// The coordinator of this group, on the connection for group requests.
     Coordinator(Arc<str>),
 }
 
@@ -77,12 +77,12 @@ pub(crate) struct Answer {
     pub(crate) result: Result<ResponseKind>,
 }
 
-/// The cluster's own requests.
+/// Internal requests, which `Cluster` sends for itself and not for a caller.
 #[derive(Debug)]
 enum Own {
     Metadata,
     FindCoordinator(Arc<str>),
-    /// A request for the coordinator of a group, sent because the known one is silent.
+    /// A request for the coordinator of a group, sent because the known one is unresponsive.
     Probe(Arc<str>),
 }
 

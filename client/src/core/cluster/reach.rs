@@ -1,7 +1,8 @@
-//! Finds the cluster, or the reason why it cannot be reached. The error distinguishes a wrong address from a slow cluster.
+//! Finds the cluster, or the reason why it cannot be reached. The error distinguishes a wrong address from a slow
+//! cluster.
 //!
-//! Two addresses can be wrong. Either no Kafka broker is at the bootstrap addresses, or there is one, but the addresses that the
-//! cluster advertises to its clients cannot be reached.
+//! Two addresses can be wrong. Either no Kafka broker is at the bootstrap addresses, or there is one, but the addresses
+//! that the cluster advertises to its clients cannot be reached.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use crate::error::{ClientError, OtherProtocol};
 /// Maximum number of simultaneous connection attempts to advertised addresses.
 const AT_ONCE: usize = 3;
 
-/// Pause before the next connection to an address, after the client has closed one to identify the protocol there.
+/// Delay before reconnecting to an address whose connection the client has closed in order to probe the server's
+/// protocol.
 const REST: Duration = Duration::from_secs(1);
 
 /// The brokers that a client must reach before it can work.
@@ -29,12 +31,12 @@ pub(crate) enum Goal {
     Broker,
 }
 
-/// State of the search for the cluster.
+/// Progress of the client's first connection to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Finding {
-    /// The client has reached its goal.
+    /// The client has reached the kind of broker that its `Goal` requires.
     Found,
-    /// The search continues.
+    /// The client is still trying to connect.
     Looking,
     /// No bootstrap address is that of a Kafka broker.
     Hopeless(ClientError),
@@ -44,12 +46,12 @@ pub(crate) enum Finding {
 pub(super) struct Reach {
     /// Whether the client has connected to a broker at its advertised address.
     pub(super) broker: bool,
-    /// Whether it should do so, even if no request needs a broker.
+    /// Whether the client should connect to an advertised address even if no request needs a broker.
     wanted: bool,
 }
 
 impl Cluster {
-    /// Starts to search for `goal`, and returns the state of the search.
+    /// Starts connecting to the kind of broker that `goal` requires, and returns the progress so far.
     pub(crate) fn find(&mut self, goal: Goal) -> Finding {
         self.reach.wanted |= goal == Goal::Broker;
         if self.stopped {
@@ -67,7 +69,7 @@ impl Cluster {
         if !has_metadata && (0..count).all(is_other) { Finding::Hopeless(self.unreachable()) } else { Finding::Looking }
     }
 
-    /// Connects to brokers at their advertised addresses, until it has reached one.
+    /// Connects to brokers at their advertised addresses, until one of them is reached.
     pub(super) fn reach_out(&mut self, now: Instant) {
         if !self.reach.wanted || self.reach.broker || self.metadata.version == 0 {
             return;
@@ -86,8 +88,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the addresses that accept connections, but send no response of the Kafka protocol. With `hang_up` it closes the
-    /// connections that are waiting there, since a server may accept only one at a time.
+    /// Returns the addresses that accept connections, but send no response of the Kafka protocol. With `hang_up` it
+    /// closes the connections that are waiting there, since a server may accept only one at a time.
     pub(crate) fn mutes(&mut self, now: Instant, hang_up: bool) -> Vec<(Arc<str>, u16)> {
         let silent = self.connections.iter().filter(|(_, (_, connection))| connection.is_negotiating());
         let silent: Vec<(ConnectionId, LinkKey)> = silent.map(|(id, (key, _))| (*id, *key)).collect();
@@ -121,7 +123,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the reason why the search has not succeeded.
+    /// Returns the reason why the client has not reached the cluster yet.
     pub(crate) fn obstacle(&self) -> ClientError {
         if self.metadata.version == 0 {
             return self.unreachable();

@@ -1,5 +1,6 @@
-//! Records for an application that takes them one by one. A poll finds many records; the consumer keeps those that the
-//! application has not taken yet. They do not count as delivered: they are not committed, and the next call returns them.
+//! Records for an application that takes them one by one. A poll yields many records; the consumer keeps those that the
+//! application has not taken yet. They do not count as delivered: they are not committed, and the next call returns
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::error::Result;
 use crate::model::{ConsumerRecord, TopicPartition};
 
 impl ConsumerCore {
-    /// The next record that [`ConsumerCore::poll_one`] has found but not returned. If its partition has been paused
+    /// The next record that [`ConsumerCore::poll_one`] has buffered but not returned. If its partition has been paused
     /// since, the record waits until the partition is resumed.
     pub fn next_ahead(&mut self) -> Option<ConsumerRecord> {
         let paused = |record| self.readers.get(&partition(record)).is_some_and(|reader| reader.paused);
@@ -23,7 +24,7 @@ impl ConsumerCore {
     /// [`ConsumerCore::next_ahead`] or the next poll.
     ///
     /// # Errors
-    /// Errors that the application has to know, one at a time. The consumer can continue afterwards.
+    /// Errors that the application has to handle, one at a time. The consumer can continue afterwards.
     pub fn poll_one(&mut self, max: usize) -> Result<Polled> {
         let mut polled = self.poll(max)?;
         if let Polled::Records(records) = &mut polled {
@@ -33,7 +34,7 @@ impl ConsumerCore {
         Ok(polled)
     }
 
-    /// The first offset that was found but not returned, by partition.
+    /// The offset of the first record that is buffered but not yet returned to the application, by partition.
     pub(super) fn not_returned(&self) -> BTreeMap<TopicPartition, (Offset, LeaderEpoch)> {
         // In reverse order the first record of a partition comes last, so it stays in the map.
         self.ahead.iter().rev().map(|record| (partition(record), (record.offset, record.leader_epoch))).collect()

@@ -1,4 +1,4 @@
-//! Commits. Only one is under way at a time, so that a retried commit cannot overwrite a later one.
+//! Offset commits. Only one is in flight at a time, so that a retried commit cannot overwrite a later one.
 //!
 //! Commits that are requested meanwhile wait and are merged into one request, with the latest offset of each partition.
 //! They also wait while the consumer joins the group: the coordinator answers nothing else on that connection, and the
@@ -39,7 +39,7 @@ struct Waiter {
 struct PendingCommit {
     offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
     waiters: Vec<Waiter>,
-    /// The generation in which these offsets were read, -1 outside a group.
+    /// The generation in which the records up to these offsets were read, -1 outside a group.
     generation: i32,
 }
 
@@ -52,7 +52,7 @@ impl PendingCommit {
     }
 }
 
-/// Commits without a result yet.
+/// The offset commits that are queued or in flight.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     under_way: Option<(CallId, PendingCommit)>,
@@ -70,13 +70,13 @@ impl Commits {
         self.under_way.is_none() && self.next.is_none()
     }
 
-    /// The commit that ends last.
+    /// The id of the pending commit call that will complete last.
     pub(super) fn last(&self) -> Option<CallId> {
         let under_way = self.under_way.as_ref().map(|(_, commit)| commit);
         self.next.as_ref().or(under_way)?.waiters.last().map(|waiter| waiter.id)
     }
 
-    /// Merges `commit` into the waiting commit, whose offsets are later ones.
+    /// Requeues `commit`. If another commit is already queued, the two are merged and the queued, newer offsets win.
     fn put_back(&mut self, commit: PendingCommit) {
         self.next = Some(match self.next.take() {
             Some(later) => commit.join(later),
@@ -118,19 +118,20 @@ impl ConsumerCore {
         Ok(id)
     }
 
-    /// The generation for a commit, -1 for a consumer that chooses its partitions itself.
+    /// The generation for a commit, -1 for a consumer with manually assigned partitions.
     fn commit_generation(&self) -> i32 {
         let member = matches!(self.selection, Selection::Topics(_));
         self.group.as_ref().filter(|_| member).map_or(-1, |group| group.generation)
     }
 
-    /// Sends the next commit if none is under way.
+    /// Sends the next commit if none is in flight.
     pub(super) fn send_commit(&mut self, now: Instant) {
         self.give_up_late_commits(now);
         let phase = self.group.as_ref().map(|group| &group.phase);
         let joining = matches!(phase, Some(Phase::Joining(_) | Phase::Planning(..) | Phase::Syncing(_)));
         if joining || self.commits.next.is_some() {
-            // A commit that waits for its retry would be sent after the join, or after a later commit.
+            // Requeue a commit that waits for a retry. Otherwise it would be sent after the join, or after a later
+            // commit.
             let refused = self.commits.under_way.take_if(|(call, _)| !self.calls.is_running(*call));
             if let Some((call, commit)) = refused {
                 self.calls.cancel(call);
@@ -177,7 +178,7 @@ impl ConsumerCore {
         self.commit_ended(late, &Err(ClientError::timeout("OffsetCommit", self.cluster.trouble())));
     }
 
-    /// Handles the response to a commit. Returns the result if the call was not a commit.
+    /// Handles the response to a commit. Hands back the result if the call was not a commit.
     pub(super) fn commit_answered(
         &mut self,
         now: Instant,
@@ -191,7 +192,7 @@ impl ConsumerCore {
             let outdated = [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId];
             let outdated = error.code().is_some_and(|code| outdated.contains(&code));
             if outdated && commit.generation != self.commit_generation() {
-                // The error is about an earlier membership, not the current one.
+                // The error refers to an earlier generation, so retry the commit under the current one.
                 self.commits.put_back(commit);
                 return None;
             }
@@ -201,7 +202,7 @@ impl ConsumerCore {
         None
     }
 
-    /// Ends all commits with `error`, also the one under way, whose response no longer matters.
+    /// Fails all commits with `error`, including the one in flight, whose response is then ignored.
     pub(super) fn end_commits(&mut self, error: &ClientError) {
         let under_way = self.commits.under_way.take().map(|(call, commit)| {
             self.calls.cancel(call);
@@ -218,7 +219,7 @@ impl ConsumerCore {
             self.committed_before_revoking(id);
             match (reason, result) {
                 (Reason::Requested, _) => self.events.push_back(ConsumerEvent::Committed(id, result.clone())),
-                (Reason::Automatic, Err(error)) => tracing::warn!(%error, "offsets were not committed"),
+                (Reason::Automatic, Err(error)) => tracing::warn!(%error, "automatic offset commit failed"),
                 (Reason::Automatic, Ok(())) => {}
             }
         }

@@ -22,7 +22,7 @@ use crate::wire::text;
 /// longer replicates, for example because its disk is full, still answers without an error.
 const FOLLOWER_STAY: Duration = Duration::from_secs(10);
 
-/// A fetch under way.
+/// A fetch in flight.
 #[derive(Debug)]
 pub(super) struct Fetch {
     broker: i32,
@@ -32,8 +32,8 @@ pub(super) struct Fetch {
 }
 
 impl ConsumerCore {
-    /// Sends a fetch to each broker that has none under way. A partition is fetched from its leader, or from the follower
-    /// that the leader has recommended.
+    /// Sends a fetch to each broker that has none in flight. A partition is fetched from its leader, or from the
+    /// follower that the leader has recommended.
     pub(super) fn fetch(&mut self, now: Instant) {
         self.leave_silent_followers(now);
         self.pause_after_corruption(now);
@@ -66,7 +66,8 @@ impl ConsumerCore {
         }
     }
 
-    /// Goes back to the leader if a follower does not answer or cannot be reached. The leader has all its records.
+    /// Goes back to the leader if a follower does not answer or cannot be reached. The leader has every record that the
+    /// follower has.
     fn leave_silent_followers(&mut self, now: Instant) {
         for (partition, reader) in &mut self.readers {
             reader.preferred = reader.preferred.filter(|(_, until)| *until > now);
@@ -84,7 +85,7 @@ impl ConsumerCore {
     fn pause_after_corruption(&mut self, now: Instant) {
         for reader in self.readers.values_mut() {
             if reader.take_corruption() {
-                // The leader's copy may be intact.
+                // Retry at the leader, whose copy of the corrupt batch may be intact.
                 reader.stay_at_leader(now, &self.config.client);
                 reader.pause(now, &self.config.client, &mut self.cluster.random);
             }
@@ -199,7 +200,8 @@ impl ConsumerCore {
             } else if self.cluster.metadata.nodes.contains_key(&broker) {
                 reader.preferred = Some((broker, now.after(client.metadata_max_age.min(FOLLOWER_STAY))));
             } else {
-                // The metadata is older than this broker.
+                // The recommended follower is missing from the cached metadata. Stay with the leader and refresh the
+                // cache.
                 reader.stay_at_leader(now, client);
                 self.cluster.metadata.invalidate();
             }
@@ -218,7 +220,8 @@ impl ConsumerCore {
         self.changed = true;
     }
 
-    /// Handles a failed fetch of a partition: tries again, looks for another position, or reports the error to the application.
+    /// Handles a failed fetch of a partition: tries again, resets the position, or reports the error to the
+    /// application.
     fn fetch_failed(&mut self, now: Instant, id: RequestId, partition: &TopicPartition, error: ClientError) {
         let client = &self.config.client;
         let Some(reader) = self.readers.get_mut(partition).filter(|reader| reader.fetching == Some(id)) else { return };
@@ -230,7 +233,7 @@ impl ConsumerCore {
             return;
         }
         if error.code() == Some(ErrorCode::OffsetOutOfRange) {
-            // The application first gets the records that were fetched before this offset.
+            // The application first gets the records that were fetched before the out-of-range offset.
             if reader.is_ahead() {
                 reader.pause(now, client, &mut self.cluster.random);
                 return;
@@ -252,7 +255,7 @@ impl ConsumerCore {
         }
     }
 
-    /// Stops waiting for former leaders, so that the positions are checked with the new ones.
+    /// Abandons fetches to former leaders, so that the positions are validated with the new leaders.
     pub(super) fn abandon_moved(&mut self) {
         for moved in std::mem::take(&mut self.cluster.metadata.moved) {
             if let Some(reader) = self.readers.get_mut(&moved) {

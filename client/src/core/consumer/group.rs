@@ -1,4 +1,5 @@
-//! Membership in a classic group: join, sync, heartbeat, leave, eager or cooperative (KIP-429), static or not (KIP-345).
+//! Membership in a classic group: join, sync, heartbeat, leave, eager or cooperative (KIP-429), static or not
+//! (KIP-345).
 //!
 //! Phases and their transitions:
 //!
@@ -44,7 +45,7 @@ pub enum Rebalance {
     Lost(Vec<TopicPartition>),
 }
 
-/// The step after partitions were revoked.
+/// The consumer's next step once its partitions are revoked.
 #[derive(Debug, Clone)]
 pub(super) enum AfterRevocation {
     Join,
@@ -56,7 +57,8 @@ pub(super) enum Phase {
     Out,
     Unjoined,
     Joining(RequestId),
-    /// Without an assignor the group keeps its assignment (KIP-814).
+    /// This consumer leads the group and computes the assignment. Without an assignor the group keeps its assignment
+    /// (KIP-814).
     Planning(Vec<Member>, Option<Assignor>),
     Syncing(RequestId),
     Received(Vec<TopicPartition>),
@@ -68,7 +70,7 @@ pub(super) enum Phase {
     Leaving(CallId),
 }
 
-/// The membership of this consumer.
+/// The group membership of this consumer.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) id: Arc<str>,
@@ -141,7 +143,7 @@ impl ConsumerCore {
         self.config.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky)
     }
 
-    /// Notes a poll of the application.
+    /// Records that the application has called `poll`.
     pub(super) fn group_polled(&mut self, now: Instant) {
         if let Some(group) = &mut self.group {
             group.last_poll = Some(now);
@@ -149,14 +151,14 @@ impl ConsumerCore {
         }
     }
 
-    /// Notes that the application has got records. It may process them until its next poll.
+    /// Notes that a poll has returned records. The application may be processing them until its next poll.
     pub(super) fn records_returned(&mut self) {
         if let Some(group) = &mut self.group {
             group.polling = false;
         }
     }
 
-    /// The change of partitions that the application has to know before the rebalance continues.
+    /// The assignment change that must be reported to the application before the rebalance continues.
     pub(super) fn pending_rebalance(&self) -> Option<Rebalance> {
         match &self.group.as_ref()?.phase {
             Phase::Revoking(partitions, _) => Some(Rebalance::Revoked(partitions.clone())),
@@ -177,8 +179,8 @@ impl ConsumerCore {
         self.group.as_ref()?.fatal.clone()
     }
 
-    /// Confirms that the application knows about a [`Polled::Rebalance`](super::Polled::Rebalance). If the membership has
-    /// ended meanwhile, the next poll returns that.
+    /// Confirms that the application knows about a [`Polled::Rebalance`](super::Polled::Rebalance). If the membership
+    /// has ended meanwhile, the next poll reports the loss.
     pub fn rebalanced(&mut self, now: Now, rebalance: &Rebalance) {
         if self.pending_rebalance().as_ref() != Some(rebalance) {
             return;
@@ -232,7 +234,7 @@ impl ConsumerCore {
         let Some(group) = &mut self.group else { return };
         group.generation = -1;
         group.rejoin = None;
-        // Its response is about the ended membership.
+        // Ignore the in-flight heartbeat: its response refers to the membership that has just ended.
         group.heartbeat = None;
         if forget_member {
             group.member_id.clear();
@@ -240,7 +242,8 @@ impl ConsumerCore {
         if matches!(group.phase, Phase::Out | Phase::Leaving(_)) {
             return;
         }
-        // Other members may have committed since. Under the next generation, these offsets would set the group back.
+        // Fail the pending commits. Other members may have committed since, so sending these offsets under the next
+        // generation would rewind the group.
         self.end_commits(&refusal(ErrorCode::UnknownMemberId));
         if nothing_owned {
             self.unjoin(now);
@@ -259,7 +262,7 @@ impl ConsumerCore {
         let alive = group.last_poll.is_some_and(|at| at.after(self.config.max_poll_interval) > now);
         match &group.phase {
             Phase::Planning(..) => self.plan(now),
-            // The last commits need the current generation.
+            // A leaving consumer does not rejoin, because its final commits need the current generation.
             _ if self.leaving.is_some() => {}
             Phase::Unjoined if alive && group.rejoin_at <= now => self.send_join(now),
             Phase::Stable if group.rejoin.is_some() && (cooperative || self.readers.is_empty()) => {
@@ -290,7 +293,7 @@ impl ConsumerCore {
         };
         let patience = group.last_poll.map_or(Instant::ZERO, |at| at.after(self.config.max_poll_interval));
         let join = match group.phase {
-            // If the application does not poll, the join waits for its next poll, not for a time.
+            // If the application has stopped polling, no timer is needed: its next poll triggers the join.
             Phase::Unjoined if patience > now && self.leaving.is_none() => group.rejoin_at,
             _ => Instant::NEVER,
         };
@@ -298,8 +301,8 @@ impl ConsumerCore {
         beat.min(session).min(join).min(patience)
     }
 
-    /// Commits the processed records, then revokes `partitions` from the application. Also waits for the commits that the
-    /// application has requested: after the next join the coordinator would refuse them.
+    /// Commits the processed records, then revokes `partitions` from the application. Also waits for the commits that
+    /// the application has requested: after the next join the coordinator would refuse them.
     fn revoke(&mut self, now: Instant, partitions: Vec<TopicPartition>, then: AfterRevocation) {
         let call = self.commit_processed(now).or_else(|| self.commits.last());
         let Some(group) = &mut self.group else { return };
@@ -337,12 +340,12 @@ impl ConsumerCore {
         self.changed = true;
     }
 
-    /// Compares the plan of the assignment with all metadata that has arrived since it was made.
+    /// Forces a new check of the group's assignment against the metadata that has arrived since it was computed.
     fn compare_topics_again(&mut self) {
         self.metadata_version = 0;
     }
 
-    /// Handles a response to a request of the membership. Returns the result if the request was another one.
+    /// Handles a response to a group membership request. Hands back the result of any other request.
     pub(super) fn group_answered(
         &mut self,
         now: Instant,

@@ -51,7 +51,7 @@ impl ConsumerCore {
             .with_protocol_type(text("consumer"))
             .with_protocols(self.config.assignors.iter().map(row).collect())
             .with_reason(group.rejoin.take().map(text));
-        // The coordinator answers when all members have joined, or after the rebalance time-out.
+        // The coordinator answers when all members have joined, or after the rebalance timeout.
         let timeout = self.config.max_poll_interval.saturating_add(Duration::from_secs(5));
         let target = Target::Coordinator(Arc::clone(&group.id));
         group.phase = Phase::Joining(self.cluster.send(now, target, RequestKind::JoinGroup(request), timeout));
@@ -160,7 +160,7 @@ impl ConsumerCore {
             return self.join_failed(now, &error);
         }
         if let Selection::Topics(topics) = &self.selection {
-            // Members that have left may have reported other topics.
+            // Drop the partition counts of unsubscribed topics, which may come from members that have left.
             self.topics_seen.keep(topics);
         }
         let mut members = Vec::with_capacity(response.members.len());

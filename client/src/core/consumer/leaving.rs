@@ -18,8 +18,8 @@ use crate::error::Result;
 use crate::wire::text;
 
 impl ConsumerCore {
-    /// Leaves the group and gives up all partitions when the pending commits are done, at the latest after `api_timeout`.
-    /// Until then polls find nothing. [`ConsumerEvent::Left`] reports the end.
+    /// Leaves the group and gives up all partitions when the pending commits are done, at the latest after
+    /// `api_timeout`. Until then polls return nothing. [`ConsumerEvent::Left`] reports completion.
     pub fn leave(&mut self, now: Now) {
         let latest = now.instant.after(self.config.client.api_timeout);
         self.leaving.get_or_insert(latest);
@@ -51,7 +51,7 @@ impl ConsumerCore {
             self.events.push_back(ConsumerEvent::Left);
             return;
         };
-        // The request to leave is already under way; its response ends this too.
+        // A LeaveGroup request is already in flight, and its response completes this call too.
         if matches!(group.phase, Phase::Leaving(_)) {
             return;
         }
@@ -72,12 +72,12 @@ impl ConsumerCore {
         let member = m::leave_group_request::MemberIdentity::default().with_member_id(text(&group.member_id));
         let request = m::LeaveGroupRequest::default().with_group_id(text(&group.id).into()).with_members(vec![member]);
         let target = Target::Coordinator(Arc::clone(&group.id));
-        // A long wait is not worth it: without this request, the coordinator removes the member after the session time-out.
+        // Use a short timeout: even without LeaveGroup, the coordinator removes the member after the session timeout.
         let deadline = now.after(Duration::from_secs(3).min(self.config.client.api_timeout));
         Some(self.calls.begin(&self.cluster, target, RequestKind::LeaveGroup(request), deadline, None))
     }
 
-    /// Handles the end of the call to leave the group. Returns the result of any other call.
+    /// Handles the result of LeaveGroup. Hands back the result of any other call.
     pub(super) fn group_call(&mut self, id: CallId, result: Result<ResponseKind>) -> Option<Result<ResponseKind>> {
         let Some(group) = &mut self.group else { return Some(result) };
         if !matches!(group.phase, Phase::Leaving(call) if call == id) {

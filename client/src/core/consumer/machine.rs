@@ -39,11 +39,11 @@ pub struct ConsumerCore {
     /// Lookups of committed offsets that the application has requested.
     pub(super) committed_lookups: BTreeSet<CallId>,
     pub(super) next_commit: Instant,
-    /// How long a leaving consumer waits for its commits.
+    /// While the consumer is leaving: the deadline for its pending commits.
     pub(super) leaving: Option<Instant>,
-    /// Records that were found but not returned yet, because the application takes them one by one.
+    /// Records that were polled but not returned yet, because the application takes them one by one.
     pub(super) ahead: VecDeque<ConsumerRecord>,
-    /// The last partition of the previous poll.
+    /// The partition that the previous poll read last, so that partitions take turns.
     pub(super) turn: Option<TopicPartition>,
     pub(super) metadata_version: u64,
     pub(super) changed: bool,
@@ -52,7 +52,7 @@ pub struct ConsumerCore {
 }
 
 impl ConsumerCore {
-    /// A consumer with this configuration.
+    /// Creates a consumer with this configuration.
     ///
     /// # Errors
     /// The configuration contradicts itself.
@@ -87,13 +87,13 @@ impl ConsumerCore {
         })
     }
 
-    /// Reads these partitions, without an assignment by a group.
+    /// Assigns these partitions manually, without a group rebalance.
     ///
     /// # Errors
     /// The consumer is subscribed.
     pub fn assign(&mut self, now: Now, partitions: &[TopicPartition]) -> Result<()> {
         if self.leaving.is_some() {
-            // Otherwise the end of leaving would remove the new partitions too.
+            // Finish leaving now. If leaving completed later, it would remove the newly assigned partitions too.
             self.leave_at_once(now.instant);
         }
         if matches!(self.selection, Selection::Topics(_)) {
@@ -162,7 +162,7 @@ impl ConsumerCore {
     /// Returns records, a rebalance or an error, if there is one. Partitions take turns.
     ///
     /// # Errors
-    /// Errors that the application has to know, one at a time. The consumer can continue afterwards.
+    /// Errors that the application has to handle, one at a time. The consumer can continue afterwards.
     pub fn poll(&mut self, max: usize) -> Result<Polled> {
         if self.closed {
             return Err(ClientError::Closed);
@@ -220,7 +220,7 @@ impl ConsumerCore {
         Ok(Polled::Records(records))
     }
 
-    /// Continues at `offset`.
+    /// Seeks the partition to `offset`.
     ///
     /// # Errors
     /// The consumer does not read the partition.
@@ -230,7 +230,7 @@ impl ConsumerCore {
         Ok(())
     }
 
-    /// Continues at the offset of `spec`.
+    /// Seeks the partition to the offset that `spec` resolves to.
     ///
     /// # Errors
     /// The consumer does not read the partition.

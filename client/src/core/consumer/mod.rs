@@ -27,7 +27,7 @@ use super::lookup::LookupId;
 use crate::error::Result;
 use crate::model::{ConsumerRecord, FoundOffset, OffsetAndMetadata, TopicPartition};
 
-/// The number of errors that wait for the next poll. Further errors are dropped.
+/// Maximum number of errors queued for the next poll. Further errors are dropped.
 const ERRORS_MAX: usize = 16;
 
 /// An event for the owner of the consumer.
@@ -35,7 +35,7 @@ const ERRORS_MAX: usize = 16;
 pub enum ConsumerEvent {
     /// A poll may return something: records, an error or a rebalance.
     Changed,
-    /// A commit of the application has ended.
+    /// A commit that the application requested has succeeded or failed.
     Committed(CallId, Result<()>),
     /// Committed offsets that the application has requested.
     Offsets(CallId, Result<BTreeMap<TopicPartition, OffsetAndMetadata>>),
@@ -50,9 +50,9 @@ pub enum ConsumerEvent {
 pub enum Polled {
     /// Records, at most the requested number.
     Records(Vec<ConsumerRecord>),
-    /// A change of the partitions. Call [`ConsumerCore::rebalanced`] when the application knows about it.
+    /// The assignment changes. Call [`ConsumerCore::rebalanced`] when the application has handled the change.
     Rebalance(Rebalance),
-    /// Nothing yet.
+    /// The poll has nothing to return yet.
     Nothing,
 }
 
@@ -63,7 +63,7 @@ enum Purpose {
     Validate,
 }
 
-/// The way in which the partitions are chosen.
+/// How the consumer gets its partitions: by subscription or by manual assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Selection {
     Nothing,

@@ -29,7 +29,8 @@ impl ConsumerCore {
         reading.map(offset).collect()
     }
 
-    /// Whether to commit the positions before the consumer leaves: automatic commits are on, and the group would accept one.
+    /// Whether to commit the positions before the consumer leaves: automatic commits are on, and the group would accept
+    /// one.
     #[must_use]
     pub fn commits_at_close(&self) -> bool {
         let member = self.group.as_ref().is_some_and(|group| {
@@ -38,7 +39,7 @@ impl ConsumerCore {
         self.config.auto_commit && member
     }
 
-    /// Begins to commit `offsets`. [`ConsumerEvent::Committed`] reports the end.
+    /// Begins to commit `offsets`. [`ConsumerEvent::Committed`] reports completion.
     ///
     /// # Errors
     /// There is no group, or this consumer is not a member.

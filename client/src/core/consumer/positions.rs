@@ -1,5 +1,5 @@
-//! Finds the position of each partition: from committed offsets, by an offset lookup, or at the beginning of a topic that
-//! was deleted and created again. Checks positions after a change of leaders (KIP-320).
+//! Finds the position of each partition: from committed offsets, by an offset lookup, or at the beginning of a topic
+//! that was deleted and created again. Checks positions after a change of leaders (KIP-320).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,9 +30,9 @@ impl ConsumerCore {
         self.validate(now);
     }
 
-    /// Handles topics that were deleted and created again. Offsets and leader epochs start again in the new log, so the old
-    /// position is not valid there. The consumer reads the new log from its beginning, even if `offset_reset` is "latest",
-    /// since all its records are newer than those already read. With "none" the application decides.
+    /// Handles topics that were deleted and created again. Offsets and leader epochs start again in the new log, so the
+    /// old position is not valid there. The consumer reads the new log from its beginning, even if `offset_reset` is
+    /// "latest", since all its records are newer than those already read. With "none" the application decides.
     fn update_recreated_topics(&mut self) {
         let may_choose = self.config.offset_reset != OffsetReset::None;
         let reset = if may_choose { OffsetReset::Earliest } else { OffsetReset::None };
@@ -49,7 +49,7 @@ impl ConsumerCore {
             tracing::warn!(%partition, "the topic was deleted and created again");
             let stage = match &reader.stage {
                 Stage::Reading | Stage::Validating(_) => reset_stage(reset, partition),
-                // A lookup in the old log is repeated in the new one.
+                // An offset lookup that began in the old log restarts in the new one.
                 Stage::Reset(spec, _) => Stage::Reset(*spec, None),
                 stage @ (Stage::Committed | Stage::Failed(_)) => stage.clone(),
             };
@@ -130,7 +130,8 @@ impl ConsumerCore {
             if reader.retry_at > now {
                 continue;
             }
-            // A lookup ends only when all its partitions have an answer, so this one would delay the others.
+            // Skip a paused partition without a leader. A lookup completes only when all its partitions have an answer,
+            // so this partition would delay the others.
             if reader.paused && self.cluster.metadata.leader(&partition.topic, partition.partition).is_none() {
                 continue;
             }
@@ -161,8 +162,8 @@ impl ConsumerCore {
         for (partition, reader) in &mut self.readers {
             let leader = self.cluster.metadata.leader(&partition.topic, partition.partition);
             if reader.switched_back && leader.is_some_and(|(_, epoch)| epoch < reader.leader_epoch) {
-                // The consumer has read a later epoch of this log, so the metadata is old. That leader may lack records that were
-                // read, and would report the position as out of range.
+                // The consumer has read a later epoch of this log, so the metadata is stale. The leader that it names
+                // may lack records that were read, and would report the position as out of range.
                 if reader.wrong_metadata.is_none_or(|wrong| wrong < version) {
                     reader.wrong_metadata = Some(version);
                     self.cluster.metadata.invalidate();
@@ -207,7 +208,7 @@ impl ConsumerCore {
         Some(id)
     }
 
-    /// A lookup of the consumer's own is complete.
+    /// Handles the result of an offset lookup that the consumer started itself, to reset or validate positions.
     pub(super) fn looked_up(&mut self, now: Instant, id: LookupId, purpose: Purpose, told: Told) {
         for (partition, row) in told {
             match purpose {
@@ -278,7 +279,8 @@ impl ConsumerCore {
         self.changed = true;
     }
 
-    /// Handles the end of a call that the consumer has begun itself. Returns the result of a call by the application.
+    /// Handles the result of a call that the consumer has begun itself. Hands back the result of a call by the
+    /// application.
     pub(super) fn own_call(
         &mut self,
         now: Instant,

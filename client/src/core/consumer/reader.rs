@@ -21,7 +21,7 @@ use crate::record::{Batch, Batches, RecordError, Records};
 pub(super) enum Stage {
     /// The reader needs the committed offset of the group.
     Committed,
-    /// The reader needs the offset of this specification. The lookup is under way if there is an id.
+    /// The position must be reset to this `OffsetSpec`. The id is set while the lookup is in flight.
     Reset(OffsetSpec, Option<LookupId>),
     /// After a change of leaders, the consumer looks up the end of the position's leader epoch (KIP-320).
     Validating(LookupId),
@@ -42,7 +42,7 @@ struct Chunk {
     open_aborted: BTreeSet<ProducerId>,
 }
 
-/// For how many former topics of the same name a reader remembers the position.
+/// Maximum number of deleted topics of the same name whose positions a reader remembers.
 const FORMER_TOPICS_MAX: usize = 32;
 
 /// The position in the log of a deleted topic with the same name.
@@ -58,17 +58,17 @@ pub(super) struct Reader {
     pub(super) stage: Stage,
     /// The id of the topic that is read, nil until a broker has reported it.
     pub(super) topic_id: Uuid,
-    /// The positions in former topics of the same name.
+    /// The reader's positions in deleted topics of the same name.
     former: VecDeque<FormerTopic>,
-    /// Whether old metadata has switched the reader back to this topic from a newer one.
+    /// Whether stale metadata has switched the reader from a recreated topic back to this older one.
     pub(super) switched_back: bool,
-    /// Whether nothing has determined a position in this log yet, neither a commit of the group nor a seek.
+    /// Whether neither a committed offset nor a seek has set a position in this log yet.
     pub(super) unread: bool,
     /// The offset of the next record for the application.
     pub(super) position: Offset,
     /// Leader epoch of the record before the position, -1 when unknown.
     pub(super) leader_epoch: LeaderEpoch,
-    /// The position at the application's last poll. It has processed all records before it.
+    /// The position at the application's last poll. All earlier records count as processed.
     pub(super) processed: Option<(Offset, LeaderEpoch)>,
     /// The offset of the next record to fetch, not less than the position.
     pub(super) next_fetch: Offset,
@@ -81,7 +81,8 @@ pub(super) struct Reader {
     pub(super) preferred: Option<(i32, Instant)>,
     /// Until when to read from the leader and ignore its recommendations.
     at_leader_until: Instant,
-    /// The version of the metadata with a wrong leader. The reader fetches nothing until there is a newer version.
+    /// The metadata version that is known to name a wrong leader. The reader fetches nothing until there is a newer
+    /// version.
     pub(super) wrong_metadata: Option<u64>,
     pub(super) failures: u32,
     /// The offset of a corrupt batch. Fetches count as successful only after the position has passed it.
@@ -124,7 +125,7 @@ impl Reader {
         }
     }
 
-    /// Continues at `offset` and drops all fetched records.
+    /// Sets the position to `offset` and drops all fetched records.
     pub(super) fn start_at(&mut self, offset: Offset, leader_epoch: LeaderEpoch) {
         self.clear();
         self.stage = Stage::Reading;
@@ -134,14 +135,14 @@ impl Reader {
         self.processed = Some((offset, leader_epoch));
     }
 
-    /// Looks up another position.
+    /// Drops the fetched records, and enters `stage` to look up a new position.
     pub(super) fn find(&mut self, stage: Stage) {
         self.clear();
         self.stage = stage;
         self.unread = false;
     }
 
-    /// Looks up the first position.
+    /// Enters `stage` to look up the initial position in a log that has not been read yet.
     pub(super) fn begin(&mut self, stage: Stage) {
         self.find(stage);
         self.unread = true;
@@ -161,8 +162,8 @@ impl Reader {
         last.is_some_and(|batch| batch.header.leader_epoch > self.leader_epoch)
     }
 
-    /// Starts with the log of a new topic after the old one was deleted. Nothing known about the old log holds for the new
-    /// one. `read` is the position in the old log.
+    /// Switches to the log of a new topic after the old one was deleted. Nothing known about the old log holds for the
+    /// new one. `read` is the position in the old log.
     ///
     /// A broker with old metadata can name the old topic again for a moment. So the reader remembers the positions and
     /// continues there if a topic comes back.
@@ -208,7 +209,8 @@ impl Reader {
         self.retry_at = now.after(pause);
     }
 
-    /// Reads from the leader for a while. Otherwise it would recommend the same follower again, which has just failed.
+    /// Reads from the leader for a while. Otherwise the leader would recommend the same follower again, which has just
+    /// failed.
     pub(super) fn stay_at_leader(&mut self, now: Instant, config: &ClientConfig) {
         self.preferred = None;
         self.at_leader_until = now.after(config.retry_backoff_max);
@@ -275,20 +277,22 @@ impl Reader {
         }
         if batches.is_empty() {
             let cut_short = (rest.remaining() > 0).then_some(RecordError::Truncated("record batch"));
-            // Otherwise the consumer would fetch the same batches again and again, without a pause.
+            // Batches that all lie before the fetch offset are an error. Otherwise the consumer would refetch them
+            // forever, without a backoff.
             let behind = behind.then_some(RecordError::Invalid("offset"));
             return bad.or(cut_short).or(behind).map_or(Ok(()), Err);
         }
-        // The batches before a bad one are good. The next fetch begins with the bad one and reports it.
+        // Keep the batches before a corrupt one. The next fetch begins with the corrupt batch and reports it.
         aborted.sort_unstable();
         self.buffered += bytes;
         self.chunks.push_back(Chunk { batches, bytes, aborted: aborted.into(), open_aborted: BTreeSet::new() });
         Ok(())
     }
 
-    /// Refuses a batch with impossible offsets, since the checksum does not cover them. A partition returns no records at or
-    /// after its high watermark. With such an offset, the consumer would skip all records up to there. But Kafka determines
-    /// the high watermark before it reads, so a batch without a gap to the previous one is valid even beyond it.
+    /// Refuses a batch with impossible offsets, since the checksum does not cover them. A partition returns no records
+    /// at or after its high watermark. Accepting such an offset would make the consumer skip all records below it. But
+    /// Kafka determines the high watermark before it reads, so a batch without a gap to the previous one is valid even
+    /// beyond the high watermark.
     fn in_place(&self, batch: Batch) -> std::result::Result<Batch, RecordError> {
         let last = batch.header.last_offset();
         let follows = batch.header.base_offset <= self.next_fetch;

@@ -1,9 +1,9 @@
 //! Finds partitions that were added after the consumer began to read their topic. A consumer that reads from the end
 //! reads such a partition from the beginning, since all its records are newer.
 //!
-//! In a group, the earliest member counts. Members send their partition counts when they join, and the group's leader
-//! sends the lowest counts to all members with the assignment. So a new member also reads added partitions from the
-//! beginning.
+//! In a group, the partition count seen by the earliest member applies. Members send their partition counts when they
+//! join, and the group's leader sends the lowest counts to all members with the assignment. So a new member also reads
+//! added partitions from the beginning.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ impl TopicsSeen {
         self.0.retain(|topic, _| topics.contains(topic));
     }
 
-    /// Merges the counts of other members.
+    /// Merges the partition counts of other members.
     pub(super) fn join(&mut self, others: Seen) {
         for (topic, count) in others {
             let known = self.0.entry(topic).or_insert(count);
@@ -31,12 +31,12 @@ impl TopicsSeen {
         }
     }
 
-    /// The counts to send to the other members.
+    /// The partition counts to send to the other members.
     pub(super) fn counts(&self) -> &Seen {
         &self.0
     }
 
-    /// Adds the counts of new topics from the metadata.
+    /// Adds the partition counts of new topics from the metadata.
     pub(super) fn look(&mut self, topics: impl IntoIterator<Item = Arc<str>>, metadata: &Metadata) {
         for topic in topics {
             let Some(known) = metadata.topics.get(&topic).filter(|_| !self.0.contains_key(&topic)) else { continue };

@@ -21,7 +21,7 @@ const FIRST_BYTES: usize = 16 << 10;
 /// Upper bound of a Produce request's size without its batches.
 const REQUEST_BYTES: usize = 512;
 
-/// A partition, by the index of its topic in the accumulator and its number.
+/// Identifies a partition by the index of its topic in the accumulator, and the partition index.
 pub(super) type Place = (usize, i32);
 
 /// Position of a record in the buffer.
@@ -29,11 +29,11 @@ pub(super) type Place = (usize, i32);
 pub struct Appended {
     /// The batch with the record.
     pub batch: BatchId,
-    /// Its index in the batch, from 0.
+    /// The record's index in the batch, from 0.
     pub position: i32,
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
-    /// Its timestamp in milliseconds.
+    /// The record's timestamp in milliseconds.
     pub timestamp: Timestamp,
     /// Whether the host has to call `advance`, because the record has started a batch or filled it.
     pub wake: bool,
@@ -48,7 +48,7 @@ struct TopicQueues {
     id: Uuid,
     partitions: Vec<PartitionQueue>,
     sticky: Sticky,
-    /// Size of the largest accepted batch.
+    /// Size of the largest batch that a broker has accepted for this topic.
     taken: usize,
     /// Size of the smallest batch that was refused as too large, or 0 for none.
     refused: usize,
@@ -200,7 +200,7 @@ impl Accumulator {
         }
     }
 
-    /// Returns the place of a partition, if it has had records.
+    /// Returns the partition's key in the accumulator, if records were ever appended to it.
     pub(super) fn find(&self, topic: &str, partition: i32) -> Option<Place> {
         self.places.get(topic).map(|place| (*place, partition))
     }
@@ -220,7 +220,7 @@ impl Accumulator {
         self.topics.get_mut(place.0)?.partitions.get_mut(usize::try_from(place.1).ok()?)
     }
 
-    /// The queue at `place`, without changing it.
+    /// Read-only access to the queue of the partition at `place`.
     pub(super) fn peek(&self, place: Place) -> Option<&PartitionQueue> {
         self.topics.get(place.0)?.partitions.get(usize::try_from(place.1).ok()?)
     }

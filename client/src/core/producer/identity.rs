@@ -1,5 +1,5 @@
-//! The producer id and its epoch. The producer requests the id once, and raises the epoch itself when a partition restarts its
-//! sequence numbers (KIP-360).
+//! The producer id and its epoch. The producer requests the id once, and raises the epoch itself when a partition
+//! restarts its sequence numbers (KIP-360).
 
 use kafka_protocol::messages::{InitProducerIdRequest, RequestKind, ResponseKind};
 use millrace_types::{ErrorCode, Instant};
@@ -10,7 +10,7 @@ use crate::core::call::CallId;
 use crate::core::cluster::Target;
 use crate::error::{ClientError, Result};
 
-/// The producer's identity, or the pending request for it.
+/// The producer id and epoch, or the pending InitProducerId request.
 #[derive(Debug)]
 pub(super) struct Identities {
     enabled: bool,
@@ -23,7 +23,7 @@ impl Identities {
         Self { enabled, current: None, asking: None }
     }
 
-    /// The identity for new batches: `None` while it is unknown, and `Some(None)` without idempotence.
+    /// The producer id and epoch for new batches: `None` while they are unknown, and `Some(None)` without idempotence.
     pub(super) fn stamp(&self) -> Option<Option<Identity>> {
         if self.enabled { self.current.map(Some) } else { Some(None) }
     }
@@ -32,7 +32,8 @@ impl Identities {
         self.enabled
     }
 
-    /// Raises the epoch, because a partition can no longer use `spent`. If the epoch is at its maximum, the producer requests a new id.
+    /// Bumps the producer epoch, because a partition can no longer use `spent`. If the epoch is at its maximum, the
+    /// producer requests a new id.
     pub(super) fn raise(&mut self, spent: Option<Identity>) {
         if spent.is_none() || self.current != spent {
             return;
@@ -42,7 +43,7 @@ impl Identities {
         });
     }
 
-    /// Discards the identity, because the brokers no longer accept it.
+    /// Discards the producer id, because the brokers no longer accept it.
     pub(super) fn renew(&mut self) {
         self.current = None;
     }
@@ -64,8 +65,8 @@ impl ProducerCore {
         self.calls.advance(now, &mut self.cluster);
     }
 
-    /// Handles the response with the producer id. If the cluster refuses the request, the producer fails permanently. After a time-out,
-    /// the next batch causes another request.
+    /// Handles the response with the producer id. If the cluster refuses the request, the producer fails permanently.
+    /// After a timeout, the next batch causes another request.
     pub(super) fn identified(&mut self, now: Instant, result: Result<ResponseKind>) {
         self.identities.asking = None;
         let identity = match result {

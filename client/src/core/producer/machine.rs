@@ -40,7 +40,7 @@ pub struct ProducerCore {
     pub(super) events: VecDeque<ProducerEvent>,
     /// Batches that were split, until all their records have an outcome.
     pub(super) splits: BTreeMap<BatchId, Split>,
-    /// The parts of split batches whose event is pending or was the last one.
+    /// Results for the parts of split batches, kept while the batch's event is queued or is the one last polled.
     pub(super) finished_splits: BTreeMap<BatchId, Vec<Part>>,
     last_split: Option<BatchId>,
 }
@@ -94,7 +94,7 @@ impl ProducerCore {
         self.accumulator.append(now.instant, &self.config, random, (record, timestamp), topic).map(Some)
     }
 
-    /// Returns the reason why the topic's metadata is not known, for the error of a time-out.
+    /// Returns the reason why the topic's metadata is not known, for the error of a timeout.
     #[must_use]
     pub fn topic_error(&self, topic: &str) -> Option<ClientError> {
         let code = self.cluster.metadata.topics.get(topic).map(|topic| topic.error);
@@ -115,7 +115,8 @@ impl ProducerCore {
         }
     }
 
-    /// Sends all buffered records without further delay. [`ProducerEvent::Flushed`] with the returned number reports the completion.
+    /// Sends all buffered records without further delay. [`ProducerEvent::Flushed`] with the returned number reports
+    /// the completion.
     pub fn flush(&mut self) -> u64 {
         self.next_flush += 1;
         self.flush_below = self.accumulator.next_batch();
@@ -123,7 +124,7 @@ impl ProducerCore {
         self.next_flush
     }
 
-    /// Returns the outcomes of the parts of a batch, if the last event was about it and it was split.
+    /// Returns the results for the parts of a split batch. Call it right after polling the batch's event.
     #[must_use]
     pub fn parts(&self, batch: BatchId) -> &[Part] {
         self.finished_splits.get(&batch).map_or(&[], Vec::as_slice)

@@ -15,7 +15,7 @@ pub use self::machine::ProducerCore;
 pub use self::queue::BatchId;
 use crate::error::Result;
 
-/// Position and timestamp of an acknowledged batch.
+/// Offset and timestamp of an acknowledged batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Written {
     /// Offset of its first record, or -1 if the broker does not report it.
@@ -27,19 +27,19 @@ pub struct Written {
 /// Outcome of a part of a batch that was split.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
-    /// Index of its first record in the batch.
+    /// Index of the part's first record in the original batch.
     pub first: i32,
     /// Number of records.
     pub count: i32,
-    /// Their position, or the error.
+    /// The offset and timestamp at which the part was written, or the error.
     pub result: Result<Written>,
 }
 
 /// An event for the owner of the producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProducerEvent {
-    /// A batch is acknowledged or given up. A batch that was split counts as given up if one of its records is. Until the next event,
-    /// [`ProducerCore::parts`] returns the outcomes of its parts.
+    /// A batch was acknowledged or has failed. A split batch counts as failed if any of its records has failed. Until
+    /// the next event, [`ProducerCore::parts`] returns the outcomes of its parts.
     Batch(BatchId, Result<Written>),
     /// All records before this flush are acknowledged or given up.
     Flushed(u64),

@@ -1,5 +1,5 @@
-//! Chooses the partition of a record. Records with a key use the same hash as the Java client. Others stay with one partition for a
-//! while, and prefer partitions with shorter queues (KIP-480, KIP-794).
+//! Chooses the partition of a record. Records with a key use the same hash as the Java client. Others stay with one
+//! partition for a while, and prefer partitions with shorter queues (KIP-480, KIP-794).
 
 use crate::core::Random;
 
@@ -32,7 +32,7 @@ pub fn partition_of_key(key: &[u8], count: usize) -> i32 {
     positive.checked_rem(count).and_then(|partition| i32::try_from(partition).ok()).unwrap_or(0)
 }
 
-/// The partition for records without a key. It changes after as many bytes as a batch has.
+/// The sticky partition for records without a key. It changes after one batch's worth of bytes.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
     current: Option<i32>,
@@ -40,8 +40,8 @@ pub(super) struct Sticky {
 }
 
 impl Sticky {
-    /// Returns the partition to use. `queues` returns the number of waiting batches for each partition with a leader. With `adaptive`, a
-    /// partition with a shorter queue is chosen more often.
+    /// Returns the partition to use. `queues` returns the number of waiting batches for each partition with a leader.
+    /// With `adaptive`, a partition with a shorter queue is chosen more often.
     pub(super) fn choose(
         &mut self,
         random: &mut Random,

@@ -1,15 +1,15 @@
 //! The batches of one partition that are waiting or in flight, and the sequence numbers that keep their order.
 //!
 //! Invariants, with idempotence (KIP-98):
-//! - Batches are acknowledged in the order of their ids. Each stamped batch has the sequence number that follows the last one of its
-//!   predecessor, and the leader refuses gaps.
-//! - The first batch with a new identity is alone in flight until it is acknowledged. A leader accepts any number from an unknown
-//!   producer, so it would accept the second batch without the first.
-//! - A batch that is sent again is alone in flight. The leader refuses its successors with OUT_OF_ORDER_SEQUENCE_NUMBER. They wait
-//!   behind it, and follow one by one.
-//! - When a stamped batch is given up, it is unknown whether the leader has used its numbers. The partition waits until nothing is in
-//!   flight, and restarts at 0 with another producer epoch (KIP-360). A batch that may have been written keeps its stamp until the
-//!   leader's response settles that. With another stamp it could be written twice.
+//! - Batches are acknowledged in the order of their ids. Each stamped batch has the sequence number that follows the
+//!   last one of its predecessor, and the leader refuses gaps.
+//! - The first batch with a new identity is alone in flight until it is acknowledged. A leader accepts any number from
+//!   an unknown producer, so it would accept the second batch without the first.
+//! - A batch that is sent again is alone in flight. The leader refuses its successors with
+//!   OUT_OF_ORDER_SEQUENCE_NUMBER. They wait behind it, and follow one by one.
+//! - When a stamped batch is given up, it is unknown whether the leader has used its numbers. The partition waits until
+//!   nothing is in flight, and restarts at 0 with another producer epoch (KIP-360). A batch that may have been written
+//!   keeps its stamp until the leader's response settles that. With another stamp it could be written twice.
 
 use std::collections::VecDeque;
 
@@ -20,7 +20,7 @@ use crate::core::cluster::RequestId;
 use crate::error::ClientError;
 use crate::record::{BatchBuilder, Codec, ProducerStamp, Record, RecordFields, SealedBatch};
 
-/// Identity of a batch within one producer. It grows in the order of `send`.
+/// Identity of a batch within one producer. Ids increase in the order of `send`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId(pub u64);
 
@@ -35,7 +35,7 @@ pub(super) struct Identity {
 enum Contents {
     Open(BatchBuilder),
     Sealed(SealedBatch),
-    /// Sealing has failed. The batch is given up when it should be sent.
+    /// Sealing (compressing) the batch has failed. The error is reported when the batch is due to be sent.
     Broken(ClientError),
 }
 
@@ -43,17 +43,17 @@ enum Contents {
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) id: BatchId,
-    /// Index of its first record in the batch `id`. It is greater than 0 for a part that was split off.
+    /// Index of the first record within the original batch `id`. Greater than 0 for a part that was split off.
     pub(super) first: i32,
     contents: Contents,
     pub(super) count: i32,
-    /// Bytes of the buffer that it uses.
+    /// Bytes of the producer's buffer memory charged to this batch.
     pub(super) charge: usize,
     pub(super) created: Instant,
-    /// Number of times that it was sent.
+    /// Number of times that the batch was sent.
     pub(super) attempts: u32,
     stamp: Option<(Identity, i32)>,
-    /// Whether a broker may have written it without an acknowledgement.
+    /// Whether a broker may have written the batch without an acknowledgement.
     pub(super) possibly_written: bool,
     pub(super) last_error: Option<ClientError>,
 }
@@ -178,16 +178,16 @@ pub(super) enum Taken {
 pub(super) struct PartitionQueue {
     pub(super) waiting: VecDeque<Batch>,
     in_flight: VecDeque<InFlight>,
-    /// Time of the next attempt after a failure. Nothing is sent before.
+    /// Time of the next attempt after a failure. Nothing is sent before then.
     pub(super) retry_at: Instant,
     identity: Option<Identity>,
     next_sequence: i32,
-    /// Whether the leader has acknowledged a batch of `identity`.
+    /// Whether the leader has acknowledged a batch with the producer id and epoch in `identity`.
     pub(super) known_to_leader: bool,
     /// Whether the sequence numbers must restart before anything is sent.
     pub(super) needs_reset: bool,
-    /// The newest batch without a response at the time when the topic was recreated. This batch and those before it may be in either of
-    /// the two logs.
+    /// The newest batch that was still unanswered when the topic was recreated. This batch and earlier ones may be in
+    /// the old log or in the new one.
     last_unsettled: Option<BatchId>,
 }
 
@@ -207,7 +207,7 @@ impl PartitionQueue {
         self.in_flight.is_empty() || !idempotent || (self.known_to_leader && !retrying)
     }
 
-    /// Takes the first batch for sending, with a stamp of `identity`.
+    /// Takes the first batch for sending, stamped with the producer id and epoch in `identity`.
     pub(super) fn take(&mut self, codec: Codec, identity: Option<Identity>) -> Option<Taken> {
         let head = self.waiting.front()?;
         if let (None, Some(identity)) = (head.stamp, identity)
@@ -233,13 +233,13 @@ impl PartitionQueue {
         })
     }
 
-    /// The batch was sent.
+    /// Records that the batch is in flight in `request`.
     pub(super) fn sent(&mut self, mut batch: Batch, request: RequestId, leader_epoch: LeaderEpoch) {
         batch.attempts = batch.attempts.saturating_add(1);
         self.in_flight.push_back(InFlight { batch: Some(batch), request, leader_epoch });
     }
 
-    /// Removes the batch of a response from those in flight. The inner `None` is a batch that was given up before.
+    /// Removes the batch sent in `request` from those in flight. The inner `None` is a batch that was given up before.
     pub(super) fn landed(&mut self, request: RequestId) -> Option<Option<Batch>> {
         let at = self.in_flight.iter().position(|sent| sent.request == request)?;
         self.in_flight.remove(at).map(|sent| sent.batch)
@@ -257,15 +257,15 @@ impl PartitionQueue {
         in_flight || self.waiting.iter().any(is_older)
     }
 
-    /// Puts a batch back into the queue, at its position in the order.
+    /// Puts a batch back into the queue, in its original order.
     pub(super) fn requeue(&mut self, batch: Batch, retry_at: Instant) {
         self.retry_at = self.retry_at.max(retry_at);
         let at = self.waiting.iter().position(|other| other.order() > batch.order()).unwrap_or(self.waiting.len());
         self.waiting.insert(at, batch);
     }
 
-    /// A batch is given up. If it was the last one and was not written, its sequence numbers can be used again. Otherwise they must
-    /// restart.
+    /// Handles a batch that has failed permanently. If it was the last one and was not written, its sequence numbers
+    /// are reused. Otherwise the partition's sequence numbers must restart.
     pub(super) fn gave_up(&mut self, batch: &Batch) {
         let Some((identity, sequence)) = batch.stamp else { return };
         if self.identity != Some(identity) {
@@ -279,21 +279,21 @@ impl PartitionQueue {
         }
     }
 
-    /// Whether a waiting batch may have been written with its stamp.
+    /// Whether a queued batch may already be in the log under its current producer epoch and sequence number.
     fn is_unsettled(&self) -> bool {
         self.waiting.iter().any(|batch| batch.possibly_written)
     }
 
-    /// The leader has reported that the first batch was not written, and will no longer accept its numbers. So the batches after it were
-    /// not written either, and all of them restart with new numbers.
+    /// The leader has reported that the first batch was not written, and will no longer accept its sequence numbers. So
+    /// the batches after it were not written either, and all of them restart with new sequence numbers.
     pub(super) fn settle(&mut self, first: &mut Batch) {
         first.possibly_written = false;
         self.waiting.iter_mut().for_each(|batch| batch.possibly_written = false);
         self.needs_reset = true;
     }
 
-    /// Restarts the sequence numbers if that is necessary and possible: nothing may be in flight, and no waiting batch may have been
-    /// written. Returns the identity whose epoch can no longer be used.
+    /// Restarts the sequence numbers if that is necessary and possible: nothing may be in flight, and no waiting batch
+    /// may have been written. Returns the identity whose epoch can no longer be used.
     pub(super) fn reset(&mut self) -> Option<Identity> {
         if !self.needs_reset || !self.in_flight.is_empty() || self.is_unsettled() {
             return None;
@@ -304,7 +304,8 @@ impl PartitionQueue {
         self.identity.take()
     }
 
-    /// The partition has a new leader. Batches in flight to the old one return to the queue, although that may have written them.
+    /// The partition has a new leader. Batches in flight to the old leader are requeued, although that broker may have
+    /// written them.
     pub(super) fn abandon(&mut self, leader_epoch: LeaderEpoch) {
         let (old, current): (VecDeque<InFlight>, VecDeque<InFlight>) =
             self.in_flight.drain(..).partition(|sent| sent.leader_epoch < leader_epoch);
@@ -315,8 +316,9 @@ impl PartitionQueue {
         }
     }
 
-    /// The topic was deleted and created again. The old log is gone, and the new leader does not know this producer. Batches in flight
-    /// may have reached the new log, since requests may identify a topic by its name. So they keep their numbers.
+    /// The topic was deleted and created again. The old log is gone, and the new leader does not know this producer.
+    /// Batches in flight may have reached the new log, since requests may identify a topic by its name. So they keep
+    /// their sequence numbers.
     pub(super) fn topic_recreated(&mut self) {
         let in_flight = self.in_flight.iter().filter_map(|sent| sent.batch.as_ref());
         let unsettled = in_flight.chain(self.waiting.iter().filter(|batch| batch.possibly_written));
@@ -326,11 +328,12 @@ impl PartitionQueue {
         self.retry_at = Instant::ZERO;
     }
 
-    /// The leader has refused the sequence numbers of `first`, the first batch. If an earlier batch was given up, this is expected: no
-    /// batch from `first` on was written, and all of them restart with new numbers.
+    /// The leader has refused the sequence numbers of `first`, the first batch. If an earlier batch was given up, this
+    /// is expected: no batch from `first` on was written, and all of them restart with new sequence numbers.
     ///
-    /// Otherwise the leader has lost acknowledged records, or the topic was recreated. Batches that were in flight may then be in the new
-    /// log, and sending them again could duplicate them. Returns the batches after `first` that must be given up for that reason.
+    /// Otherwise the leader has lost acknowledged records, or the topic was recreated. Batches that were in flight may
+    /// then be in the new log, and sending them again could duplicate them. Returns the batches after `first` that must
+    /// be given up for that reason.
     pub(super) fn out_of_order(&mut self, first: &mut Batch) -> Option<Vec<Batch>> {
         let gap = std::mem::replace(&mut self.needs_reset, true);
         if gap && self.last_unsettled.is_none_or(|last| last < first.id) {

@@ -20,10 +20,11 @@ use crate::core::cluster::RequestId;
 use crate::error::{ClientError, Result};
 use crate::wire::text;
 
-/// Maximum size of a request with several batches. In a larger one, the first batch would have to wait long for the last one.
+/// Maximum size of a request with several batches. In a larger one, the first batch would have to wait long for the
+/// last one.
 const REQUEST_BYTES: usize = 8 << 20;
 
-/// A batch for a request.
+/// A batch that was taken from its queue for the next Produce request.
 struct Loaded {
     place: Place,
     batch: Batch,
@@ -60,7 +61,8 @@ impl ProducerCore {
         }
     }
 
-    /// Sends requests to `broker` as long as it accepts them. The first one also contains batches that are still lingering.
+    /// Sends requests to `broker` as long as it accepts them. The first one also contains batches that are still
+    /// lingering.
     fn drain_broker(&mut self, now: Instant, broker: i32, mut places: Vec<Place>) {
         if let Some(last) = self.turn.get(&broker) {
             let behind = places.partition_point(|place| place <= last).min(places.len());
@@ -174,12 +176,12 @@ impl ProducerCore {
         for place in places {
             let topic = self.accumulator.topic(place);
             let row = rows.remove(&(topic.to_string(), place.1));
-            // The response is too late if the partition has a new leader and the batch has returned to the queue.
+            // Ignore the response if the partition has a new leader and the batch has returned to the queue.
             let Some(landed) = self.accumulator.queue(place).and_then(|queue| queue.landed(id)) else { continue };
             let Some(batch) = landed else { continue };
             match row {
                 Some(row) => self.answered(now, place, batch, &row),
-                // Without acknowledgements, a written request counts as a success.
+                // With acks=0, a request succeeds as soon as it is written to the socket.
                 None if written => self.acknowledged(&batch, Written { base_offset: -1, log_append_time: -1 }),
                 None => self.lost(now, place, batch, missing.clone()),
             }
@@ -198,7 +200,7 @@ impl ProducerCore {
         }
     }
 
-    /// Applies the new leaders in a response (KIP-951).
+    /// Applies the leader hints in a Produce response (KIP-951).
     fn hints(&mut self, response: &ProduceResponse) {
         for node in &response.node_endpoints {
             self.cluster.metadata.add_node(node.node_id.0, &node.host, node.port, node.rack.as_deref());
@@ -252,7 +254,8 @@ impl ProducerCore {
                 self.retry(now, place, batch, error);
             }
             _ if error.is_retriable() => {
-                // A leader that resigns may return these errors for batches that it has appended, and the next leader may keep them.
+                // A leader that resigns may return these errors for batches that it has appended, and the next leader
+                // may keep them.
                 batch.possibly_written |= matches!(
                     code,
                     ErrorCode::NotLeaderOrFollower
@@ -315,13 +318,13 @@ impl ProducerCore {
         }
     }
 
-    /// Gives up the records whose delivery time-out has passed.
+    /// Gives up the records whose delivery timeout has passed.
     pub(super) fn expire(&mut self, now: Instant) {
         let timeout = self.config.delivery_timeout;
         for place in self.active() {
             let Some(queue) = self.accumulator.queue(place) else { continue };
             if queue.oldest().is_some_and(|oldest| oldest.after(timeout) <= now) {
-                // The subtraction cannot underflow, because a batch was created before that time.
+                // The subtraction cannot underflow, because the oldest batch is at least `timeout` old.
                 let before = Instant::from_micros(now.as_micros().saturating_sub(timeout.as_micros() as u64));
                 let late = queue.expire(before);
                 let leader_error = self.cluster.leader_error(&self.accumulator.topic(place), place.1);
@@ -369,7 +372,8 @@ impl ProducerCore {
         let times = self.accumulator.active.iter().filter_map(|place| self.accumulator.peek(*place)).map(|queue| {
             let expiry = queue.oldest().map_or(Instant::NEVER, |oldest| oldest.after(self.config.delivery_timeout));
             let linger = queue.waiting.front().map_or(Instant::NEVER, |head| head.created.after(self.config.linger));
-            // Batches that are already due wait for a connection, a response or metadata. These events also call `advance`.
+            // Batches that are already due wait for a connection, a response or metadata. These events also call
+            // `advance`.
             [queue.retry_at, linger].into_iter().filter(|at| *at > now).fold(expiry, Instant::min)
         });
         times.min().unwrap_or(Instant::NEVER)

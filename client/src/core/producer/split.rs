@@ -1,5 +1,5 @@
-//! Splits batches that a broker refuses because of some of their records. The producer sends smaller batches, until each refused
-//! record is alone. That record fails with an error that describes it, and the others are written.
+//! Splits batches that a broker refuses because of some of their records. The producer sends smaller batches, until
+//! each refused record is alone. That record fails with an error that describes it, and the others are written.
 
 use std::ops::Range;
 
@@ -52,7 +52,7 @@ impl ProducerCore {
         let ranges = split_ranges(&sizes, &named);
         let (mut charge, each) = (batch.charge, batch.charge / ranges.len().max(1));
         for range in ranges {
-            // The last part gets the remainder of the division.
+            // The last part also gets the bytes left over from dividing the batch's memory charge.
             let share = if range.end == records.len() { charge } else { each };
             charge -= share;
             let from = i32::try_from(range.start).unwrap_or(i32::MAX);
@@ -63,7 +63,7 @@ impl ProducerCore {
         }
     }
 
-    /// A batch, or a part of one, is acknowledged or given up. Reports the event when all parts have an outcome.
+    /// Records the result of a batch, or of a part of one. Emits the batch's event once all parts have a result.
     pub(super) fn settled(&mut self, batch: &Batch, result: Result<Written>) {
         self.accumulator.release(batch);
         self.events.push_back(ProducerEvent::Changed);
@@ -87,9 +87,9 @@ impl ProducerCore {
 /// State of a batch that was split.
 #[derive(Debug)]
 pub(super) struct Split {
-    /// Number of records without an outcome.
+    /// Number of records whose result is still pending.
     left: i32,
-    /// The parts with an outcome.
+    /// The parts that were acknowledged or have failed.
     parts: Vec<Part>,
 }
 
@@ -107,12 +107,14 @@ fn join(parts: &[Part]) -> Result<Written> {
     let start = |part: &Part| part.result.as_ref().map_or(-1, |written| written.base_offset - i64::from(part.first));
     let first = parts.first().and_then(|part| part.result.as_ref().ok().copied());
     let first = first.unwrap_or(Written { base_offset: -1, log_append_time: -1 });
-    // If there are records of other producers between the parts, a single offset cannot describe the position of the batch.
+    // If there are records of other producers between the parts, a single offset cannot describe the position of the
+    // batch.
     let base_offset = if parts.iter().all(|part| start(part) == first.base_offset) { first.base_offset } else { -1 };
     Ok(Written { base_offset, ..first })
 }
 
-/// Returns the ranges into which a batch is split: around the records that the broker has named, or else in the middle of its bytes.
+/// Returns the ranges into which a batch is split: around the records that the broker has reported as invalid, or else
+/// in the middle of its bytes.
 fn split_ranges(sizes: &[usize], named: &[usize]) -> Vec<Range<usize>> {
     let mut bounds: Vec<usize> = named.iter().flat_map(|at| [*at, at + 1]).filter(|at| *at < sizes.len()).collect();
     if bounds.iter().all(|at| *at == 0) {

@@ -1,4 +1,4 @@
-//! Tests of the producer in virtual time: batching, linger, order, retries, idempotence, memory and time-outs.
+//! Tests of the producer in virtual time: batching, linger, order, retries, idempotence, memory and timeouts.
 
 mod failover;
 mod giving_up;

@@ -42,7 +42,7 @@ fn commit(core: &mut ConsumerCore, net: &mut Net, offset: i64) {
     net.run(core);
 }
 
-/// Answers the commit that is under way and returns its offset.
+/// Answers the commit that is in flight and returns its offset.
 fn committed_offset(core: &mut ConsumerCore, net: &mut Net) -> Option<i64> {
     let (sent, request) = commit_request(net)?;
     answer_commit(core, net, &sent, ErrorCode::None);

@@ -1,10 +1,10 @@
-//! Leaders and coordinators that say nothing any more.
+//! Tests with leaders and coordinators that stop responding.
 
 use kafka_protocol::messages::RequestKind;
 
 use super::*;
 
-/// Lets time pass until such a request goes to broker 2; returns it and how long that took.
+/// Advances the time until an `api` request goes to broker 2. Returns the request and the elapsed time.
 fn sent_to_the_next(core: &mut ConsumerCore, net: &mut Net, api: ApiKey) -> (Sent, Duration) {
     let begun = net.now.instant;
     for _ in 0..5_000 {

@@ -84,7 +84,7 @@ fn a_follower_that_refuses_connections_is_not_used() {
     let asked = net.next();
     let RequestKind::Fetch(request) = &asked.request else { panic!("{asked:?}") };
     assert_eq!((asked.port, &*request.rack_id), (9001, ""), "the next fetch goes to the leader without a pause");
-    // If the leader recommends the follower nevertheless, the next fetch waits.
+    // If the leader recommends the follower nevertheless, the next fetch is delayed by a backoff.
     net.answer(&mut core, &asked, redirect(2));
     net.run(&mut core);
     assert!(net.sent.is_empty(), "{:?}", net.sent);

@@ -27,7 +27,7 @@ pub(super) fn join_request(net: &mut Net) -> (Sent, m::JoinGroupRequest) {
     (sent, request)
 }
 
-/// Answers a join and a sync. The consumer is a follower and gets these partitions.
+/// Answers a join and a sync. The consumer is not the group's leader, and gets these partitions.
 pub(super) fn join(core: &mut ConsumerCore, net: &mut Net, generation: i32, assigned: &[TopicPartition]) {
     let (sent, request) = join_request(net);
     let response = m::JoinGroupResponse::default()
@@ -419,7 +419,7 @@ fn a_member_without_partitions_or_polls_leaves_and_stays_idle() {
     let mut core = subscribed(config, &mut net);
     join(&mut core, &mut net, 1, &[]);
     assert_eq!(poll(&mut core, &mut net), Ok(Polled::Nothing));
-    // The test net fails if a deadline does not lie in the future.
+    // The simulated network fails the test if the consumer sets a deadline that is not in the future.
     net.pass(&mut core, Duration::from_secs(4));
     assert!(net.next_of(ApiKey::LeaveGroup).is_some() && net.next_of(ApiKey::JoinGroup).is_none());
     poll(&mut core, &mut net).expect("no error");

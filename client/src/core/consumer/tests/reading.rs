@@ -48,7 +48,7 @@ fn a_batch_with_an_impossible_offset_is_refused_and_earlier_ones_are_kept() {
 fn batches_before_the_position_are_an_error_and_fetched_again_with_a_backoff() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut core = reading(config(), &mut net);
-    // No checksum covers the base offset. So a broker can return a corrupt one with the batch at 10.
+    // No checksum covers the base offset, so a broker can return the batch at offset 10 with a corrupt base offset.
     for pause in [130, 250, 490] {
         let sent = net.next();
         assert_eq!(fetch_offsets(&sent), [(0, 10)]);
@@ -188,7 +188,7 @@ fn a_lookup_without_a_leader_waits_for_new_metadata() {
         .with_partitions(vec![row]);
     let response = ResponseKind::ListOffsets(m::ListOffsetsResponse::default().with_topics(vec![topic]));
     net.answer(&mut core, &sent, response);
-    // The test net fails if a deadline does not lie in the future.
+    // The simulated network fails the test if the consumer sets a deadline that is not in the future.
     net.pass(&mut core, Duration::from_secs(3));
     net.topics = vec![("t", vec![(1, 2)])];
     net.pass(&mut core, Duration::from_secs(3));

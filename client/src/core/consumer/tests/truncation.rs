@@ -83,7 +83,7 @@ fn back_at_the_old_topic(epoch: i32) -> (Net, ConsumerCore) {
     let sent = net.next();
     net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::None, batch(10, &["a", "b"])));
     assert_eq!(values(poll(&mut core, &mut net).expect("records")).len(), 2);
-    // Each row: id of the current topic, number of the next one, leader epoch of the next one.
+    // Each row: the current topic id, then the recreation count and leader epoch of the topic that replaces it.
     for (id, next, epoch) in [(1, 1, 5), ((1 << 64) + 1, 0, epoch)] {
         (net.topics, net.recreated) = (vec![("t", vec![(1, epoch)])], next);
         let sent = std::iter::from_fn(|| net.next_of(ApiKey::Fetch)).last().expect("a fetch of the current topic");

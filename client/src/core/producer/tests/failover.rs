@@ -1,4 +1,4 @@
-//! Tests with leaders that fail or become silent.
+//! Tests with leaders that fail or become unresponsive.
 
 use super::*;
 
@@ -118,7 +118,7 @@ fn a_hanging_leader_at_the_bootstrap_address_gets_no_metadata_request() {
 fn a_metadata_request_to_a_silent_broker_is_repeated_at_another() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let (mut core, _unanswered) = three_in_flight(&mut net);
-    // The connection with the fewest requests is that to the bootstrap address.
+    // The bootstrap connection has the fewest requests in flight.
     net.stopped = vec![9001, 7001];
     core.cluster().metadata.invalidate();
     net.pass(&mut core, 200 * MILLI);

@@ -1,5 +1,5 @@
-//! A randomised test with a leader that responds late or never. The producer gives up batches, and its report of each must match the
-//! log.
+//! A randomised test with a leader that responds late or never. The producer gives up batches, and its report of each
+//! must match the log.
 
 use super::*;
 

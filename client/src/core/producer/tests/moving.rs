@@ -1,5 +1,5 @@
-//! A randomised test with a partition whose leader changes, hangs and fails. Every record must be in the log once, in the order of
-//! `send`.
+//! A randomised test with a partition whose leader changes, hangs and fails. Every record must be in the log once, in
+//! the order of `send`.
 
 use super::*;
 
@@ -28,7 +28,7 @@ impl Brokers {
         ErrorCode::None
     }
 
-    /// Makes the next broker the leader. Batches without a response may be lost, from a random one on.
+    /// Makes the next broker the leader. A random suffix of the unacknowledged batches may be lost.
     fn fail_over(&mut self, random: &mut Random, net: &mut Net) {
         let uncommitted = self.log.len() - self.committed;
         self.log.truncate(self.committed + random.below(uncommitted + 1));
