@@ -11,7 +11,7 @@ pub struct GroupConfig {
     pub max_session_timeout: Duration,
     /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members (KIP-134).
     pub initial_rebalance_delay: Duration,
-    /// `group.max.size`: the most members of one group.
+    /// `group.max.size`: the maximum number of members of one group.
     pub max_group_size: usize,
     /// `offset.metadata.max.bytes`: the longest metadata of a committed offset, in UTF-16 code units.
     pub offset_metadata_max_bytes: usize,
@@ -22,21 +22,21 @@ pub struct GroupConfig {
     pub offsets_retention_check_interval: Duration,
     /// The largest record, key and value, that fits into a batch of `__consumer_offsets`.
     pub max_record_bytes: usize,
-    /// The most groups of one shard.
+    /// The maximum number of groups of one shard.
     pub max_groups: usize,
-    /// The most members of all groups of one shard, including member ids that have not joined yet.
+    /// The maximum number of members of all groups of one shard, including member ids that have not joined yet.
     pub max_members: usize,
-    /// The most committed offsets of all groups of one shard.
+    /// The maximum number of committed offsets of all groups of one shard.
     pub max_offsets: usize,
-    /// The most bytes of names, protocol metadata and assignments of all members of one shard.
+    /// The maximum number of bytes of names, protocol metadata and assignments of all members of one shard.
     pub max_member_bytes: usize,
-    /// The most bytes of the records with the live state of one shard. Commits above the limit are refused.
+    /// The maximum total size of a shard's live records, in bytes. Offset commits that would exceed it are refused.
     pub max_live_bytes: usize,
 }
 
 impl Default for GroupConfig {
-    /// The defaults of Apache Kafka 4, and limits of Millrace for one of 50 shards. A hostile client can fill a few
-    /// gigabytes over all shards. The largest known Kafka clusters need far less.
+    /// Apache Kafka 4's defaults, plus Millrace's own limits, sized for one of 50 shards. Within these limits a hostile
+    /// client can use a few gigabytes across all shards. The largest known Kafka clusters need far less.
     fn default() -> Self {
         Self {
             min_session_timeout: Duration::from_millis(6_000),

@@ -4,21 +4,22 @@ use std::sync::Arc;
 
 use uuid::Builder;
 
-/// The longest prefix of a member id that is taken from the client's name. It makes every id fit into a record.
+/// The longest prefix of a member id that is taken from the client's name. The limit ensures that every id fits into a
+/// record.
 const MAX_NAME_BYTES: usize = 1_024;
 
 /// Length of the dash and the UUID.
 const DRAWN_BYTES: usize = 37;
 
-/// The length of the id that is drawn for `name`, or a few bytes more.
+/// An upper bound on the length of a member id generated for `name`; it may be a few bytes too high.
 pub(crate) fn drawn_len(name: &str) -> usize {
     name.len().min(MAX_NAME_BYTES) + DRAWN_BYTES
 }
 
-/// Draws member ids: `<client id or instance id>-<version 4 UUID>`, as Kafka's coordinator names members.
+/// Generates member ids: `<client id or instance id>-<version 4 UUID>`, as Kafka's coordinator names members.
 ///
-/// The same seed gives the same ids, so each start of a shard needs another seed. Otherwise a member of the earlier
-/// start would be mistaken for one of the later.
+/// The same seed gives the same ids, so each start of a shard needs another seed. Otherwise a member from before a
+/// restart could be mistaken for a new member.
 #[derive(Debug, Default)]
 pub(crate) struct MemberIds {
     state: u64,
@@ -29,7 +30,7 @@ impl MemberIds {
         Self { state: seed }
     }
 
-    /// Draws an id that begins with at most [`MAX_NAME_BYTES`] bytes of `name`.
+    /// Generates a member id that begins with at most [`MAX_NAME_BYTES`] bytes of `name`.
     pub(crate) fn draw(&mut self, name: &str) -> Arc<str> {
         let name = &name[..name.floor_char_boundary(MAX_NAME_BYTES)];
         let mut bytes = [0; 16];

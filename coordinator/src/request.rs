@@ -37,7 +37,7 @@ pub enum GroupRequest {
 /// A member joins the group, or joins again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinGroup {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
     /// The member's id; empty when it has none yet.
     pub member_id: Arc<str>,
@@ -51,7 +51,7 @@ pub struct JoinGroup {
     pub session_timeout: Duration,
     /// How long a rebalance waits for the member.
     pub rebalance_timeout: Duration,
-    /// `consumer`, `connect` and others.
+    /// The kind of group, such as `consumer` or `connect`.
     pub protocol_type: Arc<str>,
     /// The supported protocols (assignors) with their metadata, the preferred one first.
     pub protocols: Vec<JoinProtocol>,
@@ -64,7 +64,7 @@ pub struct JoinGroup {
 /// A protocol (assignor) that a member supports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinProtocol {
-    /// Its name.
+    /// The protocol's name.
     pub name: Arc<str>,
     /// The member's metadata. The coordinator reads only the topics of the `consumer` protocol.
     pub metadata: Bytes,
@@ -73,9 +73,9 @@ pub struct JoinProtocol {
 /// A member asks for its assignment. The leader sends the assignments of all members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncGroup {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
-    /// The member.
+    /// The member id.
     pub member_id: Arc<str>,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Arc<str>>,
@@ -89,12 +89,12 @@ pub struct SyncGroup {
     pub assignments: Vec<(Arc<str>, Bytes)>,
 }
 
-/// A member keeps its session.
+/// A heartbeat, which keeps a member's session alive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
-    /// The member.
+    /// The member id.
     pub member_id: Arc<str>,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Arc<str>>,
@@ -105,7 +105,7 @@ pub struct Heartbeat {
 /// Members leave, or an administrator removes them (KIP-345).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaveGroup {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
     /// The members.
     pub members: Vec<LeavingMember>,
@@ -123,7 +123,7 @@ pub struct LeavingMember {
 /// Offsets to commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitOffsets {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
     /// The member; empty for a consumer without group management.
     pub member_id: Arc<str>,
@@ -133,8 +133,8 @@ pub struct CommitOffsets {
     pub generation: i32,
     /// How long to keep the offsets (`OffsetCommit` 2 to 4); `None` for the broker's retention.
     pub retention: Option<Duration>,
-    /// Whether the client knows the error for a missing group (`OffsetCommit` 9, KIP-848). Others get the error for a
-    /// wrong generation.
+    /// Whether the client understands `GROUP_ID_NOT_FOUND` (`OffsetCommit` 9, KIP-848). Older clients get
+    /// `ILLEGAL_GENERATION` for a missing group.
     pub knows_missing_group: bool,
     /// The offsets.
     pub topics: Vec<CommitTopic>,
@@ -167,7 +167,7 @@ pub struct CommitOffset {
 /// Which committed offsets of a group to return.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchOffsets {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
     /// The partitions by topic; `None` for all with a committed offset.
     pub topics: Option<Vec<TopicPartitions>>,
@@ -187,7 +187,7 @@ pub struct TopicPartitions {
 /// Which committed offsets to delete (KIP-496).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteOffsets {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
     /// The partitions by topic.
     pub topics: Vec<TopicPartitions>,

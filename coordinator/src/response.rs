@@ -37,9 +37,9 @@ pub enum GroupResponse {
 /// The response to a member that joins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinedGroup {
-    /// The error, if it could not join.
+    /// The error, if the member could not join.
     pub error: ErrorCode,
-    /// The generation that it has joined; `-1` with an error.
+    /// The generation that the member has joined; `-1` on error.
     pub generation: i32,
     /// The group's protocol type.
     pub protocol_type: Option<Arc<str>>,
@@ -58,11 +58,11 @@ pub struct JoinedGroup {
 /// A member, as the leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinedMember {
-    /// The member.
+    /// The member id.
     pub member_id: Arc<str>,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Arc<str>>,
-    /// Its metadata for the selected protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
 }
 
@@ -95,7 +95,7 @@ pub struct LeftMember {
     pub member_id: Arc<str>,
     /// The instance id of the request.
     pub instance_id: Option<Arc<str>>,
-    /// The error, if it could not leave.
+    /// The error, if the member could not leave.
     pub error: ErrorCode,
 }
 
@@ -111,7 +111,7 @@ pub struct CommittedTopic {
 /// The committed offsets of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchedOffsets {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
     /// The offsets by topic.
     pub topics: Vec<FetchedTopic>,
@@ -144,22 +144,22 @@ pub struct FetchedOffset {
 /// A group, as `DescribeGroups` shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedGroup {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
-    /// Its state; [`GroupState::Dead`] for a group that does not exist.
+    /// The group's state; [`GroupState::Dead`] for a group that does not exist.
     pub state: GroupState,
-    /// Its protocol type; empty if it has none.
+    /// The group's protocol type; empty if it has none.
     pub protocol_type: Arc<str>,
     /// The selected protocol; empty unless the group is stable.
     pub protocol: Arc<str>,
-    /// Its members, by member id.
+    /// The group's members, ordered by member id.
     pub members: Vec<DescribedMember>,
 }
 
 /// A member, as `DescribeGroups` shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedMember {
-    /// The member.
+    /// The member id.
     pub member_id: Arc<str>,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Arc<str>>,
@@ -167,19 +167,19 @@ pub struct DescribedMember {
     pub client_id: Arc<str>,
     /// Address of the member.
     pub client_host: Arc<str>,
-    /// Its metadata for the selected protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Bytes,
-    /// Its assignment.
+    /// The member's assignment.
     pub assignment: Bytes,
 }
 
 /// A group, as `ListGroups` shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
-    /// The group.
+    /// The group id.
     pub group: Arc<str>,
-    /// Its protocol type; empty if it has none.
+    /// The group's protocol type; empty if it has none.
     pub protocol_type: Arc<str>,
-    /// Its state.
+    /// The group's state.
     pub state: GroupState,
 }

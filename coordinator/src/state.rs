@@ -18,15 +18,15 @@ use std::fmt;
 /// is never in this state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupState {
-    /// It has no members, but may have committed offsets.
+    /// The group has no members, but may have committed offsets.
     Empty,
-    /// It waits until its members have joined.
+    /// The group is waiting for its members to join.
     PreparingRebalance,
-    /// It waits for the leader's assignments.
+    /// The group is waiting for the leader's assignments.
     CompletingRebalance,
-    /// Its members have their assignments.
+    /// The group's members have their assignments.
     Stable,
-    /// It does not exist.
+    /// The group does not exist.
     Dead,
 }
 
@@ -43,7 +43,7 @@ impl GroupState {
         }
     }
 
-    /// Whether the table above has the transition.
+    /// Whether the transition from this state to `next` is allowed; see the table above.
     pub(crate) const fn may_become(self, next: Self) -> bool {
         matches!(
             (self, next),

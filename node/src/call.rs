@@ -8,13 +8,13 @@ use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
 /// A call of one core to another.
 #[derive(Debug)]
 pub enum Call {
-    /// To the replica of a partition on this broker.
+    /// A call to the replica of a partition on this broker.
     Partition(TopicPartition, PartitionOp),
-    /// To the coordinator hosted by this partition of `__consumer_offsets`.
+    /// A call to the coordinator hosted by this partition of `__consumer_offsets`.
     Group(i32, GroupRequest),
-    /// To the metadata store.
+    /// A call to the metadata store.
     Metadata(Command),
-    /// To the table of leaders: move a partition's leadership to another broker, whichever broker holds it.
+    /// Asks the leader table to move a partition's leadership to another broker, whichever broker leads now.
     Elect {
         /// The partition.
         partition: TopicPartition,
@@ -28,13 +28,14 @@ pub enum Call {
 /// The answer to a [`Call`].
 #[derive(Debug)]
 pub enum Answer {
-    /// Of a partition.
+    /// The answer from a partition's replica.
     Partition(PartitionAnswer),
-    /// Of a group coordinator.
+    /// The answer from a group coordinator.
     Group(GroupResponse),
-    /// Of the metadata store.
+    /// The answer from the metadata store.
     Metadata(CommandResult),
-    /// The outcome of an election: no error when the wanted broker leads, or any broker where the request waits for one.
+    /// The outcome of an election. Success means that the requested broker leads or, if the caller only waited for a
+    /// leader, that any broker does.
     Elected(ErrorCode),
     /// The callee is not hosted here, has stopped, or has a full queue; the code states which.
     Gone(ErrorCode),

@@ -1,17 +1,17 @@
-//! Deadlines from the milliseconds of a request.
+//! Converts request timeouts in milliseconds to deadlines.
 
 use std::time::Duration;
 
 use millrace_types::{Instant, Now};
 
-/// Returns the moment `ms` milliseconds from `now`. A negative time-out expires at once, as in Kafka.
+/// Returns the moment `ms` milliseconds from `now`. A negative timeout expires at once, as in Kafka.
 pub(crate) fn after_ms(now: Now, ms: i32) -> Instant {
     now.instant.after(Duration::from_millis(u64::try_from(ms).unwrap_or(0)))
 }
 
-/// Returns the time-out, in milliseconds, of a request that changes the metadata. Such a change takes milliseconds, and continues
-/// after its client has given up. Clients that do not want to wait send 0. They still get the result of the change, not a
-/// time-out error.
+/// Returns the timeout, in milliseconds, of a request that changes the metadata. Such a change takes milliseconds, and
+/// continues after its client has given up. Clients that do not want to wait send 0. They still get the result of the
+/// change, not a timeout error.
 pub(crate) const fn of_change(timeout_ms: i32) -> i32 {
     const UNSET: i32 = 15_000;
     const AT_LEAST: i32 = 1_000;

@@ -29,15 +29,15 @@ pub struct FrontState {
     pub producer_ids: ProducerIds,
     /// The cache of large responses, which several connections may get.
     pub(crate) responses: Responses,
-    /// The levels of the process's log lines.
+    /// The process's log levels.
     pub loggers: Loggers,
     /// The time of the last warning of [`FrontState::warn_of_offsets`], in milliseconds since the Unix epoch.
     warned: AtomicI64,
 }
 
 impl FrontState {
-    /// The state for one process start. The host draws `seed` from its random source, so that the fetch session ids of two
-    /// process starts differ.
+    /// The state for one process start. The host draws `seed` from its random source, so that the fetch session ids of
+    /// two process starts differ.
     #[must_use]
     pub fn new(directory: Arc<Directory>, settings: Arc<Settings>, seed: u64) -> Self {
         let fetch_sessions = FetchSessions::new(settings.max_incremental_fetch_session_cache_slots, seed);

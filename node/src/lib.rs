@@ -1,6 +1,7 @@
-//! The Kafka front of a broker: connections, one file per Kafka API key, fetch sessions, groups and the metadata store.
+//! The Kafka protocol layer of a broker: connections, one file per Kafka API key, fetch sessions, groups and the
+//! metadata store.
 //!
-//! No actix, no socket, no clock: the broker hosts these cores in actors, the simulator in a scheduler.
+//! This crate uses no actix, sockets or clocks. The broker hosts these cores in actors, the simulator in a scheduler.
 
 #![forbid(unsafe_code)]
 

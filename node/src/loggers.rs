@@ -1,5 +1,5 @@
-//! The levels of the process's own log lines, as Kafka's tools show and set them (KIP-412). The host filters the log lines, and
-//! is notified of every change.
+//! The levels of the process's own log lines, as Kafka's tools show and set them (KIP-412). The host filters the log
+//! lines, and is notified of every change.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,13 +12,13 @@ pub const ROOT: &str = "root";
 /// The longest name of a module.
 const MAX_NAME: usize = 256;
 
-/// The most loggers whose levels are kept.
+/// The maximum number of loggers whose levels are kept.
 const MAX_LOGGERS: usize = 1_000;
 
-/// The least severe log lines that are written.
+/// A log level: the lowest severity that is still logged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Level {
-    /// None.
+    /// Nothing is logged.
     Off,
     /// Errors.
     Error,
@@ -46,14 +46,16 @@ impl Level {
         }
     }
 
-    /// Returns the level that a client may set. The broker has no level above `ERROR`, so `FATAL` means `ERROR`.
+    /// Parses the name of a level that a client may set. The broker has no level above `ERROR`, so `FATAL` means
+    /// `ERROR`.
     pub(crate) fn settable(name: &str) -> Option<Self> {
         let level = if name == "FATAL" { "ERROR" } else { name };
         [Self::Error, Self::Warn, Self::Info, Self::Debug, Self::Trace].into_iter().find(|known| known.name() == level)
     }
 }
 
-/// Loggers by name, with the level that is set on each. A logger without a level has that of the nearest module around it.
+/// Loggers by name, with the level that is set on each. A logger without a level inherits the level of its nearest
+/// parent module.
 pub type Levels = BTreeMap<String, Option<Level>>;
 
 /// The host's function that receives the levels after each change.
@@ -63,7 +65,7 @@ pub type Apply = Box<dyn Fn(&Levels) + Send>;
 pub struct Loggers(Mutex<(Levels, Option<Apply>)>);
 
 impl Default for Loggers {
-    /// The root logger alone, without a host to notify.
+    /// Creates only the root logger, with no callback for level changes.
     fn default() -> Self {
         Self(Mutex::new((Levels::from([(ROOT.to_owned(), Some(Level::Info))]), None)))
     }
@@ -87,7 +89,7 @@ impl Loggers {
         state.0.keys().map(|name| (name.clone(), level(&state.0, name))).collect()
     }
 
-    /// Whether a logger's level can be set: the logger is known, or it is a module inside a known one.
+    /// Whether a logger's level can be set: the logger is known, or it is a submodule of a known logger.
     pub(crate) fn knows(&self, name: &str) -> bool {
         let is_path = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_:".contains(&byte));
         if !is_path || name.len() > MAX_NAME {
@@ -105,7 +107,7 @@ impl Loggers {
         let mut state = self.0.lock();
         let (levels, apply) = &mut *state;
         for (name, level) in changes {
-            // A module inside a known one has an entry only while it has a level of its own.
+            // A submodule of a known logger has an entry only while it has a level of its own.
             if level.is_none() && above(&name).any(|name| levels.contains_key(name)) {
                 levels.remove(&name);
             } else {
@@ -118,7 +120,7 @@ impl Loggers {
     }
 }
 
-/// The modules around a module, from the innermost to the outermost.
+/// Returns the parent modules of `name`, innermost first.
 fn above(name: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(name.rsplit_once("::").map(|(above, _)| above), |name| {
         name.rsplit_once("::").map(|(above, _)| above)

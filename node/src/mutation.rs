@@ -1,10 +1,10 @@
 //! Rules of groups and of the metadata store that a test can break on purpose, to prove that the tests notice it.
 
-/// A rule that is broken.
+/// A bug that a test can switch on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// Voters are targeted by the first data directories of their brokers, not by the current ones.
+    /// The target voters use each broker's original data directory instead of its current one.
     TargetOfFirstDirectories,
     /// Replicas are not notified that a broker has another data directory.
     RetargetNobody,

@@ -1,26 +1,26 @@
-//! Producer ids without a metadata entry per block of ids: the numbers of broker and start in the upper bits, a counter in the
-//! lower.
+//! Generates producer ids without allocating blocks through the metadata log. The upper bits hold the broker id and its
+//! start number, the lower bits a counter.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use millrace_types::{BrokerId, ErrorCode, ProducerId};
 
-/// Bits of the counter: a start can hand out 16,777,216 ids.
+/// Width of the counter field: a broker can hand out 16,777,216 ids between restarts.
 const COUNTER_BITS: u32 = 24;
-/// First counter that does not fit.
+/// The exclusive upper bound of the counter.
 const COUNTER_END: u64 = 1 << COUNTER_BITS;
-/// Bits of the start: a broker can be started 1,048,576 times.
+/// Width of the start number field: a broker can be started 1,048,576 times.
 const START_BITS: u32 = 20;
-/// First start that does not fit.
+/// The exclusive upper bound of the start number.
 const START_END: u64 = 1 << START_BITS;
-/// Bits of the broker: the rest of a positive `i64`. No broker of a cluster has a larger number.
+/// Width of the broker id field: the remaining bits of a positive `i64`. Every broker id in a cluster fits.
 const BROKER_BITS: u32 = 63 - START_BITS - COUNTER_BITS;
 
 /// Hands out producer ids that are unique over all starts of all brokers.
 ///
-/// `id = broker << 44 | start << 24 | counter`. The metadata log numbers the starts of a broker over all its data directories. So
-/// two starts never share a number, even after a disk was wiped, and an id needs no write.
+/// `id = broker << 44 | start << 24 | counter`. The metadata log numbers the starts of a broker over all its data
+/// directories. So two starts never share a number, even after a disk was wiped, and an id needs no write.
 #[derive(Debug)]
 pub struct ProducerIds {
     broker: u64,
@@ -29,18 +29,18 @@ pub struct ProducerIds {
 }
 
 impl ProducerIds {
-    /// The highest number of a broker in a cluster.
+    /// The highest broker id allowed in a cluster.
     pub const MAX_BROKER: i32 = (1 << BROKER_BITS) - 1;
 
-    /// The ids of `broker`; [`ProducerIds::next`] gives none before [`ProducerIds::begin`]. A broker without a cluster may have
-    /// any number.
+    /// Creates the id generator for `broker`. [`ProducerIds::next`] fails until [`ProducerIds::begin`] is called. A
+    /// standalone broker may have any broker id.
     #[must_use]
     pub fn new(broker: BrokerId) -> Self {
         let broker = u64::from((broker.0 & Self::MAX_BROKER).unsigned_abs());
         Self { broker, start: OnceLock::new(), counter: AtomicU64::new(0) }
     }
 
-    /// Sets the number under which this start is registered. A process has one start: a second call changes nothing.
+    /// Sets the start number that the metadata log assigned to this process. Only the first call has an effect.
     pub fn begin(&self, start: u64) {
         let _known = self.start.set(start);
     }
@@ -48,8 +48,8 @@ impl ProducerIds {
     /// Returns the next id.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS` before the start is registered, which clients retry; `COORDINATOR_NOT_AVAILABLE` when its
-    /// ids are used up, until the broker is started again.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` before the start is registered, which clients retry; `COORDINATOR_NOT_AVAILABLE`
+    /// when its ids are used up, until the broker is started again.
     pub fn next(&self) -> Result<ProducerId, ErrorCode> {
         let start = *self.start.get().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
         if start >= START_END {

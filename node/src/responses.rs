@@ -1,10 +1,10 @@
 //! Caches large responses that many clients request at the same time. Each is built once, on a worker thread, and
 //! shared.
 //!
-//! Many clients that start or reconnect together ask for the same thousands of partitions within a second. One such response
-//! takes tens of milliseconds to build, and a copy for each client would take gigabytes. So one thread at a time builds the
-//! response to a [`Question`], and the broker keeps it. It answers all clients that asked before its building began, and all that
-//! ask while the directory has not changed.
+//! Many clients that start or reconnect together ask for the same thousands of partitions within a second. One such
+//! response takes tens of milliseconds to build, and a copy for each client would take gigabytes. So one thread at a
+//! time builds the response to a [`Question`], and the broker keeps it. The cached response serves all clients that
+//! asked before the build started, and all that ask while the directory has not changed.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -16,16 +16,18 @@ use parking_lot::Mutex;
 
 use crate::wire::{Frame, WireError};
 
-/// Bytes of cached responses. The newest response is cached whatever its size, as other requests may wait for it.
+/// The maximum total size of the cached responses, in bytes. The newest response is cached whatever its size, as other
+/// requests may wait for it.
 const KEPT_BYTES: usize = 32 << 20;
 
-/// The most responses that are cached.
+/// The maximum number of responses that are cached.
 const KEPT: usize = 64;
 
-/// Locks for building: the responses to two questions that share one are built one after the other.
+/// The number of build locks. Responses whose cache keys map to the same lock are built one after the other.
 const LOCKS: usize = 16;
 
-/// Everything that a response depends on, apart from the state of the broker. Equal questions have equal responses.
+/// The cache key: everything that a response depends on, apart from the broker's state. Equal keys have equal
+/// responses.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Question {
     /// Key of the API.
@@ -38,7 +40,7 @@ pub(crate) struct Question {
     pub(crate) request: Bytes,
 }
 
-/// The moment at which a question was asked.
+/// The logical time and the directory generation at which a request arrived.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Asked {
     moment: u64,
@@ -50,11 +52,12 @@ pub(crate) struct Asked {
 struct Kept {
     question: Question,
     body: Frame,
-    /// The moment at which its building began.
+    /// The logical time at which the build of this response started.
     begun: u64,
-    /// The directory's generation at that moment; `None` when the response also depends on state outside the directory.
+    /// The directory's generation when the build started; `None` when the response also depends on state outside the
+    /// directory.
     generation: Option<u64>,
-    /// Whether it was used since the last [`Responses::sweep`].
+    /// Whether the response was used since the last [`Responses::sweep`].
     used: bool,
 }
 
@@ -63,29 +66,29 @@ impl Kept {
         self.question.request.len() + self.body.len()
     }
 
-    /// Whether the response shows a state that is not older than the question.
+    /// Whether this cached response matches `question` and is at least as recent as the request.
     fn answers(&self, question: &Question, asked: Asked) -> bool {
         let fresh = self.begun > asked.moment || self.generation.is_some_and(|built| built >= asked.generation);
         fresh && self.question == *question
     }
 }
 
-/// The responses of one broker.
+/// A broker's cache of large responses.
 #[derive(Debug, Default)]
 pub(crate) struct Responses {
     kept: Mutex<VecDeque<Kept>>,
-    /// Orders questions and the beginnings of responses.
+    /// A logical clock that orders request arrivals and the starts of response builds.
     moment: AtomicU64,
     building: [Mutex<()>; LOCKS],
 }
 
 impl Responses {
-    /// Records that a question is asked now, at this generation of the directory.
+    /// Stamps an arriving request with the current logical time and the directory's `generation`.
     pub(crate) fn ask(&self, generation: u64) -> Asked {
         Asked { moment: self.next_moment(), generation }
     }
 
-    /// Returns the cached response to a question, if it is recent enough.
+    /// Returns the cached response for `question`, if it is recent enough.
     pub(crate) fn find(&self, question: &Question, asked: Asked) -> Option<Frame> {
         let mut kept = self.kept.lock();
         let found = kept.iter_mut().find(|kept| kept.answers(question, asked))?;
@@ -93,8 +96,9 @@ impl Responses {
         Some(found.body.clone())
     }
 
-    /// Returns the response to a question. `build` makes it, unless another thread has done so since the question was asked.
-    /// `generation` reads the directory's generation, or returns `None` where the response also depends on other state.
+    /// Returns the response for `question`. Calls `build`, unless another thread has built the response since the
+    /// request arrived. `generation` reads the directory's generation, or returns `None` where the response also
+    /// depends on other state.
     pub(crate) fn find_or_build(
         &self,
         question: &Question,
@@ -107,7 +111,8 @@ impl Responses {
         if let Some(body) = self.find(question, asked) {
             return Ok(body);
         }
-        // Both are read before the state: after a change during the building, the response is too old for later questions.
+        // Read the clock and the generation before building. If the state changes during the build, later requests then
+        // treat the response as stale.
         let (begun, generation) = (self.next_moment(), generation());
         let body = build()?;
         self.keep(Kept { question: question.clone(), body: body.clone(), begun, generation, used: true });
@@ -174,7 +179,7 @@ mod tests {
         assert!(responses.find(&question(1), responses.ask(5)).is_some());
         assert!(responses.find(&question(1), responses.ask(6)).is_none());
         let early = responses.ask(6);
-        // The directory has changed again before the building began.
+        // The directory has changed again before the build started.
         assert!(builds(&responses, &question(1), early, Some(7)));
         assert!(responses.find(&question(1), responses.ask(7)).is_some());
     }

@@ -12,45 +12,47 @@ use millrace_types::{BrokerId, Incarnation};
 /// Only [`Settings::limits`] and [`Settings::space`] change while the process runs.
 #[derive(Debug)]
 pub struct Settings {
-    /// Number of this broker.
+    /// This broker's id.
     pub broker_id: BrokerId,
-    /// Number of this start of the broker's data directory.
+    /// The sequence number of this process start on the broker's data directory.
     pub incarnation: Incarnation,
     /// The absolute path of the data directory, as DescribeLogDirs returns it.
     pub log_dir: String,
     /// Whether a Metadata request may create topics (`auto.create.topics.enable`).
     pub auto_create_topics: bool,
-    /// Bytes of the largest request (`socket.request.max.bytes`).
+    /// The maximum size of a request in bytes (`socket.request.max.bytes`).
     pub socket_request_max_bytes: usize,
-    /// Bytes of all large requests that are being received or have no response yet (`queued.max.request.bytes`).
+    /// The maximum total bytes of all large requests that are being received or have no response yet
+    /// (`queued.max.request.bytes`).
     pub queued_max_request_bytes: usize,
-    /// The most requests of one connection without a response (`connection.max.in.flight.requests`).
+    /// The maximum number of requests of one connection without a response (`connection.max.in.flight.requests`).
     pub max_in_flight_requests: usize,
     /// How long a connection may be idle (`connections.max.idle.ms`); `None` for no limit.
     pub connections_max_idle: Option<Duration>,
-    /// Bytes of one Fetch response (`fetch.max.bytes`).
+    /// The maximum bytes in one Fetch response (`fetch.max.bytes`).
     pub fetch_max_bytes: usize,
     /// Whether consumers are directed to a follower in their rack (`replica.selector.class`).
     pub rack_aware_reads: bool,
-    /// The most fetch sessions in the cache (`max.incremental.fetch.session.cache.slots`).
+    /// The maximum number of fetch sessions in the cache (`max.incremental.fetch.session.cache.slots`).
     pub max_incremental_fetch_session_cache_slots: usize,
-    /// The most partitions in one DescribeTopicPartitions response (`max.request.partition.size.limit`).
+    /// The maximum number of partitions in one DescribeTopicPartitions response (`max.request.partition.size.limit`).
     pub max_request_partition_size_limit: usize,
     /// How often segments are checked for removal (`log.retention.check.interval.ms`).
     pub retention_check_interval: Duration,
     /// Bytes per second, over all logs, that the broker reads to detect corruption (`log.scrub.bytes.per.second`).
     pub scrub_bytes_per_second: u64,
-    /// Connections to each other broker for replication (`num.replica.fetchers`).
+    /// The number of connections to each other broker for replication (`num.replica.fetchers`).
     pub replica_fetchers: u8,
-    /// Bytes of records in one response to a follower (`replica.fetch.max.bytes`).
+    /// The maximum bytes of records in one response to a follower (`replica.fetch.max.bytes`).
     pub replica_fetch_max_bytes: usize,
     /// Bytes per second that a broker sends to another one whose replicas are far behind, at least 1
     /// (`replica.catch.up.bytes.per.second`).
     pub catch_up_bytes_per_second: u64,
     /// How long another broker may send nothing before it counts as unreachable (`peer.session.timeout.ms`).
     pub peer_session_timeout: Duration,
-    /// How long the preferred leader must be in sync before it requests leadership (`leader.imbalance.check.interval.seconds`).
-    /// `None` when it does not request it (`auto.leader.rebalance.enable`).
+    /// How long the preferred leader must be in sync before it requests leadership
+    /// (`leader.imbalance.check.interval.seconds`). `None` when automatic leader rebalancing is off
+    /// (`auto.leader.rebalance.enable`).
     pub leader_patience: Option<Duration>,
     /// Settings of the group coordinators.
     pub group: GroupSettings,
@@ -58,11 +60,11 @@ pub struct Settings {
     pub offsets: OffsetsSettings,
     /// Limits that can change while the broker runs.
     pub limits: Limits,
-    /// Space of the disk that holds the data directory.
+    /// Total and free space of the disk that holds the data directory.
     pub space: DiskSpace,
 }
 
-/// `group.*`.
+/// The `group.*` settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupSettings {
     /// The shortest session timeout (`group.min.session.timeout.ms`).
@@ -71,18 +73,18 @@ pub struct GroupSettings {
     pub max_session_timeout: Duration,
     /// How long the first rebalance of an empty group waits for members (`group.initial.rebalance.delay.ms`).
     pub initial_rebalance_delay: Duration,
-    /// The most members of one group (`group.max.size`).
+    /// The maximum number of members of one group (`group.max.size`).
     pub max_size: usize,
 }
 
-/// `offsets.*` and `offset.*`.
+/// The `offsets.*` and `offset.*` settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetsSettings {
     /// How long offsets of an empty group are kept (`offsets.retention.minutes`).
     pub retention: Duration,
-    /// How often they are checked for expiry (`offsets.retention.check.interval.ms`).
+    /// How often committed offsets are checked for expiry (`offsets.retention.check.interval.ms`).
     pub retention_check_interval: Duration,
-    /// Bytes of the metadata text of a committed offset (`offset.metadata.max.bytes`).
+    /// The maximum size of the metadata text of a committed offset (`offset.metadata.max.bytes`).
     pub metadata_max_bytes: usize,
     /// How long a commit waits for its record to be replicated (`offsets.commit.timeout.ms`).
     pub commit_timeout: Duration,
@@ -96,21 +98,21 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The most connections of the broker (`max.connections`).
+    /// The maximum number of connections of the broker (`max.connections`).
     #[must_use]
     pub fn max_connections(&self) -> usize {
         usize::try_from(self.max_connections.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
-    /// The most connections from one address (`max.connections.per.ip`).
+    /// The maximum number of connections from one address (`max.connections.per.ip`).
     #[must_use]
     pub fn max_connections_per_ip(&self) -> usize {
         usize::try_from(self.max_connections_per_ip.load(Ordering::Relaxed)).unwrap_or(0)
     }
 }
 
-/// Space of the disk that holds the data directory. A core cannot query the disk, so the host refreshes the figures at an
-/// interval, from a storage thread.
+/// Total and free space of the disk that holds the data directory. A core cannot query the disk, so the host refreshes
+/// the figures at an interval, from a storage thread.
 #[derive(Debug, Default)]
 pub struct DiskSpace {
     total: AtomicU64,
@@ -118,7 +120,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Publishes the figures, in bytes.
+    /// Publishes the disk's total and free space, in bytes.
     pub fn refresh(&self, total: u64, free: u64) {
         self.total.store(total, Ordering::Relaxed);
         self.free.store(free, Ordering::Relaxed);
@@ -191,7 +193,7 @@ impl Settings {
         }
     }
 
-    /// Updates the limits that can change while the broker runs from an image.
+    /// Updates the dynamically configurable limits from a metadata image.
     pub fn refresh(&self, image: &Image) {
         let defaults = image.defaults();
         self.limits.max_connections.store(defaults.max_connections, Ordering::Relaxed);

@@ -1,12 +1,12 @@
-//! Counts of the partitions that a broker leads, and of those without a leader. They are computed on request, so that an idle
-//! broker has no work.
+//! Counts of the partitions that a broker leads, and of those without a leader. They are computed on request, so that
+//! an idle broker has no work.
 
 use millrace_cluster::Directory;
 use millrace_metadata::{Assignment, Topic};
 use millrace_replica::PartitionView;
 use millrace_types::TopicPartition;
 
-/// Counts about the replication of partitions, as one broker knows it.
+/// Partition counts by leadership and replication health, as seen by one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Standing {
     /// Partitions that this broker leads.
@@ -15,7 +15,8 @@ pub struct Standing {
     pub leaderless: usize,
     /// Partitions led here whose in-sync replicas are fewer than their replicas.
     pub under_replicated: usize,
-    /// Partitions led here with fewer in-sync replicas than `min.insync.replicas`. They accept no records with `acks=all`.
+    /// Partitions led here with fewer in-sync replicas than `min.insync.replicas`. They accept no records with
+    /// `acks=all`.
     pub under_min_in_sync: usize,
     /// Partitions led here with more than one replica, and exactly `min.insync.replicas` of them in sync.
     pub at_min_in_sync: usize,
@@ -23,13 +24,13 @@ pub struct Standing {
     pub led_elsewhere: usize,
     /// Partitions of the cluster with a reassignment in progress.
     pub reassigning: usize,
-    /// The largest lag, in records, of a follower of a partition led here. Followers that have not reported their position don't
-    /// count.
+    /// The largest lag, in records, of a follower of a partition led here. Followers that have not reported their
+    /// position don't count.
     pub max_lag: u64,
 }
 
 impl Standing {
-    /// Counts the partitions of the directory.
+    /// Computes the counts from the metadata image and the partition views in `directory`.
     #[must_use]
     pub fn of(directory: &Directory) -> Self {
         let image = directory.image();
@@ -61,11 +62,12 @@ impl Standing {
     }
 }
 
-/// Returns the number of replicas that must be in sync for acks=all: `min.insync.replicas`, but never more than the partition
-/// has. Kafka has the same cap since version 3.7, so that a larger value does not block topics with few replicas.
+/// Returns the number of replicas that must be in sync for acks=all: `min.insync.replicas`, but never more than the
+/// partition has. Kafka has the same cap since version 3.7, so that a larger value does not block topics with few
+/// replicas.
 pub(crate) fn min_in_sync(topic: &Topic, number: i32) -> usize {
-    // During a reassignment the partition has at least the smaller of the two replica counts. Only the replica knows the exact
-    // number.
+    // During a reassignment the partition has at least the smaller of its current and target replica counts. Only the
+    // replica knows the exact number.
     let least = |one: &Assignment| one.replicas.len().min(one.target_replicas().len());
     let replicas = topic.assignment(number).map_or(0, least);
     usize::try_from(topic.settings.min_insync_replicas).unwrap_or(usize::MAX).min(replicas)

@@ -11,8 +11,8 @@ use crate::response::CommittedTopic;
 use crate::state::GroupState;
 
 impl Group {
-    /// Whether the request may commit offsets. Without a generation it may only while the group has no members: it
-    /// comes from an administrator, or from a consumer that chooses its partitions itself.
+    /// Checks that the request may commit offsets. A request without a generation comes from an administrator or from a
+    /// consumer with manual assignment, and is allowed only while the group has no members.
     pub(crate) fn validate_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         if request.generation < 0 && self.state == GroupState::Empty {
             return Ok(());

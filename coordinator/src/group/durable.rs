@@ -10,8 +10,8 @@ use crate::outcome::Record;
 use crate::record::{GroupValue, OffsetValue, group_key, offset_key};
 use crate::state::GroupState;
 
-/// The most bytes that a record takes in a batch besides its key and value. It is exact enough to compare the sizes of
-/// logs.
+/// An upper bound on the bytes that a record takes in a batch besides its key and value. It is accurate enough for
+/// comparing log sizes.
 const RECORD_OVERHEAD_BYTES: usize = 16;
 
 impl Group {
@@ -85,7 +85,7 @@ impl Group {
         self.set_persisted(None);
     }
 
-    /// Removes the members and the state, and keeps the offsets and the latest metadata record.
+    /// Clears the members and the rebalance state, but keeps the offsets and the latest metadata record.
     fn reset(&mut self) {
         let fresh = Self::new(self.id.clone());
         let old = std::mem::replace(self, fresh);

@@ -37,7 +37,7 @@ impl Group {
         }
     }
 
-    /// The offsets for which `is_expired` is true, without those of subscribed topics.
+    /// The offsets for which `is_expired` is true, excluding offsets of subscribed topics.
     fn expired_offsets(&self, is_expired: impl Fn(&OffsetValue) -> bool) -> Vec<(Arc<str>, i32)> {
         let mut found = Vec::new();
         for (topic, partitions) in &self.offsets {

@@ -123,8 +123,8 @@ impl Group {
             GroupState::CompletingRebalance if unchanged => {
                 work.reply(token, self.joined(member_id, is_leader, false));
             }
-            // Followers only: a leader joins again to change the assignment, for example when a topic has more
-            // partitions.
+            // Only a follower gets the current generation back without a rebalance. A leader rejoins to change the
+            // assignment, for example when a topic has gained partitions.
             GroupState::Stable if unchanged && !is_leader => {
                 work.reply(token, self.joined(member_id, false, false));
             }

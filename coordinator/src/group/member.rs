@@ -26,7 +26,8 @@ pub(crate) struct Member {
     pub(super) join: Option<u64>,
     /// Token of the `SyncGroup` that waits for the leader's assignment.
     pub(super) sync: Option<u64>,
-    /// Whether no rebalance has completed since it joined. It does not know its id then, and cannot send heartbeats.
+    /// Whether the member is still waiting for its first rebalance to complete. Until then it does not know its member
+    /// id and cannot send heartbeats.
     pub(crate) is_new: bool,
 }
 
@@ -47,7 +48,7 @@ impl Member {
         }
     }
 
-    /// Restores a member from the log, which has only the selected one of its protocols.
+    /// Restores a member from the log. The log stores only the group's selected protocol, not the member's full list.
     pub(crate) fn from_value(value: MemberValue, protocol: Option<&Arc<str>>) -> Self {
         let millis = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let metadata = value.subscription;
@@ -88,18 +89,18 @@ impl Member {
         }
     }
 
-    /// The member's metadata for `protocol`; empty if it does not support it.
+    /// The member's metadata for `protocol`; empty if the member does not support that protocol.
     pub(crate) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let found = self.protocols.iter().find(|offered| Some(&*offered.name) == protocol);
         found.map(|offered| offered.metadata.clone()).unwrap_or_default()
     }
 
-    /// Whether it supports exactly these protocols, with the same metadata and in the same order.
+    /// Whether the member supports exactly these protocols, with the same metadata and in the same order.
     pub(crate) fn matches(&self, protocols: &[JoinProtocol]) -> bool {
         self.protocols == own_protocols(protocols)
     }
 
-    /// Whether its `JoinGroup` waits for the rebalance.
+    /// Whether the member's `JoinGroup` waits for the rebalance.
     pub(crate) fn is_awaiting_join(&self) -> bool {
         self.join.is_some()
     }
@@ -110,7 +111,7 @@ impl Member {
         self.is_new || (self.join.is_none() && self.sync.is_none())
     }
 
-    /// Bytes of memory that the client controls, without the group's name.
+    /// The size in bytes of the client-supplied data stored for this member, excluding the group id.
     pub(crate) fn bytes(&self) -> usize {
         self.joined_bytes() + self.assignment.len()
     }

@@ -1,4 +1,4 @@
-//! Adds, changes and removes members, and keeps all counts about them.
+//! Adds, updates and removes members, and keeps the group's member counters up to date.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::request::JoinGroup;
 use crate::response::{GroupResponse, JoinedGroup, SyncedGroup};
 
 /// How long a new member may wait for its first rebalance. It has no id for heartbeats yet, so its session cannot
-/// expire. This timeout removes it if its client is gone. Kafka uses the same five minutes.
+/// expire. This timeout removes the member if its client is gone. Kafka uses the same five minutes.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Group {
@@ -61,7 +61,7 @@ impl Group {
         work.set_timer(Timer::Session(self.id.clone(), id), NEW_MEMBER_TIMEOUT);
     }
 
-    /// Inserts a member and updates all counts. Also used for members from the log.
+    /// Inserts a member and updates the group's counters. Also used for members restored from the log.
     pub(super) fn insert(&mut self, member: Member) {
         debug_assert!(!self.pending.contains(&member.id), "a member id that has joined is not pending");
         if let Some(instance_id) = &member.instance_id {
@@ -77,7 +77,7 @@ impl Group {
         debug_assert!(replaced.is_none(), "a member is inserted once");
     }
 
-    /// Removes a member and updates all counts, but not the group's leader.
+    /// Removes a member and updates the group's counters. Does not choose a new group leader.
     fn extract(&mut self, member_id: &str) -> Option<Member> {
         let member = self.members.remove(member_id)?;
         self.uncount_protocols(&member);
@@ -145,7 +145,8 @@ impl Group {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// The member that sends the request, or the static member that it replaces if it has no id.
+    /// Returns the existing member that sent `request`. If the request has no member id, returns the static member that
+    /// the sender replaces.
     pub(crate) fn predecessor(&self, request: &JoinGroup) -> Option<&Member> {
         let named = request.instance_id.as_ref().filter(|_| request.member_id.is_empty());
         let id = named.map_or(Some(&request.member_id), |instance_id| self.statics.get(instance_id))?;
@@ -180,7 +181,8 @@ impl Group {
         }
     }
 
-    /// Starts the sessions of members from the log, and a rebalance if the group is too large.
+    /// Starts the session timers of the members restored from the log. Starts a rebalance if the group exceeds
+    /// `max_group_size`.
     pub(crate) fn begin_sessions(&mut self, max_group_size: usize, work: &mut Work<'_>) {
         let members: Vec<_> = self.members.keys().cloned().collect();
         for member_id in &members {

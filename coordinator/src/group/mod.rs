@@ -1,7 +1,6 @@
 //! A consumer group: its members, their rebalance, and the committed offsets.
 //!
-//! - `membership` adds and removes members.
-//! - `rebalance` changes the state of the group.
+//! - `membership` adds and removes members, and `rebalance` changes the state of the group.
 //! - `join`, `sync`, `leave`, `heartbeat`, `commit` and `offsets` answer requests.
 //! - `durable` writes and reads the group's records.
 
@@ -33,14 +32,15 @@ pub(crate) use work::{Timer, Usage, Work};
 use crate::record::OffsetValue;
 use crate::state::GroupState;
 
-/// The protocol type of Kafka's consumers. The coordinator reads the metadata of no other type.
+/// The protocol type of Kafka's consumers. The coordinator parses member metadata only for this type.
 pub(crate) const CONSUMER: &str = "consumer";
 
 /// A consumer group.
 ///
-/// Invariants: `leader ∈ members` unless there are no members; `awaiting_join = |{m : m.join}|`; `supported[p] = |{m :
-/// m supports p}|`; `statics = {(m.instance_id, m.id)}`; `pending ∩ members = ∅`; `unsynced ⊆ members`; the group is
-/// Empty only without members; `usage.member_bytes = Σ{m.bytes + |id| : m ∈ members} + Σ{|p| + |id| : p ∈ pending}`.
+/// Invariants: `leader ∈ members` unless there are no members; `awaiting_join = |{m : m.join}|`;
+/// `supported[p] = |{m : m supports p}|`; `statics = {(m.instance_id, m.id)}`; `pending ∩ members = ∅`;
+/// `unsynced ⊆ members`; the group is Empty only without members;
+/// `usage.member_bytes = Σ{m.bytes + |id| : m ∈ members} + Σ{|p| + |id| : p ∈ pending}`.
 #[derive(Debug)]
 pub(crate) struct Group {
     id: Arc<str>,
@@ -62,7 +62,7 @@ pub(crate) struct Group {
     supported: BTreeMap<Arc<str>, usize>,
     /// The number of members whose `JoinGroup` waits for the rebalance.
     awaiting_join: usize,
-    /// The delay in which a group that was empty waits for more members; only in PreparingRebalance.
+    /// The initial delay in which a previously empty group waits for more members. Set only in PreparingRebalance.
     initial: Option<InitialDelay>,
     offsets: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
     /// The value of the group's latest metadata record, if it has one.
@@ -70,7 +70,7 @@ pub(crate) struct Group {
     usage: Usage,
 }
 
-/// The delay in which a group that was empty waits for more members (KIP-134).
+/// The initial rebalance delay, during which a previously empty group waits for more members (KIP-134).
 #[derive(Debug, Clone, Copy)]
 struct InitialDelay {
     /// Length of the current delay.
@@ -112,7 +112,7 @@ impl Group {
         self.usage
     }
 
-    /// Whether the group has no state, so that removing it changes no response.
+    /// Whether the group holds no state, so that it can be removed without any client noticing.
     pub(crate) fn is_unused(&self) -> bool {
         self.state == GroupState::Empty
             && self.pending.is_empty()
@@ -126,7 +126,7 @@ impl Group {
         self.state_since = Some(work.now.wall);
     }
 
-    /// Checks that `member_id` is a member, and the current one with `instance_id` if that is given.
+    /// Checks that `member_id` is in the group and, if `instance_id` is given, is the current id of that static member.
     fn validate_member(&self, member_id: &str, instance_id: Option<&Arc<str>>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = instance_id {
             match self.statics.get(instance_id) {

@@ -86,8 +86,8 @@ impl Group {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Those of `topics` to which members subscribe; `None` if that is unknown, because of the members' protocol or
-    /// because none is selected yet.
+    /// Returns the subset of `topics` that members subscribe to. `None` if the subscriptions are unknown: the group's
+    /// protocol does not expose them, or no protocol is selected yet.
     pub(super) fn subscribed_among<'a>(
         &self,
         topics: impl Iterator<Item = &'a Arc<str>>,

@@ -55,7 +55,7 @@ impl Group {
         }
     }
 
-    /// The time for members to join is over.
+    /// Handles the expiry of the rebalance timeout or of the initial rebalance delay.
     pub(crate) fn on_join_timer(&mut self, work: &mut Work<'_>) {
         if self.state != GroupState::PreparingRebalance {
             return;
@@ -115,8 +115,8 @@ impl Group {
         if self.members.is_empty() {
             self.protocol = None;
             self.enter_state(GroupState::Empty, work);
-            // The result does not matter, since the record of an empty group is small and always fits. Without it, a
-            // restart would restore an earlier generation with members whose sessions would have to expire.
+            // The result does not matter, since the record of an empty group is small and always fits. Without this
+            // record, a restart would restore an earlier generation with members whose sessions would have to expire.
             self.write(work);
         } else {
             self.protocol = self.select_protocol();
@@ -125,7 +125,8 @@ impl Group {
         }
     }
 
-    /// Makes a member that has joined the leader. Returns false if no member has joined.
+    /// Ensures that the group leader is a member that has joined in this rebalance. Returns false if no member has
+    /// joined.
     fn elect_joined_leader(&mut self) -> bool {
         let leads = |id: &Arc<str>| self.members.get(id).is_some_and(super::Member::is_awaiting_join);
         if self.leader.as_ref().is_some_and(leads) {

@@ -53,7 +53,7 @@ impl Group {
         }
     }
 
-    /// Sets the assignments of the leader. A member that is missing in them gets an empty one.
+    /// Stores the assignments that the leader sent. A member that the leader left out gets an empty assignment.
     fn assign(&mut self, assignments: Vec<(Arc<str>, Bytes)>, work: &mut Work<'_>) {
         let mut assignments: BTreeMap<_, _> = assignments.into_iter().collect();
         let members: Vec<_> = self.members.keys().cloned().collect();
@@ -62,7 +62,7 @@ impl Group {
             self.set_assignment(member_id, Bytes::copy_from_slice(&assignment));
         }
         if !self.write(work) {
-            // The error is that of Kafka for a group whose record does not fit into a batch.
+            // Kafka returns the same error when a group's metadata record does not fit into a batch.
             self.refuse_waiting_syncs(ErrorCode::UnknownServerError, work);
             self.prepare_rebalance(work);
             return;

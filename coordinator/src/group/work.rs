@@ -16,11 +16,11 @@ use crate::timers::Timers;
 pub(crate) enum Timer {
     /// The session of a member, or of a member id that has not joined yet, has expired.
     Session(Arc<str>, Arc<str>),
-    /// The time for a group's members to join is over.
+    /// The deadline for a group's members to send `JoinGroup` has passed.
     Join(Arc<str>),
-    /// The time for a group's members to ask for their assignments is over.
+    /// The deadline for a group's members to send `SyncGroup` has passed.
     Sync(Arc<str>),
-    /// Expired offsets are to be deleted.
+    /// The periodic check for expired offsets is due.
     Expiry,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// In a sum over groups, replaces the earlier usage `before` of a group by `after`.
+    /// Updates this shard-wide total after one group's usage has changed from `before` to `after`.
     pub(crate) fn change(&mut self, before: Self, after: Self) {
         debug_assert!(
             self.members >= before.members && self.record_bytes >= before.record_bytes,
@@ -51,7 +51,8 @@ impl Usage {
     }
 }
 
-/// The time, the settings, the timers and the outcome of one call.
+/// The context that a shard passes to a group for one call: the current time, the settings, the timers and the outcome
+/// to fill in.
 #[derive(Debug)]
 pub(crate) struct Work<'a> {
     pub(crate) now: Now,

@@ -40,7 +40,7 @@ pub struct GroupValue {
 /// A member of a [`GroupValue`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberValue {
-    /// The member.
+    /// The member id.
     pub member_id: Arc<str>,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Arc<str>>,

@@ -16,7 +16,7 @@ const GROUP_METADATA: i16 = 2;
 pub enum Key {
     /// A committed offset of a group.
     Offset {
-        /// The group.
+        /// The group id.
         group: Arc<str>,
         /// The topic's name.
         topic: Arc<str>,
@@ -25,7 +25,7 @@ pub enum Key {
     },
     /// The metadata of a group: its generation and members.
     Group(Arc<str>),
-    /// A record that classic groups do not use, with the number at the beginning of its key.
+    /// A record type that classic groups do not use. Holds the type number from the start of the key.
     Other(i16),
 }
 

@@ -57,7 +57,7 @@ pub enum FormatError {
     TrailingBytes {
         /// The name of the schema.
         schema: &'static str,
-        /// Their number.
+        /// The number of trailing bytes.
         bytes: usize,
     },
 }

@@ -24,9 +24,9 @@ pub struct OffsetValue {
     pub leader_epoch: LeaderEpoch,
     /// Arbitrary metadata of the client.
     pub metadata: Arc<str>,
-    /// When it was committed.
+    /// When the offset was committed.
     pub commit_timestamp: Timestamp,
-    /// When it expires, if it was committed with an expiry of its own.
+    /// When the offset expires, if the commit specified its own retention time.
     pub expire_timestamp: Option<Timestamp>,
 }
 

@@ -17,7 +17,7 @@ impl<'a> Reader<'a> {
         Self { rest: bytes, flexible: false }
     }
 
-    /// Reads the following fields as those of a flexible version.
+    /// Switches to the flexible encoding for the remaining fields.
     pub(super) fn set_flexible(&mut self) {
         self.flexible = true;
     }

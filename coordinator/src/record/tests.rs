@@ -1,4 +1,4 @@
-//! Records have Kafka's bytes and read back as they were written. Arbitrary bytes are read or refused without a panic.
+//! Tests that records match Kafka's encoding and round-trip, and that decoding arbitrary bytes never panics.
 
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -1,8 +1,8 @@
-//! Writes the fields of a record in a version that is not flexible.
+//! Writes the fields of a record in Kafka's non-flexible encoding.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// The longest string in a version that is not flexible.
+/// The maximum string length in Kafka's non-flexible encoding.
 pub(crate) const MAX_STRING_BYTES: usize = i16::MAX as usize;
 
 /// A record that is being written.

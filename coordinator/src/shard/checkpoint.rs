@@ -17,15 +17,16 @@ use crate::outcome::Record;
 /// The progress of a checkpoint: the last key that was written.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CheckpointCursor {
-    /// The group; empty at the beginning.
+    /// The group that was written last; empty when the checkpoint begins.
     group: Arc<str>,
-    /// The last offset of the group that was written; `None` if only its metadata record was.
+    /// The topic and partition of the last offset record written for the group; `None` if only the group's metadata
+    /// record has been written.
     offset: Option<(Arc<str>, i32)>,
     started: bool,
 }
 
 impl GroupShard {
-    /// The approximate size of the records with the live state in bytes.
+    /// The approximate total size of the shard's live records, in bytes.
     #[must_use]
     pub fn live_bytes(&self) -> usize {
         self.usage.record_bytes

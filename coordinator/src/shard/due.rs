@@ -1,4 +1,4 @@
-//! Timers: the sessions after a start, the deadlines of groups, and the search for expired offsets.
+//! The shard's timers: member sessions after a load, group deadlines, and the scan for expired offsets.
 
 use millrace_types::Now;
 
@@ -6,7 +6,7 @@ use super::GroupShard;
 use crate::group::Timer;
 use crate::outcome::Outcome;
 
-/// The most groups that one call searches for expired offsets, so that other work is not delayed.
+/// The maximum number of groups that one call searches for expired offsets, so that other work is not delayed.
 const EXPIRY_GROUPS_PER_CALL: usize = 64;
 
 impl GroupShard {
@@ -36,7 +36,7 @@ impl GroupShard {
                 }
                 Timer::Expiry => {
                     self.expire_offsets(now, out);
-                    // The search may continue at once. It does so in the next call.
+                    // The expiry timer may be due again immediately. Leave the rest of the scan to the next call.
                     return;
                 }
             }

@@ -9,7 +9,7 @@ use crate::group::{Group, join_bytes};
 use crate::record::MAX_STRING_BYTES;
 use crate::request::{CommitOffsets, GroupRequest, JoinGroup, SyncGroup};
 
-/// The most bytes, besides its strings, in the record of an offset or of a group without members.
+/// An upper bound on the size, excluding strings, of an offset record or of an empty group's metadata record.
 const OFFSET_BYTES: usize = 64;
 
 /// The longest protocol type. A group keeps it in memory, and the types in use are single words.
@@ -32,7 +32,7 @@ impl GroupShard {
         if is_new && earlier.is_none() && self.usage.members >= self.config.max_members {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
-        // The protocols of this request replace the earlier ones.
+        // The request replaces the member's previous protocols, so their size no longer counts against the limit.
         let name = request.group.len();
         let replaced = earlier.map_or(0, |member| member.joined_bytes() + name);
         let others = self.usage.member_bytes.saturating_sub(replaced);
@@ -66,7 +66,7 @@ impl GroupShard {
     }
 
     /// Checks that the shard has room for another group. The error is one that clients report to the application. They
-    /// would retry forever after a retriable one.
+    /// would retry forever after a retriable error.
     pub(super) fn check_new_group(&self) -> Result<(), ErrorCode> {
         if self.groups.len() < self.config.max_groups { Ok(()) } else { Err(ErrorCode::GroupMaxSizeReached) }
     }
@@ -96,7 +96,8 @@ impl GroupShard {
     }
 }
 
-/// Whether all strings of the request fit into records. Requests may have longer ones (KIP-482).
+/// Whether every string in the request is short enough to be stored in a record. Flexible request versions allow longer
+/// strings than records do (KIP-482).
 pub(super) fn fits_records(request: &GroupRequest) -> bool {
     let fits = |text: &Arc<str>| text.len() <= MAX_STRING_BYTES;
     let option = |text: &Option<Arc<str>>| text.as_ref().is_none_or(fits);

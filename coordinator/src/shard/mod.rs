@@ -31,7 +31,7 @@ pub struct GroupShard {
     ids: MemberIds,
     groups: BTreeMap<Arc<str>, Group>,
     timers: Timers<Timer>,
-    /// The sum over all groups.
+    /// The total resource usage of all groups in the shard.
     usage: Usage,
     /// The group at which the search for expired offsets continues.
     expiry_from: Option<Arc<str>>,

@@ -19,7 +19,7 @@ pub enum ReplayError {
     Value {
         /// The key of the record.
         key: Key,
-        /// The defect of the value.
+        /// Why the value could not be decoded.
         #[source]
         source: FormatError,
     },

@@ -65,7 +65,7 @@ impl GroupShard {
 
     /// Removes a member id that has not joined yet, to make room for a member. So clients that request ids and never
     /// join cannot fill the shard. If the client of the removed id is alive, it requests another one. The id is taken
-    /// from the group with the most.
+    /// from the group with the most pending ids.
     fn revoke_pending_id(&mut self, now: Now, out: &mut Outcome) {
         let most = self.groups.iter().max_by_key(|(_, group)| group.pending());
         if let Some(id) = most.filter(|(_, group)| group.pending() > 0).map(|(id, _)| Arc::clone(id)) {

@@ -11,10 +11,10 @@ use crate::outcome::Record;
 use crate::request::*;
 use crate::response::GroupResponse;
 
-/// A step of a sequence. Its numbers select from the available choices, modulo their count.
+/// One step of a random test sequence. Each number picks one of the available choices, modulo the number of choices.
 type Step = (u8, u8, u8, u16);
 
-/// A shard with its log, and the knowledge of its clients.
+/// The shard under test, with its log and the state that its clients keep.
 struct Stage {
     shard: GroupShard,
     config: GroupConfig,
@@ -293,7 +293,7 @@ proptest! {
 #[test]
 fn unused_member_ids_cannot_fill_a_shard() {
     let mut stage = Stage::new();
-    // For a multiple of three, the client requests an id first.
+    // When the last argument is a multiple of three, `join` only requests a member id.
     for number in 0..20 {
         stage.join("hog".into(), "".into(), None, 3 * number);
         stage.check();

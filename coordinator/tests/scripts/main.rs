@@ -1,9 +1,9 @@
 //! Scripted groups: each file in `tests/data` has requests and delays, with the resulting records and replies of the
 //! shard.
 //!
-//! A block consists of a command, a line `----` and the printed outcome. `UPDATE_SCRIPTS=1 cargo test -p
-//! millrace-coordinator` replaces the outcomes, for review. A member id is printed as `name#n`, where `n` counts the
-//! ids.
+//! A block consists of a command, a line `----` and the printed outcome.
+//! `UPDATE_SCRIPTS=1 cargo test -p millrace-coordinator` replaces the outcomes, for review. A member id is printed as
+//! `name#n`, where `n` counts the ids.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -13,7 +13,7 @@ use crate::wire::{self, WireError};
 /// The API `AlterConfigs`.
 pub(super) const API: Api = Api { key: ApiKey::AlterConfigs, min: 0, advertised_min: 0, max: 2, handle };
 
-/// The request has no time-out; this is the one that Kafka's brokers use among themselves, in milliseconds.
+/// The timeout in milliseconds. The request carries none, so this is the value that Kafka uses between brokers.
 pub(super) const TIMEOUT_MS: i32 = 30_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {

@@ -1,4 +1,5 @@
-//! `AlterPartitionReassignments` (key 45): starts or cancels reassignments (KIP-455, KIP-860); one result per partition.
+//! `AlterPartitionReassignments` (key 45): starts or cancels reassignments (KIP-455, KIP-860); one result per
+//! partition.
 
 use bytes::Bytes;
 use kafka_protocol::messages::alter_partition_reassignments_response::{
@@ -19,7 +20,8 @@ use crate::wire::{self, WireError};
 /// The API `AlterPartitionReassignments`.
 pub(super) const API: Api = Api { key: ApiKey::AlterPartitionReassignments, min: 0, advertised_min: 0, max: 1, handle };
 
-/// From this version on, the request states whether the number of replicas may change; before, it may.
+/// From this version on, the request states whether the number of replicas may change; earlier versions always allow
+/// the change.
 const FACTOR_FROM: i16 = 1;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {

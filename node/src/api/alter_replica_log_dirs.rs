@@ -1,6 +1,7 @@
 //! `AlterReplicaLogDirs` (key 34): moves replicas between a broker's data directories (KIP-113).
 //!
-//! A broker has one data directory. So a move to that directory succeeds at once, and any other directory is `LOG_DIR_NOT_FOUND`.
+//! A broker has one data directory. So a move to that directory succeeds at once, and any other directory is
+//! `LOG_DIR_NOT_FOUND`.
 
 use std::collections::BTreeMap;
 
@@ -37,12 +38,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     cx.reply(&AlterReplicaLogDirsResponse::default().with_results(results))
 }
 
-/// Returns the error of a move to the broker's own directory: none if the replica is there.
+/// Returns the error code for a move to the broker's only data directory. The move succeeds if this broker hosts the
+/// replica.
 fn placed(cx: &Context<'_>, image: &Image, topic: &str, partition: i32) -> ErrorCode {
     let found = lookup::topic_by_name(image, topic).and_then(|topic| lookup::hosted(cx.directory, topic, partition));
     match found {
         Ok(_) => ErrorCode::None,
-        // Kafka returns this code here, for clients that do not know the other one.
+        // Kafka returns `REPLICA_NOT_AVAILABLE` here, for clients that do not expect `NOT_LEADER_OR_FOLLOWER`.
         Err(ErrorCode::NotLeaderOrFollower) => ErrorCode::ReplicaNotAvailable,
         Err(error) => error,
     }

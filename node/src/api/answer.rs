@@ -1,5 +1,5 @@
-//! Builds responses from state that every thread can read: a small response on the connection's arbiter, a large one on a worker
-//! thread.
+//! Builds responses from state that every thread can read: a small response on the connection's arbiter, a large one on
+//! a worker thread.
 
 use std::fmt;
 
@@ -12,17 +12,18 @@ use crate::connection_state::ConnectionState;
 use crate::responses::{Asked, Question};
 use crate::wire::{self, Frame, WireError};
 
-/// Partitions, or items of a similar size, from which on a response is built on a worker thread. A smaller response takes a
-/// millisecond at most.
+/// A response with at least this many partitions, or items of similar size, is built on a worker thread. A smaller
+/// response takes at most a millisecond to build.
 pub(super) const LARGE: usize = 1_000;
 
-/// The state from which a response is built.
+/// The broker state that a response depends on, which determines how long the response can be reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    /// Only the directory: the response is valid until the directory changes.
+    /// The response depends only on the `Directory` (metadata image and partition views), and is valid until that
+    /// changes.
     Directory,
-    /// Also state without a change counter, such as the sizes of logs: the response is valid only for requests that arrived
-    /// before it was begun.
+    /// The response also depends on state that has no change counter, such as log sizes. It is valid only for requests
+    /// that arrived before the build started.
     Moment,
 }
 
@@ -70,8 +71,8 @@ impl fmt::Debug for BuildJob {
 }
 
 impl Context<'_> {
-    /// Answers with the response that `make` builds. `size` is its number of items, compared with [`LARGE`]. A large response is
-    /// shared by all connections of the listener that send the same `request` at this version.
+    /// Answers with the response that `make` builds. `size` is its number of items, compared with [`LARGE`]. A large
+    /// response is shared by all connections of the listener that send the same `request` at this version.
     pub(super) fn answer<R: Encodable>(
         &self,
         (api, size, source): (ApiKey, usize, Source),
@@ -90,8 +91,8 @@ impl Context<'_> {
         Ok(self.build(asked, source, move || (question, make)))
     }
 
-    /// Like [`Context::answer`] from the directory, for a request that is large itself. `prepare` returns its canonical form and the
-    /// function that builds the response. Both run on a worker thread.
+    /// Like [`Context::answer`] with `Source::Directory`, for a request that is itself large. `prepare` returns the
+    /// request's canonical form and a function that builds the response. Both functions run on a worker thread.
     pub(super) fn answer_large_request<R: Encodable, M: FnOnce(&Context<'_>) -> R>(
         &self,
         api: ApiKey,

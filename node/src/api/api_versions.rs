@@ -25,12 +25,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             return cx.reply(&response(ErrorCode::InvalidRequest, Vec::new()));
         }
         let (connection, client_id) = (cx.connection.id.0, cx.client_id);
-        tracing::debug!(connection, client_id, software = name, version, "client software");
+        tracing::debug!(connection, client_id, software = name, version, "client reported its software");
     }
     cx.reply(&features::tell(response(ErrorCode::None, APIS.iter().map(range).collect()), cx.version))
 }
 
-/// Returns the supported versions to a client with a newer one, in the oldest encoding, which every client can read.
+/// Answers a client whose `ApiVersions` version is too new. The response lists the supported versions in the oldest
+/// encoding, which every client can read.
 fn unsupported() -> Result<Step, WireError> {
     let response = response(ErrorCode::UnsupportedVersion, vec![range(&API)]);
     Ok(Step::Reply(wire::encode_body(&response, 0)?))

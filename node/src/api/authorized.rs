@@ -1,13 +1,15 @@
-//! The authorized operations of a client, as bit fields (KIP-430). There are no ACLs, so every operation of a resource is
-//! allowed.
+//! The authorized operations of a client, as bit fields (KIP-430). There are no ACLs, so every operation of a resource
+//! is allowed.
 
-/// The request does not ask for them.
+/// The value returned when the request does not ask for authorized operations.
 pub(super) const UNKNOWN: i32 = i32::MIN;
-/// On a topic: read, write, create, delete, alter, describe, describe and alter its configuration.
+/// The operations allowed on a topic: read, write, create, delete, alter, describe, describe and alter its
+/// configuration.
 pub(super) const TOPIC: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
-/// On a group: read, delete, describe, describe and alter its configuration.
+/// The operations allowed on a group: read, delete, describe, describe and alter its configuration.
 pub(super) const GROUP: i32 = bits(&[3, 6, 8, 10, 11]);
-/// On the cluster: create, alter, describe, cluster action, describe and alter its configuration, idempotent write.
+/// The operations allowed on the cluster: create, alter, describe, cluster action, describe and alter its
+/// configuration, idempotent write.
 pub(super) const CLUSTER: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
 
 /// Returns the bit field with these operations, given by their numbers in the protocol.

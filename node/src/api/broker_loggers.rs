@@ -1,4 +1,4 @@
-//! The resource "broker logger" (KIP-412): the levels of this process's log lines, which last until the process ends.
+//! The "broker logger" config resource (KIP-412): this process's log levels. Changes last until the process exits.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use millrace_types::{BrokerId, ErrorCode};
 use super::config_resource::invalid;
 use crate::loggers::{Level, Loggers, ROOT};
 
-/// The config source of a level, as a number of the protocol.
+/// The protocol's config source code for a log level (`DYNAMIC_BROKER_LOGGER_CONFIG`).
 const SOURCE: i8 = 6;
 
 /// Returns every logger as a row of DescribeConfigs. As in Kafka, the rows have no type and an empty documentation.

@@ -20,7 +20,7 @@ pub(super) const GROUP: i8 = 32;
 /// Returns the resource of this type and name.
 ///
 /// # Errors
-/// `INVALID_REQUEST` for an unsupported type, and for a broker id that is no number.
+/// `INVALID_REQUEST` for an unsupported type, and for a broker id that is not a number.
 pub(super) fn parse(kind: i8, name: &str) -> Result<ConfigResource, ItemError> {
     match kind {
         TOPIC => Ok(ConfigResource::Topic(name.to_owned())),
@@ -43,14 +43,14 @@ pub(super) fn invalid(message: String) -> ItemError {
 /// A resource as named in the request.
 #[derive(Debug, Clone)]
 pub(super) struct Named {
-    /// Number of its type.
+    /// The resource type code.
     pub(super) kind: i8,
-    /// Its name.
+    /// The resource name.
     pub(super) name: StrBytes,
 }
 
-/// Returns the results in the order of the request. `slots` has the result of each resource that was not part of the `SetConfigs`
-/// command, and `None` for each that was.
+/// Returns the results in the order of the request. `slots` has the result of each resource that was not part of the
+/// `SetConfigs` command, and `None` for each that was.
 pub(super) fn merge(slots: Vec<(Named, Option<Outcome<()>>)>, result: CommandResult) -> Vec<(Named, Outcome<()>)> {
     let (mut outcomes, error) = match result {
         CommandResult::SetConfigs(outcomes) => (outcomes.into_iter(), None),

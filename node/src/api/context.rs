@@ -1,4 +1,4 @@
-//! The input of a handler, and its functions to call other cores.
+//! The context passed to a request handler, with methods for calling other cores.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::front_state::FrontState;
 use crate::settings::Settings;
 use crate::wire::{self, WireError};
 
-/// The input of a handler, and the outbox for its calls.
+/// The broker and connection state that a request handler can use, and the outbox for the handler's calls.
 pub struct Context<'a> {
     /// The time of this step.
     pub now: Now,
@@ -51,16 +51,17 @@ impl Context<'_> {
         self.call(Call::Partition(partition, op))
     }
 
-    /// Calls another core; the answer arrives under the returned token. The calls of one step have consecutive tokens, unless the
-    /// handler requests anything else between them.
+    /// Calls another core; the answer arrives under the returned token. The calls of one step have consecutive tokens,
+    /// unless the handler requests anything else between them.
     pub fn call(&mut self, call: Call) -> u64 {
         let token = self.out.token();
         self.out.calls.push((token, call));
         token
     }
 
-    /// Waits for one of the requested partitions that have an election in progress; `None` when there is no such partition. The
-    /// answer arrives under the returned token, before the returned moment or never.
+    /// Waits for one of the requested partitions that have an election in progress; `None` when there is no such
+    /// partition. Returns a token and a deadline. If an answer arrives at all, it carries that token and arrives before
+    /// the deadline.
     pub(crate) fn await_leader(&mut self, asked: &LeaderQuery) -> Option<(u64, Instant)> {
         let token = self.out.token();
         let from = ReplyTo { caller: Caller::Connection(self.connection.id), token };
@@ -69,14 +70,15 @@ impl Context<'_> {
         Some((token, until))
     }
 
-    /// Ends the wait for the answer under a token of [`Context::await_leader`].
+    /// Stops waiting for the answer to `token`, which [`Context::await_leader`] returned.
     pub(crate) fn give_up(&mut self, token: u64) {
         self.out.given_up.push(token);
     }
 
-    /// Watches `partition` for a high watermark above `beyond`, unless it is already watched. The registration belongs to the
-    /// connection and outlives the request. Its answer goes to [`advanced`](super::Waiting::advanced) of the request that waits
-    /// at that time. Returns `false` when the replica has refused a watch since the last fetch began.
+    /// Watches `partition` for a high watermark above `beyond`, unless it is already watched. The registration belongs
+    /// to the connection and outlives the request. Its answer goes to [`advanced`](super::Waiting::advanced) of the
+    /// request that waits at that time. Returns `false` when the replica has refused a watch since the last fetch
+    /// began.
     pub(crate) fn watch(&mut self, partition: TopicPartition, beyond: Offset) -> bool {
         if self.connection.watches.is_refused(&partition) {
             return false;
@@ -97,8 +99,8 @@ impl Context<'_> {
         }
     }
 
-    /// Requests that a storage thread reads a cold range into memory; [`warmed`](super::Waiting::warmed) receives the returned
-    /// token.
+    /// Requests that a storage thread reads a cold range into memory; [`warmed`](super::Waiting::warmed) receives the
+    /// returned token.
     pub(crate) fn warm(&mut self, job: WarmJob) -> u64 {
         let token = self.out.token();
         self.out.warms.push((token, job));

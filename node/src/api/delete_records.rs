@@ -71,7 +71,7 @@ fn result(partition: i32, error: ErrorCode) -> DeleteRecordsPartitionResult {
 /// A request that waits for the answers of its partitions.
 struct Deleting {
     response: DeleteRecordsResponse,
-    /// The place in the response for the answer to the call `first + n`.
+    /// Entry `n` holds the topic and partition index in the response for the call with token `first + n`.
     slots: Vec<(usize, usize)>,
     first: u64,
     left: usize,

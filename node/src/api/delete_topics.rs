@@ -1,7 +1,7 @@
 //! `DeleteTopics` (key 20): deletes topics by name, from version 6 on also by id (KIP-516).
 //!
-//! Each group coordinator deletes the committed offsets of the topics when its broker applies the deletion, before the answer
-//! ([`crate::metadata_store::MetadataEffect::ForgetTopics`]).
+//! Each group coordinator deletes the committed offsets of the topics when its broker applies the deletion, before the
+//! answer ([`crate::metadata_store::MetadataEffect::ForgetTopics`]).
 
 use bytes::Bytes;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;

@@ -1,5 +1,5 @@
-//! `DescribeCluster` (key 60): the cluster id and the brokers (KIP-700). On request the response includes unreachable brokers,
-//! which Kafka calls fenced (KIP-1073).
+//! `DescribeCluster` (key 60): the cluster id and the brokers (KIP-700). On request the response includes unreachable
+//! brokers, which Kafka calls fenced (KIP-1073).
 
 use bytes::Bytes;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;

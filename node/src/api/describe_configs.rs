@@ -26,7 +26,7 @@ pub(super) const API: Api = Api { key: ApiKey::DescribeConfigs, min: 1, advertis
 
 const ADVERTISED: &str = "advertised.listeners";
 
-/// The parts of each key that the client requests.
+/// The optional details that the client wants for each config key.
 #[derive(Clone, Copy)]
 struct Wanted {
     version: i16,
@@ -34,8 +34,8 @@ struct Wanted {
     documentation: bool,
 }
 
-/// The approximate number of keys of a resource. A key with its texts takes about as much of a response as a partition does
-/// elsewhere.
+/// The approximate number of config keys per resource, for estimating the response size. A key with its strings takes
+/// about as much space as a partition does in other responses.
 const KEYS: usize = 32;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
@@ -55,7 +55,7 @@ fn describe_all(cx: &Context<'_>, request: &DescribeConfigsRequest) -> DescribeC
         documentation: request.include_documentation,
     };
     let image = cx.directory.image();
-    // A resource that is named again gets one result, so that the cost of a request is bounded by its size.
+    // A resource that is listed more than once gets one result, so that the cost of a request is bounded by its size.
     let mut seen = BTreeSet::new();
     let mut results = Vec::new();
     for resource in &request.resources {
@@ -112,7 +112,7 @@ fn rows(image: &Image, broker: BrokerId, resource: &ConfigResource) -> Result<Ve
             Err(invalid("Client metrics subscription name must not be empty".to_owned()))
         }
         ConfigResource::ClientMetrics(name) => {
-            // A missing subscription is shown like one without keys, with the defaults, as in Kafka.
+            // As in Kafka, an unknown client metrics subscription is described with the default values.
             Ok(image
                 .client_metrics()
                 .get(name)
@@ -122,14 +122,14 @@ fn rows(image: &Image, broker: BrokerId, resource: &ConfigResource) -> Result<Ve
         ConfigResource::Group(name) => {
             Ok(image.group_configs().get(name).map_or_else(|| describe_group(&BTreeMap::new()), describe_group))
         }
-        // Only the other broker itself knows the configuration of its process.
+        // A broker cannot describe another broker, because each process knows only its own configuration.
         ConfigResource::Broker(Some(id)) => {
             Err(invalid(format!("Unexpected broker id, expected {broker} or empty string, but received {id}")))
         }
     }
 }
 
-/// Returns the keys of this broker. Without configured advertised listeners, the registered endpoints are shown.
+/// Returns the config keys of this broker. Without configured advertised listeners, the registered endpoints are shown.
 fn own(image: &Image, broker: BrokerId) -> Vec<Described> {
     let mut rows = describe_broker(&image.layers());
     let advertised = rows.iter_mut().find(|row| row.key.name == ADVERTISED);

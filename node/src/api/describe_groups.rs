@@ -100,8 +100,8 @@ impl Plan {
     }
 }
 
-/// Turns the state `Dead` into an error. Only missing groups have this state, since a coordinator removes a group that has lost
-/// its members and offsets.
+/// Turns the state `Dead` into an error. Only missing groups have this state, since a coordinator removes a group that
+/// has lost its members and offsets.
 fn refuse_missing(group: &mut DescribedGroup) {
     if group.error_code == ErrorCode::None.code() && &*group.group_state == GroupState::Dead.name() {
         group.error_code = ErrorCode::GroupIdNotFound.code();

@@ -24,7 +24,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         .topics
         .as_ref()
         .map_or_else(|| cx.directory.len(), |topics| topics.iter().map(|topic| 1 + topic.partitions.len()).sum());
-    // No counter records the growth of logs, so a response is shared only by requests that arrived before it was begun.
+    // Log sizes have no change counter, so a response is shared only by requests that arrived before its build started.
     let answered =
         cx.answer((API.key, size, Source::Moment), || Bytes::copy_from_slice(&body), move |cx| describe(cx, &request))?;
     Ok(answered.into())

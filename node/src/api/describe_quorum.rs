@@ -1,7 +1,7 @@
 //! `DescribeQuorum` (key 55): the voters of the cluster's metadata (KIP-595).
 //!
-//! Millrace has no controller quorum and no topic `__cluster_metadata`. For Kafka's tools, the response maps the metadata log to
-//! Kafka's terms:
+//! Millrace has no controller quorum and no topic `__cluster_metadata`. For Kafka's tools, the response maps the
+//! metadata log to Kafka's terms:
 //!
 //! - The leader is the broker that answers, since every broker serves admin requests.
 //! - The voters are the registered brokers.
@@ -78,7 +78,7 @@ fn partition(cx: &Context<'_>, image: &Image) -> PartitionData {
     let voter =
         |broker: &Broker| {
             let own = broker.id == cx.settings.broker_id;
-            // The epochs of other brokers are unknown here, which -1 expresses.
+            // This broker does not know the metadata epochs of other brokers, and reports -1 for them.
             let mut state = ReplicaState::default()
                 .with_replica_id(BrokerId(broker.id.0))
                 .with_log_end_offset(if own { epoch } else { -1 });
@@ -91,7 +91,7 @@ fn partition(cx: &Context<'_>, image: &Image) -> PartitionData {
     let data = PartitionData::default()
         .with_partition_index(PARTITION)
         .with_leader_id(BrokerId(cx.settings.broker_id.0))
-        // A broker describes itself as the leader from its start on, so each start counts as a leader epoch.
+        // Each broker always reports itself as the quorum leader, so every restart counts as a new leader epoch.
         .with_leader_epoch(i32::try_from(cx.settings.incarnation).unwrap_or(i32::MAX))
         .with_high_watermark(epoch)
         .with_current_voters(image.brokers().values().map(voter).collect());

@@ -36,7 +36,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     Ok(answered.into())
 }
 
-/// Returns the most partitions of one response.
+/// Returns the maximum number of partitions in one response.
 fn limit(cx: &Context<'_>, request: &DescribeTopicPartitionsRequest) -> usize {
     let wanted = usize::try_from(request.response_partition_limit).unwrap_or(0);
     wanted.min(cx.settings.max_request_partition_size_limit).max(1)
@@ -83,7 +83,8 @@ impl Start {
     }
 }
 
-/// Returns the response to an invalid cursor. The API has no error for the whole response, so every topic gets the error.
+/// Returns the response to an invalid cursor. The API has no error for the whole response, so every topic gets the
+/// error.
 fn refused(request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let names: BTreeSet<TopicName> = request.topics.into_iter().map(|topic| topic.name).collect();
     let topics = names.into_iter().map(|name| failed(name, ErrorCode::InvalidRequest)).collect();

@@ -1,10 +1,10 @@
 //! `ElectLeaders` (key 43): moves leadership to the preferred replica, or to one that may have lost records (KIP-460).
 //!
-//! The preferred leader is the first replica of the assignment. [`millrace_cluster::leaders`] asks the current leader, on any
-//! broker, to hand over its leadership. So every broker can serve the request.
+//! The preferred leader is the first replica of the assignment. [`millrace_cluster::leaders`] asks the current leader,
+//! on any broker, to hand over its leadership. So every broker can serve the request.
 //!
-//! A client cannot start an election that may lose records. A majority of the replicas elects a leader by itself and loses
-//! nothing. Only the operator can give up a lost majority.
+//! A client cannot start an election that may lose records. A majority of the replicas elects a leader by itself and
+//! loses nothing. Only the operator can give up a lost majority.
 
 mod waiting;
 
@@ -26,7 +26,7 @@ use crate::wire::{self, WireError};
 /// The API `ElectLeaders`.
 pub(super) const API: Api = Api { key: ApiKey::ElectLeaders, min: 0, advertised_min: 0, max: 2, handle };
 
-/// From this version on, the response has an error of its own.
+/// From this version on, the response has a top-level error code.
 const TOP_ERROR_FROM: i16 = 1;
 /// The message when a client requests the election of a replica that may have lost records.
 const NO_UNCLEAN: &str = "The partition has no leader, and a replica that may lack acknowledged records is never elected: \
@@ -130,7 +130,7 @@ fn elect(cx: &mut Context<'_>, topic: &Topic, number: i32, election: Election, d
     }
 }
 
-/// Returns the row of a partition. While its election is in progress, the row has the error of a time-out.
+/// Returns a partition's entry in the response. While the election is in progress, the entry holds a timeout error.
 fn partition(number: i32, election: Election, outcome: Outcome) -> PartitionResult {
     let error = match outcome {
         Outcome::Known(error) => error,

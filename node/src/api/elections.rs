@@ -1,4 +1,5 @@
-//! Requests for leaders wait for elections in progress ([`millrace_cluster::leaders::Leaderless`]) before they are handled.
+//! Requests that look up partition leaders wait for elections in progress ([`millrace_cluster::leaders::Leaderless`])
+//! before they are handled.
 
 use std::time::Duration;
 
@@ -11,11 +12,12 @@ use super::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
 use crate::wire::WireError;
 
-/// How long a request may still wait once the response to a later request is ready, which leaves after its own: twice the usual
-/// duration of an election.
+/// How much longer a request may wait for an election once it blocks the finished response to a later request. This is
+/// twice the usual duration of an election.
 const HELD_UP: Duration = Duration::from_millis(50);
 
-/// Whether a frame is a request for leaders, whose answer should use the newest possible state.
+/// Whether the frame is a request that looks up partition leaders. Such a request should be answered from the newest
+/// possible state.
 #[must_use]
 pub fn asks_for_leaders(frame: &[u8]) -> bool {
     let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
@@ -34,7 +36,7 @@ type Read = fn(&Context<'_>, Bytes) -> Result<Question, WireError>;
 /// Handles the request.
 type Handle = fn(&mut Context<'_>, Bytes) -> Result<Step, WireError>;
 
-/// Handles a request once no partition that it needs has an election in progress, or after the longest wait.
+/// Handles a request once none of its partitions has an election in progress, or when the maximum wait has passed.
 pub(super) fn after(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handle) -> Result<Step, WireError> {
     if !cx.directory.leaderless().is_any(cx.now.instant) {
         return handle(cx, body);
@@ -53,7 +55,7 @@ pub(super) struct Wait {
     /// Token of the current wait.
     token: u64,
     until: Instant,
-    /// The end of the wait, even if elections are still in progress.
+    /// The deadline at which the request stops waiting, even if elections are still in progress.
     limit: Instant,
 }
 
@@ -64,7 +66,8 @@ impl Wait {
         Some(Self { asked, token, until, limit: cx.now.instant.after(ELECTION_WAIT) })
     }
 
-    /// Waits for the leaders of partitions to which the client must be redirected, while this broker does not know them.
+    /// Waits for the leaders of partitions to which the client must be redirected, while this broker does not know
+    /// them.
     pub(super) fn for_leaders(cx: &mut Context<'_>, partitions: Vec<TopicPartition>) -> Option<Self> {
         if partitions.is_empty() { None } else { Self::begin(cx, LeaderQuery::Partitions(partitions)) }
     }
@@ -74,7 +77,8 @@ impl Wait {
         self.token == token
     }
 
-    /// Continues after the end of one election or its time-out. Returns whether another one is still in progress.
+    /// Called when an awaited election ends or times out. Returns whether the request must keep waiting for another
+    /// election.
     pub(super) fn goes_on(&mut self, cx: &mut Context<'_>) -> bool {
         cx.give_up(self.token);
         if self.limit <= cx.now.instant {
@@ -89,13 +93,13 @@ impl Wait {
         self.until.min(self.limit)
     }
 
-    /// Shortens the wait, as a later response is ready.
+    /// Shortens the wait, because this request is blocking the finished response to a later request.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.limit = self.limit.min(now.after(HELD_UP));
     }
 }
 
-/// A request that is handled after the wait.
+/// A request that is held back until the elections of its partitions end or the wait times out.
 struct Held {
     wait: Wait,
     body: Bytes,

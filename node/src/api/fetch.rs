@@ -1,9 +1,9 @@
 //! `Fetch` (key 1): returns record batches from many partitions, with long poll and incremental sessions (KIP-227).
 //!
-//! A fetch reads the published views of the partitions and returns slices of the mapped segments, without a message to a replica.
-//! Only a fetch with too few records registers with the replicas and waits. In a session, an empty partition stays registered
-//! until its high watermark moves, and no fetch reads it before. So a session with a thousand idle partitions and a busy one
-//! costs as much as the busy one.
+//! A fetch reads the published views of the partitions and returns slices of the mapped segments, without a message to
+//! a replica. Only a fetch with too few records registers with the replicas and waits. In a session, an empty partition
+//! stays registered until its high watermark moves, and no fetch reads it before. So a session with a thousand idle
+//! partitions and a busy one costs as much as the busy one.
 
 mod open;
 mod read;
@@ -57,8 +57,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
 }
 
-/// Whether a Kafka broker sent the fetch: consumers have a negative replica id, and Millrace's replicas use a protocol of their
-/// own.
+/// Whether a Kafka broker sent the fetch: consumers have a negative replica id, and Millrace's replicas use a protocol
+/// of their own.
 fn is_follower(request: &FetchRequest, version: i16) -> bool {
     let replica = if version >= REPLICA_STATE_FROM { request.replica_state.replica_id } else { request.replica_id };
     replica.0 >= 0

@@ -1,9 +1,10 @@
 //! `FindCoordinator` (key 10): returns the coordinator of a group; the first request creates `__consumer_offsets`.
 //!
-//! Millrace has no transactions, and a transactional producer should fail at once instead of retrying until its time-out. From
-//! version 4 on the code is `UNSUPPORTED_VERSION`, which the clients that use it (Java, franz-go) treat as fatal. librdkafka uses
-//! version 2 and retries after almost every code. It treats `TRANSACTIONAL_ID_AUTHORIZATION_FAILED` as fatal, so that is the code
-//! below version 4. The message gives the real reason in both cases.
+//! Millrace has no transactions, and a transactional producer should fail at once instead of retrying until its
+//! timeout. From version 4 on the code is `UNSUPPORTED_VERSION`, which the clients that use it (Java, franz-go) treat
+//! as fatal. librdkafka uses version 2 and retries after almost every code. It treats
+//! `TRANSACTIONAL_ID_AUTHORIZATION_FAILED` as fatal, so that is the code below version 4. The message gives the real
+//! reason in both cases.
 
 use bytes::Bytes;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -69,7 +70,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let finish: metadata_call::Finish = Box::new(move |cx, result| match result {
         CommandResult::InternalTopic { .. } => find_all(cx, &cx.directory.image(), keys),
         failure => {
-            // The client retries, and the cause may be gone by then.
+            // Return a retriable error: the cause may be gone by the time the client retries.
             let why = metadata_call::error_of(failure).message;
             cx.shared.warn_of_offsets(cx.now, &why);
             answer_all(cx.version, keys, |_| Err((ErrorCode::CoordinatorNotAvailable, why.clone())))
@@ -97,7 +98,8 @@ fn find(cx: &Context<'_>, image: &Image, group: &str) -> Found {
     let leader = cx.directory.leader(&TopicPartition::new(topic.id, partition));
     let leader = match (leader, topic.assignment(partition).map(|assignment| assignment.target_replicas())) {
         (Some(leader), _) => leader.broker,
-        // Only a single replica can become the leader; it answers with an error itself until it is ready.
+        // The partition's only replica is bound to become its leader. That broker returns errors itself until it is
+        // ready.
         (None, Some([only])) if cx.directory.is_reachable(*only) => *only,
         (None, _) => return Err(unavailable("the group's partition has no reachable leader")),
     };

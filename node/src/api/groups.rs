@@ -15,14 +15,15 @@ use crate::wire::{Frame, WireError};
 /// The answer of a coordinator, or the error code if it could not answer.
 pub(super) type Answered = Result<GroupResponse, ErrorCode>;
 
-/// Returns the partition of `__consumer_offsets` whose coordinator has the group. `NOT_COORDINATOR` while the topic does not
-/// exist: the client then sends FindCoordinator, which creates it.
+/// Returns the partition of `__consumer_offsets` whose coordinator has the group. `NOT_COORDINATOR` while the topic
+/// does not exist: the client then sends FindCoordinator, which creates it.
 pub(super) fn partition_of(image: &Image, group: &str) -> Result<i32, ErrorCode> {
     let partitions = image.topic(CONSUMER_OFFSETS).map_or(0, |topic| topic.partition_count());
     partition_for(group, partitions).ok_or(ErrorCode::NotCoordinator)
 }
 
-/// Returns the partition of a group id among `partitions`, as Kafka chooses it: `abs(id.hashCode()) % partitions` in Java.
+/// Returns the partition of a group id among `partitions`, as Kafka chooses it: `abs(id.hashCode()) % partitions` in
+/// Java.
 fn partition_for(group: &str, partitions: i32) -> Option<i32> {
     // Java's strings are UTF-16, and `Utils.abs` of the smallest integer is 0.
     let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
@@ -42,7 +43,8 @@ where
     }
 }
 
-/// Sends requests to several coordinators. `finish` builds the response from their answers, which are in the order of the calls.
+/// Sends requests to several coordinators. `finish` builds the response from their answers, which are in the order of
+/// the calls.
 pub(super) fn gather<F>(cx: &mut Context<'_>, calls: Vec<(i32, GroupRequest)>, finish: F) -> Result<Step, WireError>
 where
     F: FnOnce(i16, Vec<Answered>) -> Result<Frame, WireError> + Send + 'static,

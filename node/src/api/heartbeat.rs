@@ -22,7 +22,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     groups::ask(cx, &heartbeat.group.clone(), GroupRequest::Heartbeat(heartbeat), |version, answer| {
         let error = match answer {
-            // As in Kafka, a heartbeat succeeds while the group is being loaded, since no member is removed during that time.
+            // As in Kafka, a heartbeat succeeds while the group is being loaded, since no member is removed during that
+            // time.
             Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
             Ok(GroupResponse::Heartbeat(error)) | Err(error) => error,
             Ok(_) => ErrorCode::UnknownServerError,

@@ -29,15 +29,17 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 
 /// Returns the producer id and epoch to use.
 ///
-/// A producer without a transactional id always gets a new producer id with epoch 0, even if it names an old one. The broker does
-/// not store the epochs of such producers, so only a new id is certain to be ahead of every batch in flight.
+/// A producer without a transactional id always gets a new producer id with epoch 0, even if it names an old one. The
+/// broker does not store the epochs of such producers, so only a new id is certain to be ahead of every batch in
+/// flight.
 fn init(cx: &Context<'_>, request: &InitProducerIdRequest) -> Result<(ProducerId, i16), ErrorCode> {
     match &request.transactional_id {
         Some(id) if id.is_empty() => return Err(ErrorCode::InvalidRequest),
         Some(_) if !(1..=MAX_TRANSACTION_TIMEOUT_MS).contains(&request.transaction_timeout_ms) => {
             return Err(ErrorCode::InvalidTransactionTimeout);
         }
-        // Transactions are not supported. Clients treat this code as fatal, while they retry after those of a coordinator.
+        // Transactions are not supported. Clients treat this code as fatal, whereas they would retry after a
+        // coordinator error.
         Some(_) => return Err(ErrorCode::UnsupportedVersion),
         None => {}
     }

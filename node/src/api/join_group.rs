@@ -18,14 +18,14 @@ pub(super) const API: Api = Api { key: ApiKey::JoinGroup, min: 0, advertised_min
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: JoinGroupRequest = wire::decode(body, cx.version)?;
     let millis = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
-    // Version 0 has one time-out for both.
+    // Version 0 has no rebalance timeout, so the session timeout is used instead.
     let rebalance_timeout_ms = if cx.version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
     let join = JoinGroup {
         group: groups::text(&request.group_id),
         member_id: groups::text(&request.member_id),
         instance_id: groups::optional(request.group_instance_id.as_ref()),
         client_id: cx.client_id.into(),
-        // The address in the format of Java.
+        // Java formats an address with a leading slash.
         client_host: format!("/{}", cx.connection.origin.client_host).into(),
         session_timeout: millis(request.session_timeout_ms),
         rebalance_timeout: millis(rebalance_timeout_ms),

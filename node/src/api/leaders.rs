@@ -7,7 +7,7 @@ use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 
 use super::Context;
 
-/// The leaders in one response, for its list of endpoints.
+/// The leaders mentioned in one response, collected so that the response can list their endpoints.
 #[derive(Debug, Default)]
 pub(super) struct Leaders(BTreeSet<BrokerId>);
 
@@ -20,8 +20,8 @@ pub(super) struct LeaderEndpoint {
 }
 
 impl Leaders {
-    /// Returns the current leader of `partition` and its epoch, if this broker knows a later epoch than `known`, the client's.
-    /// This broker itself is only returned to a client with an outdated epoch.
+    /// Returns the current leader of `partition` and its epoch, if this broker knows a later epoch than `known`, the
+    /// client's. This broker itself is only returned to a client with an outdated epoch.
     pub(super) fn current(
         &mut self,
         cx: &Context<'_>,
@@ -36,7 +36,7 @@ impl Leaders {
         Some((leader.broker, leader.epoch))
     }
 
-    /// Returns the endpoints of the leaders so far, in the order of their broker ids.
+    /// Returns the endpoints of the leaders collected so far, in the order of their broker ids.
     pub(super) fn endpoints(&self, cx: &Context<'_>) -> Vec<LeaderEndpoint> {
         let image = cx.directory.image();
         let listener = &cx.connection.origin.listener;

@@ -36,7 +36,7 @@ fn finish(version: i16, answer: Answered) -> Result<Frame, WireError> {
     };
     let response = LeaveGroupResponse::default();
     if version < 3 {
-        // There is one member, and its error becomes that of the response.
+        // Before version 3 a request has a single member, whose error becomes the response's top-level error.
         let of_member = left.members.first().map_or(ErrorCode::None, |member| member.error);
         let error = if left.error == ErrorCode::None { of_member } else { left.error };
         return wire::encode_body(&response.with_error_code(error.code()), version);

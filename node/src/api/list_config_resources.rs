@@ -16,7 +16,7 @@ use crate::wire::{self, WireError};
 /// The API `ListConfigResources`.
 pub(super) const API: Api = Api { key: ApiKey::ListConfigResources, min: 0, advertised_min: 0, max: 1, handle };
 
-/// From this version on, the client names the types; before, it means client metrics.
+/// From this version on, the request lists resource types. Earlier versions list only client metrics resources.
 const TYPES_FROM: i16 = 1;
 /// The types that a client may name, in the order of the response.
 const TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];

@@ -42,7 +42,7 @@ fn finish(version: i16, answers: Vec<Answered>) -> Result<Frame, WireError> {
         }
     }
     if error != ErrorCode::None {
-        // The client could not tell an incomplete list from a complete one.
+        // Fail the whole request, because the client could not tell an incomplete list from a complete one.
         return wire::encode_body(&ListGroupsResponse::default().with_error_code(error.code()), version);
     }
     groups.sort_by(|one, other| one.group.cmp(&other.group));

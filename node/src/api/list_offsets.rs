@@ -1,6 +1,7 @@
 //! `ListOffsets` (key 2): returns the offset for a timestamp, or for one of the special timestamps.
 //!
-//! A search by timestamp reads batches. A storage thread first reads cold ones into memory, for a few partitions at a time.
+//! A search by timestamp reads batches. A storage thread first reads cold ones into memory, for a few partitions at a
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -40,17 +41,18 @@ const NOT_AVAILABLE_FROM: i16 = 5;
 /// `READ_COMMITTED` on the wire.
 const READ_COMMITTED: i8 = 1;
 
-/// The most partitions of one request that are warmed at the same time.
+/// The maximum number of partitions per request whose batches are loaded into the page cache at the same time.
 const MAX_COLD: usize = 16;
-/// How often a partition is warmed before the client has to retry: its pages may be evicted again while it waits.
+/// How many times a partition's batches are loaded into the page cache before the client has to retry. The pages may be
+/// evicted again while the request waits.
 const MAX_WARM_ROUNDS: u32 = 3;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version)?;
     let partitions = || request.topics.iter().flat_map(|topic| &topic.partitions);
     let size = partitions().count();
-    // These offsets are known without reading records. No counter records the growth of logs, so a large response is shared only
-    // by requests that arrived before it was begun.
+    // The earliest and latest offsets are known without reading records. Log growth has no change counter, so a large
+    // response is shared only by requests that arrived before its build started.
     if size >= LARGE && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL)) {
         let answered = cx.answer(
             (API.key, size, Source::Moment),
@@ -64,19 +66,19 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if listing.warming.is_empty() { Ok(Step::Reply(listing.reply(cx)?)) } else { Ok(Step::Wait(Box::new(listing))) }
 }
 
-/// The positions of a topic and of a partition within it, in request and response.
+/// A topic index and a partition index within that topic. They are the same in the request and the response.
 type Place = (usize, usize);
 
 /// A request in progress.
 ///
-/// Invariant: `response` has a partition for each partition of `request`, at the same place. While `cold` is not empty, neither
-/// is `warming`.
+/// Invariant: `response` has a partition for each partition of `request`, at the same place. While `cold` is not empty,
+/// neither is `warming`.
 struct Listing {
     request: ListOffsetsRequest,
     response: ListOffsetsResponse,
-    /// The partitions that are being warmed, by token, with the number of their rounds.
+    /// Pending page-cache reads, from token to the partition's place in the request and its number of attempts.
     warming: BTreeMap<u64, (Place, u32)>,
-    /// Partitions that wait to be warmed.
+    /// Partitions queued for a page-cache read.
     cold: VecDeque<Place>,
 }
 
@@ -90,7 +92,7 @@ impl Listing {
         Self { request, response, warming: BTreeMap::new(), cold: VecDeque::new() }
     }
 
-    /// Searches every partition.
+    /// Looks up the requested offset of every partition.
     fn begin(&mut self, cx: &mut Context<'_>) {
         let image = cx.directory.image();
         for place in self.refuse_twice(cx.version) {
@@ -98,7 +100,7 @@ impl Listing {
         }
     }
 
-    /// Returns the response to a request for only the starts and ends of logs.
+    /// Builds the response to a request that asks only for earliest and latest offsets.
     fn ends(mut self, cx: &Context<'_>) -> ListOffsetsResponse {
         let image = cx.directory.image();
         for place in self.refuse_twice(cx.version) {
@@ -136,7 +138,7 @@ impl Listing {
         Some(find(cx, image, &topic.name, topic.partitions.get(place.1)?, committed_only))
     }
 
-    /// Searches one partition, which was warmed `rounds` times.
+    /// Looks up the offset of one partition. `rounds` counts the page-cache reads already done for it.
     fn look(&mut self, cx: &mut Context<'_>, image: &Image, place: Place, rounds: u32) {
         let Some(found) = self.find(cx, image, place) else { return };
         let answer = match found {
@@ -148,7 +150,7 @@ impl Listing {
         self.put(cx.version, place, answer);
     }
 
-    /// Warms a partition, or queues it.
+    /// Starts a page-cache read for a partition, or queues the partition if too many reads are pending.
     fn warm(&mut self, cx: &mut Context<'_>, place: Place, rounds: u32, job: WarmJob) {
         if self.warming.len() < MAX_COLD {
             self.warming.insert(cx.warm(job), (place, rounds + 1));
@@ -226,8 +228,8 @@ fn find(
     let hidden = view.hides(end);
     let readable = end.min(view.readable_end());
     let epoch_at = |offset: Offset| log.epoch_at(offset).unwrap_or(epoch);
-    // The start of the log is always known. Its end, and the records below it, are known only when the start of the epoch is
-    // committed (KIP-207).
+    // The log start offset is always known. All other lookups need a reliable high watermark, which a new leader has
+    // only once the start of its epoch is committed (KIP-207).
     if !view.reports_latest() && !matches!(wanted.timestamp, EARLIEST | EARLIEST_LOCAL) {
         return Err(ErrorCode::OffsetNotAvailable);
     }
@@ -247,7 +249,7 @@ fn find(
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
     match found.map_err(|error| error.error_code())? {
-        // The record may be among the corrupt ones.
+        // The matching record may be in the corrupt part of the log.
         ByTime::Found(None) if hidden => Err(ErrorCode::KafkaStorageError),
         found => Ok(found),
     }

@@ -32,8 +32,8 @@ pub(super) fn led(view: &PartitionView, epoch: LeaderEpoch) -> Result<LeaderEpoc
     view.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
-/// Compares the client's leader epoch with that of the replica, whether it leads or not (KIP-320); `-1` means that the request
-/// has none. A replica that has not been in any epoch yet cannot answer.
+/// Compares the client's leader epoch with that of the replica, whether it leads or not (KIP-320); `-1` means that the
+/// request has none. A replica that has not been in any epoch yet cannot answer.
 pub(super) fn known(view: &PartitionView, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
     match view.epoch() {
         0 => Err(ErrorCode::NotLeaderOrFollower),
@@ -44,8 +44,8 @@ pub(super) fn known(view: &PartitionView, epoch: LeaderEpoch) -> Result<(), Erro
     }
 }
 
-/// Returns the in-sync replicas of an assignment, in the assignment's order. Without a leader, they are the reachable ones of
-/// those that the last leader reported, or all reachable ones if no leader has reported any.
+/// Returns the in-sync replicas of an assignment, in the assignment's order. Without a leader, returns the reachable
+/// members of the last reported ISR, or all reachable replicas if no ISR was ever reported.
 pub(super) fn in_sync(
     directory: &Directory,
     at: &TopicPartition,
@@ -61,11 +61,12 @@ pub(super) fn in_sync(
     last.into_iter().filter(|id| directory.is_reachable(*id)).collect()
 }
 
-/// Returns the registered brokers that are hidden from clients: those that have been unreachable for more than a moment. Clients
-/// send some requests to every broker that they know, for example to list groups, and an unreachable one would fail them.
+/// Returns the registered brokers that are hidden from clients: those that have been unreachable for more than a
+/// moment. Clients send some requests to every broker that they know, for example to list groups, and an unreachable
+/// one would fail them.
 ///
-/// Empty while this broker cannot reach a majority. Then this broker itself is isolated, and a client that knew only this one
-/// would never find the others.
+/// Empty while this broker cannot reach a majority. Then this broker itself is isolated, and a client that knew only
+/// this one would never find the others.
 pub(super) fn silent(directory: &Directory, image: &Image) -> BTreeSet<BrokerId> {
     let registered = image.brokers();
     let mut silent: BTreeSet<BrokerId> = registered.keys().copied().filter(|id| !directory.is_reachable(*id)).collect();

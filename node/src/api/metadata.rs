@@ -50,7 +50,8 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         topic_operations: request.include_topic_authorized_operations,
         cluster_operations: request.include_cluster_authorized_operations,
     };
-    // An empty list means all topics in version 0. In later versions, null means all topics, and an empty list means none.
+    // An empty list means all topics in version 0. In later versions, null means all topics, and an empty list means
+    // none.
     let topics = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
     let Some(topics) = topics else {
         return response::answer(cx, None, options).map(Step::from);

@@ -1,8 +1,8 @@
 //! One file per API key. Each handler decodes a request, calls other cores, and builds the response.
 //!
-//! A handler receives a [`Context`] and the request's body, and returns a [`Step`]: the response, no response, or a [`Waiting`]
-//! that is resumed with each answer to its calls. Handlers keep no state between requests; the state of a connection is in its
-//! [`ConnectionState`](crate::connection_state::ConnectionState).
+//! A handler receives a [`Context`] and the request's body, and returns a [`Step`]: the response, no response, or a
+//! [`Waiting`] that is resumed with each answer to its calls. Handlers keep no state between requests; the state of a
+//! connection is in its [`ConnectionState`](crate::connection_state::ConnectionState).
 
 mod alter_configs;
 mod alter_partition_reassignments;

@@ -52,7 +52,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 /// A response that is being built.
 struct Pending {
     response: OffsetCommitResponse,
-    /// The position in the response of each topic that was sent to the coordinator, and those of its partitions.
+    /// For each topic sent to the coordinator: its index in the response, and the indexes of its partitions.
     slots: Vec<(usize, Vec<usize>)>,
 }
 

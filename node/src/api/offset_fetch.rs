@@ -42,7 +42,7 @@ fn finish_one(version: i16, answer: Answered, asked: Vec<TopicPartitions>) -> Re
             OffsetFetchResponse::default().with_topics(topics.iter().map(|topic| old_topic(version, topic)).collect())
         }
         Err(error) if version >= 2 => OffsetFetchResponse::default().with_error_code(error.code()),
-        // Version 1 has errors only in its partitions.
+        // Version 1 has no top-level error code, only one per partition.
         Err(error) => {
             let refused = asked.into_iter().map(|topic| {
                 let none =
@@ -91,8 +91,8 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
     })
 }
 
-/// Returns the partitions to fetch, each once: a committed offset can have kilobytes of metadata, while its number in the request
-/// has four bytes.
+/// Returns the partitions to fetch, without duplicates. A duplicate takes only four bytes in the request, but could add
+/// kilobytes of offset metadata to the response.
 fn wanted(topics: impl Iterator<Item = (TopicName, Vec<i32>)>) -> Vec<TopicPartitions> {
     let mut seen = BTreeMap::<TopicName, BTreeSet<i32>>::new();
     let fresh = |(name, partitions): (TopicName, Vec<i32>)| {

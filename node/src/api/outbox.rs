@@ -18,7 +18,7 @@ pub(crate) struct Outbox {
     pub(crate) given_up: Vec<u64>,
     /// Watches to cancel.
     pub(crate) cancelled: Vec<(u64, TopicPartition)>,
-    /// Cold ranges to read in.
+    /// File ranges to load into the page cache.
     pub(crate) warms: Vec<(u64, WarmJob)>,
     /// Records to check on a worker thread.
     pub(crate) checks: Vec<(u64, CheckJob)>,
@@ -34,7 +34,7 @@ impl Outbox {
         self.builds.push((token, job));
     }
 
-    /// Returns a number that no earlier call of the connection had.
+    /// Returns a new token that is unique within the connection.
     pub(crate) fn token(&mut self) -> u64 {
         self.last_token += 1;
         self.last_token

@@ -1,7 +1,8 @@
 //! `Produce` (key 0): appends record batches.
 //!
-//! The connection's arbiter checks the batch of each partition; a worker thread does it if records must be decompressed or
-//! compressed. Then the partition's replica assigns offsets, appends the batch, and answers when the requested acks are reached.
+//! The connection's arbiter checks the batch of each partition; a worker thread does it if records must be decompressed
+//! or compressed. Then the partition's replica assigns offsets, appends the batch, and answers when the requested acks
+//! are reached.
 
 mod legacy;
 mod respond;
@@ -22,15 +23,16 @@ use crate::deadline;
 use crate::standing::min_in_sync;
 use crate::wire::{self, WireError};
 
-/// The API `Produce`. Versions 0 to 2 are advertised, since older librdkafka disables compression without them (KAFKA-18659).
-/// Their requests are answered with `UNSUPPORTED_VERSION`.
+/// The API `Produce`. Versions 0 to 2 are advertised, since older librdkafka disables compression without them
+/// (KAFKA-18659). Their requests are answered with `UNSUPPORTED_VERSION`.
 pub(super) const API: Api = Api { key: ApiKey::Produce, min: 0, advertised_min: 0, max: 13, handle };
 
 /// First version with record batches of format v2.
 const SERVED_FROM: i16 = 3;
 /// First version that allows Zstandard (KIP-110).
 const ZSTD_FROM: i16 = 7;
-/// First version that names topics by id, so that records for a deleted topic cannot reach a new one of the same name (KIP-516).
+/// First version that names topics by id, so that records for a deleted topic cannot reach a new one of the same name
+/// (KIP-516).
 const TOPIC_IDS_FROM: i16 = 13;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
@@ -44,8 +46,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         -1 => Ok(Acks::All),
         _ => Err(ErrorCode::InvalidRequiredAcks),
     };
-    // Only acks=all waits for other replicas. For the other values, a time-out of 0 must not fail a write that the leader
-    // completes alone.
+    // Only acks=all waits for other replicas. For the other values, a timeout of 0 must not fail a write that the
+    // leader completes alone.
     let deadline = match acks {
         Ok(Acks::All) => deadline::after_ms(cx.now, request.timeout_ms),
         _ => Instant::NEVER,
@@ -60,7 +62,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         };
         producing.topic(topic.name, topic.topic_id);
         for data in topic.partition_data {
-            // The checks are in Kafka's order: the topic exists, the acks are valid, clients may write to it.
+            // The checks are in Kafka's order: the topic exists, the acks are valid, clients may write to the topic.
             let target = found.and_then(|topic| Ok(Target { acks: acks?, deadline, topic: writable(topic)? }));
             match target.map_err(Verdict::refused).and_then(|target| accept(cx, target, data.index, data.records)) {
                 Ok((append, check)) => producing.take(cx, append, check),
@@ -83,7 +85,7 @@ fn writable(topic: &Topic) -> Result<&Topic, ErrorCode> {
     if topic.internal { Err(ErrorCode::InvalidTopicException) } else { Ok(topic) }
 }
 
-/// Returns the check for the records of one partition, if its replica may accept them.
+/// Returns the job that validates one partition's records, if the replica can accept a write.
 fn accept(
     cx: &Context<'_>,
     target: Target<'_>,
@@ -93,7 +95,7 @@ fn accept(
     let view = lookup::hosted(cx.directory, target.topic, number);
     let partition = TopicPartition::new(target.topic.id, number);
     let view = view.map_err(|error| Verdict::refused(error).at(partition))?;
-    // The replica checks this again when it appends, as leader and in-sync replicas may change in between.
+    // The replica repeats these checks when it appends, as leader and in-sync replicas may change in between.
     let leads = view.leader_epoch().is_some();
     if !leads && view.leader().is_some() {
         return Err(Verdict::refused(ErrorCode::NotLeaderOrFollower).at(partition));

@@ -38,7 +38,7 @@ pub trait Waiting: Send {
         Ok(Resume::Wait)
     }
 
-    /// Handles the completion of the warm-up `token`.
+    /// Called when the page-cache read identified by `token` has completed.
     ///
     /// # Errors
     /// When the response cannot be encoded at the request's version.
@@ -47,7 +47,7 @@ pub trait Waiting: Send {
         Ok(Resume::Wait)
     }
 
-    /// Handles the result of a check of records.
+    /// Called when a worker thread has validated the request's records.
     ///
     /// # Errors
     /// When the response cannot be encoded at the request's version.
@@ -60,17 +60,19 @@ pub trait Waiting: Send {
         Ok(Resume::Wait)
     }
 
-    /// Whether the request has records that were not sent to their partitions yet. Later records must not overtake them.
+    /// Whether the request has records that were not sent to their partitions yet. Later records must not overtake
+    /// them.
     fn holds_records(&self) -> bool {
         false
     }
 
-    /// Whether the requests behind it may begin before it is done, because it changes nothing and does not read their changes.
+    /// Whether later requests may begin before this one is done. That is safe if this request changes nothing and does
+    /// not read their changes.
     fn lets_others_begin(&self) -> bool {
         false
     }
 
-    /// Shortens the wait, since the response to a later request is ready and has to leave after its own.
+    /// Shortens the wait, because this request is blocking the finished response to a later request.
     fn hurry(&mut self, now: Instant) {
         let _ = now;
     }
@@ -80,7 +82,7 @@ pub trait Waiting: Send {
         Instant::NEVER
     }
 
-    /// Handles the end of the deadline.
+    /// Called when the request's deadline has passed.
     ///
     /// # Errors
     /// When the response cannot be encoded at the request's version.
@@ -89,7 +91,7 @@ pub trait Waiting: Send {
         Ok(Resume::Wait)
     }
 
-    /// Cancels registrations elsewhere when the connection closes before the request is done.
+    /// Cancels the request's registrations with other cores when the connection closes before the request is done.
     fn abandon(&mut self, cx: &mut Context<'_>) {
         let _ = cx;
     }
@@ -99,7 +101,7 @@ pub trait Waiting: Send {
 pub enum Resume {
     /// The request continues to wait.
     Wait,
-    /// The request waits for something else.
+    /// The request continues to wait, with this handler in place of the current one.
     Become(Box<dyn Waiting>),
     /// The response is ready.
     Reply(Frame),

@@ -1,12 +1,13 @@
 //! The core of a connection: it decides when each request begins and when each response leaves.
 //!
-//! Kafka handles the requests of a connection one after another, and clients rely on it: a request sees the effects of earlier
-//! ones, and responses leave in the order of the requests. Requests that arrive early are held. There are two exceptions:
+//! Kafka handles the requests of a connection one after another, and clients rely on it: a request sees the effects of
+//! earlier ones, and responses leave in the order of the requests. Requests that arrive early are held. There are two
+//! exceptions:
 //!
-//! - Produce requests overlap, since the mailboxes of their partitions keep the order of their records. Otherwise each connection
-//!   could write only one batch per flush.
-//! - A request that only waits for an election changes nothing. The requests behind it begin, and their responses leave after its
-//!   own.
+//! - Produce requests overlap, since the mailboxes of their partitions keep the order of their records. Otherwise each
+//!   connection could write only one batch per flush.
+//! - A request that only waits for an election changes nothing. The requests behind it begin, and their responses leave
+//!   after its own.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -24,23 +25,23 @@ use crate::connection_state::{ConnectionState, Origin};
 use crate::front_state::FrontState;
 use crate::wire::{self, Frame, RequestHeader, WireError};
 
-/// The connection accepts no further frame while the requests in flight have this many bytes. A single frame may be larger; its
-/// bound is `socket.request.max.bytes`.
+/// The connection accepts no further frame while the requests in flight have this many bytes. A single frame may be
+/// larger; its bound is `socket.request.max.bytes`.
 const MAX_BYTES_IN_FLIGHT: usize = 32 << 20;
 
 /// The core of one client connection.
 pub struct Connection {
     shared: Arc<FrontState>,
     state: ConnectionState,
-    /// Requests in the order of arrival. Invariant: a held request never stands before one that is not held.
+    /// Requests in the order of arrival. Invariant: held requests, which have not begun, come after all others.
     requests: VecDeque<Request>,
-    /// Number of the request at the front; the others follow without gaps.
+    /// The sequence number of the first entry in `requests`. Later entries are numbered consecutively.
     front: u64,
-    /// The number of the request that waits for each token.
+    /// Maps each token to the sequence number of the request that waits for its answer.
     tokens: HashMap<u64, u64>,
     outbox: Outbox,
     bytes: usize,
-    /// The moment of the last timer that was requested.
+    /// The deadline of the most recently requested timer.
     timer: Instant,
     closed: bool,
 }
@@ -75,13 +76,14 @@ impl Connection {
         }
     }
 
-    /// Returns the most requests in flight, at least 1.
+    /// Returns the maximum number of requests in flight, at least 1.
     #[must_use]
     pub fn max_in_flight(&self) -> usize {
         self.shared.settings.max_in_flight_requests.max(1)
     }
 
-    /// Whether the host may deliver another frame. The host asks before each frame, as the answer changes with each step.
+    /// Whether the host may deliver another frame. The host asks before each frame, as the answer changes with each
+    /// step.
     #[must_use]
     pub fn wants_frames(&self) -> bool {
         !self.closed && self.requests.len() < self.max_in_flight() && self.bytes < MAX_BYTES_IN_FLIGHT
@@ -93,14 +95,14 @@ impl Connection {
         self.requests.is_empty()
     }
 
-    /// Whether records have arrived that were not sent to their partitions yet, because earlier records of the connection are
-    /// being checked.
+    /// Whether records have arrived that were not sent to their partitions yet, because earlier records of the
+    /// connection are being checked.
     #[must_use]
     pub fn holds_records(&self) -> bool {
         self.requests.iter().all(Request::is_produce) && !self.requests.iter().all(Request::lets_produce_follow)
     }
 
-    /// Returns figures about the requests in flight.
+    /// Returns statistics about the requests in flight.
     #[must_use]
     pub fn load(&self) -> ConnectionLoad {
         ConnectionLoad::of(&self.requests)
@@ -149,7 +151,7 @@ impl Connection {
         self.requests.range(..next).all(|before| before.lets_follow(request)).then_some(next)
     }
 
-    /// Hurries the first request when finished responses wait behind it.
+    /// Shortens the wait of the oldest request when it blocks finished responses.
     fn hurry_first(&mut self, now: Now) {
         let mut requests = self.requests.iter_mut();
         if let Some(Request { state: State::Waiting(first), .. }) = requests.next()
@@ -275,7 +277,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Requests a timer when the earliest deadline is before the current one.
+    /// Requests a new timer if the earliest request deadline is before the timer that is already set.
     fn schedule(&mut self, out: &mut Vec<ConnectionEffect>) {
         let earliest = self.requests.iter().map(Request::deadline).min().unwrap_or(Instant::NEVER);
         if earliest < self.timer {
@@ -368,10 +370,10 @@ fn respond(request: &Request, body: Frame) -> Result<Frame, Closing> {
         .map_err(|error| refused(header, &error))
 }
 
-/// Returns the reason to close the connection after a malformed request or a response that cannot be encoded: the stream is out
-/// of step.
+/// Returns the reason to close the connection after a malformed request or a response that cannot be encoded. Later
+/// responses would no longer line up with their requests.
 fn refused(header: &RequestHeader, error: &WireError) -> Closing {
-    tracing::debug!(key = header.api_key, version = header.api_version, client = header.client_id, %error, "refused");
+    tracing::debug!(key = header.api_key, version = header.api_version, client = header.client_id, %error, "cannot decode a request or encode its response");
     match error {
         WireError::Encode { .. } => "the response cannot be written",
         _ => "the request is malformed",

@@ -22,12 +22,12 @@ pub enum ConnectionEvent {
         /// The answer.
         answer: Answer,
     },
-    /// A cold range is in memory; the request that needs it continues.
+    /// A file range has been loaded into the page cache, so the request that needs it can continue.
     Warmed {
         /// The token of the `Warm` effect.
         token: u64,
     },
-    /// Records have been checked.
+    /// A worker thread has validated the records of a Produce request.
     Checked {
         /// The token of the `Check` effect.
         token: u64,
@@ -41,50 +41,50 @@ pub enum ConnectionEvent {
         /// The response's body.
         body: Result<Frame, WireError>,
     },
-    /// The moment of the latest `Timer` effect has come.
+    /// The timer set by the latest `Timer` effect has fired.
     Timer,
     /// The socket is closed: abandon the waiting requests.
     Closed,
 }
 
-/// A request of a connection to its host.
+/// An operation that a connection asks its host to perform.
 #[derive(Debug)]
 pub enum ConnectionEffect {
     /// Write a response: length prefix, header and body, in chunks that are sent one after another.
     Send(Frame),
     /// Call another core; the answer comes back as [`ConnectionEvent::Answer`].
     Call {
-        /// The connection's number for the call.
+        /// The token that matches the answer to this call.
         token: u64,
         /// The call.
         call: Call,
     },
     /// Cancel the `Watch` registered under `token`.
     CancelWatch {
-        /// The connection's number for the call.
+        /// The token of the watch to cancel.
         token: u64,
         /// The partition.
         partition: TopicPartition,
     },
-    /// Read a cold range on a storage thread; completes as [`ConnectionEvent::Warmed`].
+    /// Load a file range into the page cache on a storage thread; completes as [`ConnectionEvent::Warmed`].
     Warm {
-        /// The connection's number for it.
+        /// The token that the completion event carries.
         token: u64,
-        /// The work.
+        /// The read to run on a storage thread.
         job: WarmJob,
     },
     /// Check records on a worker thread, since it may take seconds. Completes as [`ConnectionEvent::Checked`].
     Check {
-        /// The connection's number for it.
+        /// The token that the completion event carries.
         token: u64,
-        /// The work.
+        /// The validation to run on a worker thread.
         job: CheckJob,
     },
     /// Build a large response on a worker thread. Completes as [`ConnectionEvent::Built`].
     Build {
-        /// The connection's number for it.
+        /// The token that the completion event carries.
         token: u64,
-        /// The work.
+        /// The job that builds the response.
         job: BuildJob,
     },
     /// Deliver [`ConnectionEvent::Timer`] at this moment; replaces the previous timer.

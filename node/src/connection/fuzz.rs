@@ -1,5 +1,5 @@
-//! Sends arbitrary frames, and well-formed requests with arbitrary content. No frame may cause a panic, and every request must be
-//! answered or close the connection.
+//! Sends arbitrary frames, and well-formed requests with arbitrary content. No frame may cause a panic, and every
+//! request must be answered or close the connection.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::testing::{LISTENER, World, at_ms};
 enum Fate {
     Answered,
     Closed,
-    /// Neither, which is correct only for Produce with acks 0.
+    /// The frame got no response and the connection stayed open. This is correct only for Produce with acks 0.
     Silent,
 }
 
@@ -33,7 +33,7 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
     let mut effects = Vec::new();
     let mut events = vec![ConnectionEvent::Frame(frame)];
     let mut fate = Fate::Silent;
-    // The largest time-out that a request can have: after it, every deadline has expired.
+    // The largest timeout that a request can have: after it, every deadline has expired.
     let late = at_ms(u64::from(u32::MAX));
     while let Some(event) = events.pop() {
         let now = if matches!(event, ConnectionEvent::Timer) { late } else { at_ms(0) };
@@ -60,8 +60,8 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
     fate
 }
 
-/// The shared state of a broker with one topic. The fuzzer requires a type that is safe to use after a panic, but here a panic
-/// ends the test.
+/// The shared state of a broker with one topic. The fuzzer requires a type that is safe to use after a panic, but here
+/// a panic ends the test.
 fn shared() -> AssertUnwindSafe<Arc<FrontState>> {
     let mut world = World::new(1);
     world.topic("topic", 2, &[]);

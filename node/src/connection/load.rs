@@ -1,16 +1,16 @@
-//! Figures about the requests that a connection has in flight.
+//! Statistics about the requests that a connection has in flight.
 
 use kafka_protocol::messages::ApiKey;
 
 use super::request::{Request, State};
 
-/// Requests without a response, for metrics. They are bounded by the connection's own limit ([`super::Connection::wants_frames`])
-/// and by the purgatories of the replicas.
+/// Counts of in-flight requests, for metrics. The requests are bounded by the connection's own limit
+/// ([`super::Connection::wants_frames`]) and by the purgatories of the replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnectionLoad {
     /// The number of requests.
     pub requests: usize,
-    /// Bytes of their frames.
+    /// The total frame size of the in-flight requests, in bytes.
     pub bytes: usize,
     /// Produce requests that wait for their acknowledgement.
     pub produces: usize,
@@ -21,7 +21,7 @@ pub struct ConnectionLoad {
 }
 
 impl ConnectionLoad {
-    /// The load of these requests.
+    /// Counts `requests` and adds up their sizes.
     pub(super) fn of<'a>(requests: impl IntoIterator<Item = &'a Request>) -> Self {
         let mut load = Self::default();
         for request in requests {
@@ -39,7 +39,7 @@ impl ConnectionLoad {
         load
     }
 
-    /// Returns this total after one of its parts has changed from `before` to `after`.
+    /// Returns this total after one connection's load has changed from `before` to `after`.
     #[must_use]
     pub fn exchanged(self, before: Self, after: Self) -> Self {
         let figure = |total: usize, before: usize, after: usize| (total + after).saturating_sub(before);

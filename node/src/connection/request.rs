@@ -11,7 +11,7 @@ use crate::wire::{Frame, RequestHeader};
 pub(super) struct Request {
     pub(super) api: &'static Api,
     pub(super) header: RequestHeader,
-    /// Bytes of its frame, counted against the connection's bound until it is answered.
+    /// The frame size in bytes. It counts against the connection's in-flight limit until the request is answered.
     pub(super) size: usize,
     pub(super) state: State,
 }
@@ -25,9 +25,9 @@ pub(super) struct Request {
 pub(super) enum State {
     /// The request waits for earlier ones; its body is not decoded.
     Held(Bytes),
-    /// Its handler waits for answers.
+    /// The request's handler waits for answers.
     Waiting(Box<dyn Waiting>),
-    /// A worker thread builds its response.
+    /// A worker thread builds the request's response.
     Building,
     /// The request is done; its response, if it has one, waits for the earlier ones.
     Done(Option<Frame>),
@@ -56,7 +56,8 @@ impl Request {
         self.api.key == ApiKey::Fetch && matches!(self.state, State::Waiting(_))
     }
 
-    /// Whether a Produce behind this one may begin before this one is done: it has sent all its records to their partitions.
+    /// Whether a later Produce may begin before this request is done. It may once this request has sent all its records
+    /// to their partitions.
     pub(super) fn lets_produce_follow(&self) -> bool {
         self.is_produce() && !matches!(&self.state, State::Waiting(waiting) if waiting.holds_records())
     }

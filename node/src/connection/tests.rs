@@ -1,4 +1,4 @@
-//! Tests of the order of requests and responses, of the bounds, and of the reasons to close a connection.
+//! Tests of the order of requests and responses, of the in-flight limits, and of the reasons to close a connection.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{

@@ -11,7 +11,7 @@ use watches::Watches;
 /// The origin of a connection.
 #[derive(Debug, Clone)]
 pub struct Origin {
-    /// Name of the listener that accepted it; Metadata returns the addresses advertised for this listener.
+    /// Name of the listener that accepted the connection; Metadata returns the addresses advertised for this listener.
     pub listener: Arc<str>,
     /// Address of the client without its port, as `127.0.0.1`.
     pub client_host: Arc<str>,
@@ -20,11 +20,11 @@ pub struct Origin {
 /// The state of a connection between its requests.
 #[derive(Debug)]
 pub struct ConnectionState {
-    /// Its number.
+    /// The connection's id.
     pub id: ConnectionId,
-    /// Its origin.
+    /// The connection's listener and client address.
     pub origin: Origin,
-    /// Its watches for high watermarks.
+    /// The connection's high watermark watches.
     pub(crate) watches: Watches,
 }
 

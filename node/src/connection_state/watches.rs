@@ -1,29 +1,30 @@
 //! The watches of a connection for high watermarks: one registration per partition, kept across requests.
 //!
-//! A registration is one-shot: the replica answers it once and drops it. It stays armed when the fetch that made it is answered
-//! for another reason. So a session with a thousand idle partitions registers each of them once, and not with every fetch.
+//! A registration is one-shot: the replica answers it once and drops it. It stays armed when the fetch that made it is
+//! answered for another reason. So a session with a thousand idle partitions registers each of them once, and not with
+//! every fetch.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use millrace_types::TopicPartition;
 
-/// The registrations of one connection.
+/// The high watermark watches that one connection has registered with replicas.
 ///
 /// Invariant: `armed` and `tokens` hold the same pairs, and no partition is both armed and fired.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
-    /// The fetch session that owns the registrations; 0 for fetches outside a session.
+    /// The fetch session that owns the watches; 0 for fetches outside a session.
     session: i32,
     armed: BTreeMap<TopicPartition, u64>,
     tokens: HashMap<u64, TopicPartition>,
-    /// Partitions whose registration was answered since the session's last fetch.
+    /// Partitions whose watch has fired since the session's last fetch.
     fired: BTreeSet<TopicPartition>,
-    /// The partitions of `fired` whose registration was refused: another one at once would only be refused again.
+    /// The partitions in `fired` whose replica refused the watch. An immediate retry would only be refused again.
     refused: BTreeSet<TopicPartition>,
 }
 
 impl Watches {
-    /// Returns the fetch session that owns the registrations.
+    /// Returns the fetch session that owns the watches.
     pub(crate) const fn session(&self) -> i32 {
         self.session
     }
@@ -38,12 +39,12 @@ impl Watches {
         std::mem::take(&mut self.armed).into_iter().map(|(partition, token)| (token, partition)).collect()
     }
 
-    /// Whether the partition has a registration without an answer.
+    /// Whether the partition has a watch that has not fired yet.
     pub(crate) fn is_armed(&self, partition: &TopicPartition) -> bool {
         self.armed.contains_key(partition)
     }
 
-    /// Stores a registration made under `token`.
+    /// Records that a watch on `partition` was registered under `token`.
     pub(crate) fn arm(&mut self, partition: TopicPartition, token: u64) {
         debug_assert!(!self.armed.contains_key(&partition), "one registration per partition");
         self.fired.remove(&partition);
@@ -51,13 +52,13 @@ impl Watches {
         self.tokens.insert(token, partition);
     }
 
-    /// Whether the partition's replica refused the last registration.
+    /// Whether the partition's replica refused the last watch.
     pub(crate) fn is_refused(&self, partition: &TopicPartition) -> bool {
         self.refused.contains(partition)
     }
 
-    /// Handles the answer to the registration `token`: the high watermark has advanced, or the replica refused. Returns its
-    /// partition, or `None` when `token` is no registration of this connection.
+    /// Handles the answer to the watch `token`: the high watermark has advanced, or the replica refused the watch.
+    /// Returns the watched partition, or `None` if this connection has no such watch.
     pub(crate) fn fire(&mut self, token: u64, advanced: bool) -> Option<TopicPartition> {
         let partition = self.tokens.remove(&token)?;
         self.armed.remove(&partition);
@@ -68,7 +69,7 @@ impl Watches {
         Some(partition)
     }
 
-    /// Removes the partition; returns the token of the registration to cancel.
+    /// Stops tracking the partition; returns the token of the watch to cancel.
     #[must_use]
     pub(crate) fn disarm(&mut self, partition: &TopicPartition) -> Option<u64> {
         self.fired.remove(partition);
@@ -77,13 +78,14 @@ impl Watches {
         Some(token)
     }
 
-    /// Returns the partitions that fired since the last call, in order. Refused ones may be registered again.
+    /// Returns the partitions whose watches have fired since the last call, in order. Refused watches may then be
+    /// registered again.
     pub(crate) fn take_fired(&mut self) -> BTreeSet<TopicPartition> {
         self.refused.clear();
         std::mem::take(&mut self.fired)
     }
 
-    /// Returns the armed partitions, in order.
+    /// Returns the partitions with an active watch, in order.
     pub(crate) fn armed(&self) -> impl Iterator<Item = &TopicPartition> {
         self.armed.keys()
     }

@@ -1,5 +1,5 @@
-//! The cache of the broker's fetch sessions: a bounded number of slots, and the choice of the session to evict when they are
-//! full.
+//! The cache of the broker's fetch sessions: a bounded number of slots, and the choice of the session to evict when
+//! they are full.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use super::{FetchSession, NO_SESSION};
 /// A session that was created or used within this time is not evicted for another one (KIP-227: two minutes).
 const EVICTION: Duration = Duration::from_secs(120);
 
-/// The most partitions of a session; a fetch of more partitions is served without a session.
+/// The maximum number of partitions of a session; a fetch of more partitions is served without a session.
 const MAX_PARTITIONS: usize = 100_000;
-/// The most partitions of all sessions: about 300 MB with the longest topic names.
+/// The maximum number of partitions of all sessions: about 300 MB with the longest topic names.
 const MAX_TOTAL_PARTITIONS: usize = 1_000_000;
 
 /// A session, shared by cache and connections. The lock is held within one step, and never across two.
@@ -24,15 +24,15 @@ pub(crate) type SharedSession = Arc<Mutex<FetchSession>>;
 
 /// The cache of all incremental fetch sessions of a broker.
 ///
-/// Bounds: `slots` sessions (`max.incremental.fetch.session.cache.slots`) of at most 100,000 partitions each, and a million
-/// partitions in total. A client without a session is served by full fetches, as KIP-227 provides.
+/// Bounds: `slots` sessions (`max.incremental.fetch.session.cache.slots`) of at most 100,000 partitions each, and a
+/// million partitions in total. A client without a session is served by full fetches, as KIP-227 provides.
 #[derive(Debug)]
 pub struct FetchSessions {
     slots: usize,
     cache: Mutex<Cache>,
 }
 
-/// Invariant: `partitions` is the sum over `entries`.
+/// Invariant: `partitions` is the total number of partitions of all sessions in `entries`.
 #[derive(Debug)]
 struct Cache {
     entries: BTreeMap<i32, Entry>,
@@ -50,8 +50,8 @@ struct Entry {
 }
 
 impl FetchSessions {
-    /// A cache with room for `slots` sessions. Session ids are drawn from `seed`. So a client that reconnects after a restart
-    /// does not find another client's session under its old id.
+    /// A cache with room for `slots` sessions. Session ids are drawn from `seed`. So a client that reconnects after a
+    /// restart does not find another client's session under its old id.
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
         Self { slots, cache: Mutex::new(Cache { entries: BTreeMap::new(), partitions: 0, seed }) }
@@ -108,7 +108,8 @@ impl FetchSessions {
         self.cache.lock().entries.get(&id).map(|entry| Arc::clone(&entry.session))
     }
 
-    /// Records that the session was used and has `partitions` partitions. Closes it and returns false when it exceeds a bound.
+    /// Records that the session was used and has `partitions` partitions. Closes it and returns false when it exceeds a
+    /// partition limit.
     #[must_use]
     pub(crate) fn touch(&self, id: i32, now: Instant, partitions: usize) -> bool {
         let mut cache = self.cache.lock();
@@ -136,8 +137,9 @@ impl Cache {
         }
     }
 
-    /// Returns the session to evict for one of `partitions` partitions: the least recently used one if it is stale, else the
-    /// smallest one that is smaller and not young.
+    /// Chooses a session to evict for a new session with `partitions` partitions. Picks the least recently used session
+    /// if it is stale. Otherwise picks the smallest session that is smaller than the new one and was not created
+    /// recently.
     fn victim(&self, now: Instant, partitions: usize) -> Option<i32> {
         let (id, oldest) = self.entries.iter().min_by_key(|(_, entry)| entry.used)?;
         if now.since(oldest.used) > EVICTION {
@@ -148,7 +150,7 @@ impl Cache {
         (smallest.partitions < partitions).then_some(*id)
     }
 
-    /// Returns a positive id that no session has. `entries` is far smaller than the range, so the loop ends soon.
+    /// Returns a positive id that no session has. `entries` is far smaller than the id space, so the loop ends soon.
     fn draw_id(&mut self) -> i32 {
         loop {
             let id = i32::try_from(split_mix(&mut self.seed) >> 33).unwrap_or(NO_SESSION);

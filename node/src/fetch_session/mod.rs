@@ -1,5 +1,5 @@
-//! Incremental fetch sessions (KIP-227): the broker remembers a client's partitions and positions, so that a fetch names only
-//! changes.
+//! Incremental fetch sessions (KIP-227): the broker remembers a client's partitions and positions, so that a fetch
+//! names only changes.
 
 mod cache;
 mod session;

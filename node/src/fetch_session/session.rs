@@ -49,16 +49,16 @@ struct Slot {
     key: PartitionKey,
     wanted: Wanted,
     sent: Option<Sent>,
-    /// Its key in `pending`.
+    /// The slot's key in `FetchSession::pending`, while the slot is pending.
     turn: Option<u64>,
-    /// The partition that the key meant when the slot was last read.
+    /// The partition that `key` resolved to when the slot was last read.
     resolved: Option<TopicPartition>,
 }
 
 /// One session.
 ///
-/// A partition is *pending* when the next fetch must read it: it had data or an error, it has not been read yet, or its watch has
-/// fired. The connection that owns the session watches all others, and they cost a fetch nothing.
+/// A partition is *pending* when the next fetch must read it: it had data or an error, it has not been read yet, or its
+/// watch has fired. The connection that owns the session watches all others, and they cost a fetch nothing.
 #[derive(Debug)]
 pub(crate) struct FetchSession {
     id: i32,
@@ -112,12 +112,13 @@ impl FetchSession {
         self.slots.len()
     }
 
-    /// Moves to the next epoch, as the fetch of the current one has begun.
+    /// Advances the session epoch. Called when the fetch with the current epoch begins.
     pub(crate) fn advance_epoch(&mut self) {
         self.epoch = next_epoch(self.epoch);
     }
 
-    /// Gives the session to another connection. That one watches no partition yet, so all become pending.
+    /// Moves the session to another connection. The new connection has no watches yet, so all partitions become
+    /// pending.
     pub(crate) fn take_over(&mut self, owner: ConnectionId) {
         self.owner = owner;
         let slots: Vec<SlotId> = self.slots.keys().copied().collect();
@@ -158,7 +159,7 @@ impl FetchSession {
         Some(slot)
     }
 
-    /// Stores the partition that a slot's key means.
+    /// Records which partition a slot's key resolves to.
     pub(crate) fn resolve(&mut self, slot: SlotId, partition: TopicPartition) {
         if let Some(known) = self.slots.get_mut(&slot) {
             if known.resolved != Some(partition) {
@@ -184,14 +185,15 @@ impl FetchSession {
         self.slots.get_mut(&slot).is_some_and(|known| known.sent.replace(sent) != Some(sent))
     }
 
-    /// Removes a slot from the pending ones: it has been read and is watched, so no fetch reads it until the watch fires.
+    /// Removes a slot from the pending ones: it has been read and is watched, so no fetch reads it until the watch
+    /// fires.
     pub(crate) fn rest(&mut self, slot: SlotId) {
         if let Some(turn) = self.slots.get_mut(&slot).and_then(|known| known.turn.take()) {
             self.pending.remove(&turn);
         }
     }
 
-    /// Moves a slot behind the other pending ones, as it had data in this response.
+    /// Moves a slot to the back of the pending queue, because its partition returned data in this response.
     pub(crate) fn rotate(&mut self, slot: SlotId) {
         self.rest(slot);
         self.set_pending(slot);

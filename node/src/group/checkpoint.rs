@@ -1,10 +1,11 @@
 //! Checkpoints bound the coordinator's log: the live state is written again, then the log before it is deleted.
 //!
-//! A checkpoint is due when `log > max(MIN, 2 * live)`. Its records are appended like all others, one piece per batch, between
-//! the records of requests. `coordinator/src/shard/checkpoint.rs` proves that the log from the first of them on holds the whole
-//! state. The coordinator deletes the log before the first one only when the last one is committed. So a crash leaves either the
-//! whole log, or the whole log and a part of a checkpoint, or the checkpoint and the records after it. Each of them replays to
-//! the same state. A failed append drops the checkpoint, and the next one begins from the start.
+//! A checkpoint is due when `log > max(MIN, 2 * live)`. Its records are appended like all others, one piece per batch,
+//! between the records of requests. `coordinator/src/shard/checkpoint.rs` proves that the log from the first of them on
+//! holds the whole state. The coordinator deletes the log before the first one only when the last one is committed. So
+//! a crash leaves either the whole log, or the whole log and a part of a checkpoint, or the checkpoint and the records
+//! after it. Each of them replays to the same state. A failed append drops the checkpoint, and the next one begins from
+//! the start.
 
 use std::ops::Range;
 
@@ -22,7 +23,7 @@ const PIECE_BYTES: usize = 256 << 10;
 pub(super) struct Checkpoint {
     /// Bytes of log since the start of the last checkpoint.
     log_bytes: u64,
-    /// The number of committed records, and the offset of the next one.
+    /// The number of records committed since the load. `next_offset` is the log offset of the next record.
     committed: u64,
     next_offset: Offset,
     run: Option<Run>,
@@ -31,26 +32,27 @@ pub(super) struct Checkpoint {
 /// A checkpoint in progress.
 #[derive(Debug)]
 struct Run {
-    /// Number and offset of its first record.
+    /// The serial number of the checkpoint's first record. `first_offset` is that record's log offset.
     first: u64,
     first_offset: Option<Offset>,
     /// The position from which the next piece continues; `None` after the last piece.
     cursor: Option<CheckpointCursor>,
-    /// Number of the record after its last one.
+    /// The serial number just past the checkpoint's last record.
     end: u64,
-    /// Bytes of log before it.
+    /// The size of the log before the checkpoint, in bytes.
     log_bytes_before: u64,
-    /// Token of the deletion that completes it.
+    /// The token of the call that deletes the log before the checkpoint, which is the final step.
     deletion: Option<u64>,
 }
 
 impl Checkpoint {
-    /// The state for a log of `log_bytes` that ends at `log_end`.
+    /// Creates the checkpoint state for a log that is `log_bytes` long and ends at `log_end`.
     pub(super) fn new(log_bytes: u64, log_end: Offset) -> Self {
         Self { log_bytes, committed: 0, next_offset: log_end, run: None }
     }
 
-    /// Adds the next piece of a checkpoint that is in progress or due to `records`. `yielded` records precede it.
+    /// If a checkpoint is due or in progress, appends its next piece to `records`. `yielded` is the number of records
+    /// produced before that piece.
     pub(super) fn add_piece(&mut self, shard: &GroupShard, yielded: u64, records: &mut Vec<Record>) {
         if self.run.is_none() && self.log_bytes > MIN_LOG_BYTES.max(2 * shard.live_bytes() as u64) {
             self.run = Some(Run {
@@ -75,7 +77,7 @@ impl Checkpoint {
         self.log_bytes += bytes as u64;
     }
 
-    /// Records that the records with these numbers are committed, the first of them at `base_offset`.
+    /// Notes that the records with these serial numbers are committed, starting at `base_offset`.
     pub(super) fn note_committed(&mut self, records: Range<u64>, base_offset: Offset) {
         let offset_of = |number: u64| base_offset.saturating_add_unsigned(number - records.start);
         if let Some(run) = &mut self.run
@@ -88,8 +90,8 @@ impl Checkpoint {
         self.next_offset = offset_of(records.end);
     }
 
-    /// Returns the offset below which the log can be deleted, once the whole checkpoint is committed. `token` identifies the
-    /// deletion.
+    /// Returns the offset below which the log can be deleted, once the whole checkpoint is committed. `token`
+    /// identifies the deletion.
     pub(super) fn begin_deletion(&mut self, token: u64) -> Option<Offset> {
         let run = self.run.as_mut()?;
         let is_complete = run.cursor.is_none() && run.end <= self.committed && run.deletion.is_none();
@@ -98,8 +100,8 @@ impl Checkpoint {
         Some(before)
     }
 
-    /// Completes the deletion; returns false when `token` belongs to another call. A failed deletion needs no retry, as the next
-    /// checkpoint deletes the same records.
+    /// Completes the deletion; returns false when `token` belongs to another call. A failed deletion needs no retry, as
+    /// the next checkpoint deletes the same records.
     pub(super) fn end_deletion(&mut self, token: u64) -> bool {
         let Some(run) = self.run.take_if(|run| run.deletion == Some(token)) else { return false };
         self.log_bytes = self.log_bytes.saturating_sub(run.log_bytes_before);

@@ -15,8 +15,8 @@ use super::stats::GroupCoordinatorStats;
 use crate::call::{Answer, Call};
 use crate::settings::Settings;
 
-/// How long to wait before checking again whether this broker leads the partition: at first, and at most. Within milliseconds
-/// after a start this broker or another one leads; later changes arrive as [`GroupEvent::View`].
+/// The initial and maximum interval between checks of whether this broker leads the partition. A leader is elected
+/// within milliseconds after startup; later leader changes arrive as [`GroupEvent::View`].
 const LEADER_POLL: Duration = Duration::from_millis(10);
 const LEADER_POLL_MAX: Duration = Duration::from_secs(1);
 
@@ -32,7 +32,7 @@ pub struct GroupCoordinator {
     phase: Phase,
     early: Early,
     next_token: u64,
-    /// The moment of the last timer that was requested.
+    /// The deadline of the most recently requested timer.
     timer: Instant,
 }
 
@@ -51,8 +51,8 @@ enum Phase {
 }
 
 impl GroupCoordinator {
-    /// The coordinator of the partition `view`; it does nothing before [`GroupEvent::Start`]. The host draws `seed` from its
-    /// random source, for the member ids.
+    /// The coordinator of the partition `view`; it does nothing before [`GroupEvent::Start`]. The host draws `seed`
+    /// from its random source, for the member ids.
     #[must_use]
     pub fn new(view: Arc<PartitionView>, settings: &Settings, seed: u64) -> Self {
         let config = GroupConfig {
@@ -79,7 +79,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Returns figures for the metrics.
+    /// Returns statistics for the metrics.
     #[must_use]
     pub fn stats(&self) -> GroupCoordinatorStats {
         match &self.phase {
@@ -103,13 +103,14 @@ impl GroupCoordinator {
         self.next_token
     }
 
-    /// Whether these groups have another coordinator: another broker leads the partition, or this one has lost its leadership.
+    /// Whether these groups have another coordinator: another broker leads the partition, or this one has lost its
+    /// leadership.
     fn is_elsewhere(&self) -> bool {
         self.view.leader_epoch().is_none() && (self.has_led || self.view.leader().is_some())
     }
 
-    /// Begins to load, or waits until this broker leads. This coordinator has no append in progress in the epoch, so the log's
-    /// end does not move.
+    /// Begins to load, or waits until this broker leads. This coordinator has no append in progress in the epoch, so
+    /// the log's end does not move.
     fn begin_load(&mut self, now: Now) {
         let Some(epoch) = self.view.leader_epoch() else {
             let pause = match self.phase {
@@ -120,14 +121,15 @@ impl GroupCoordinator {
             return;
         };
         self.has_led = true;
-        // Each load draws different member ids, as those of an earlier load may still be in use.
+        // Each load generates different member ids, as those of an earlier load may still be in use.
         self.seed = self.seed.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
         let shard = GroupShard::new(self.config.clone(), self.seed);
         self.phase = Phase::Loading(epoch, Box::new(Load::new(shard, &self.view)));
     }
 
-    /// Drops the loaded state when its epoch is over, since the next leader may append to the log. Waiting requests are answered
-    /// with `NOT_COORDINATOR`, so that their clients look for the new coordinator.
+    /// Drops the loaded state when the leader epoch in which it was loaded ends, since the next leader may append to
+    /// the log. Waiting requests are answered with `NOT_COORDINATOR`, so that their clients look for the new
+    /// coordinator.
     fn follow_leadership(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
         let leads = self.view.leader_epoch();
         match &self.phase {
@@ -348,8 +350,9 @@ impl Core for GroupCoordinator {
     }
 }
 
-/// Returns the error code for requests whose records could not be appended, as Kafka's coordinator chooses it. The client looks
-/// for the coordinator again where another broker may have become it, and retries where this one may recover.
+/// Returns the error code for requests whose records could not be appended, as Kafka's coordinator chooses it. The
+/// client looks for the coordinator again where another broker may have taken over, and retries where this coordinator
+/// may recover.
 fn failure(answer: &Answer) -> ErrorCode {
     let error = match answer {
         Answer::Partition(PartitionAnswer::Refused { error, .. }) => error.error_code(),

@@ -1,4 +1,4 @@
-//! Requests that arrive while a coordinator reads its log: they wait until it has finished, within bounds.
+//! Queues the requests that arrive while a coordinator loads its log. Both the queue length and the wait are limited.
 
 use std::collections::VecDeque;
 
@@ -7,16 +7,16 @@ use millrace_coordinator::GroupRequest;
 use millrace_replica::ReplyTo;
 use millrace_types::Instant;
 
-/// The most requests that wait.
+/// The maximum number of requests queued while the log is loading.
 const MAX_REQUESTS: usize = 10_000;
 
-/// Requests in the order of their arrival. Members contact a coordinator as soon as they learn of it, and most logs are read
-/// within milliseconds, so an error would only cost each member its retry delay. The wait is limited once for each load, for a
-/// log that takes long or cannot be read.
+/// Requests that arrived during a load, in arrival order. Members contact a coordinator as soon as they learn of it,
+/// and most logs are read within milliseconds, so an error would only cost each member its retry delay. All requests of
+/// one load share a deadline, in case the log is slow to load or unreadable.
 #[derive(Debug, Default)]
 pub(super) struct Early {
     requests: VecDeque<(ReplyTo, GroupRequest)>,
-    /// The end of the wait, which began with the first request.
+    /// The deadline for all queued requests, set when the first one arrives.
     until: Option<Instant>,
 }
 

@@ -13,7 +13,7 @@ use crate::call::{Answer, Call};
 /// An input of a group coordinator.
 #[derive(Debug)]
 pub enum GroupEvent {
-    /// The replica of its partition has started: load the log, then serve.
+    /// The replica of the coordinator's partition has started: load the log, then serve.
     Start,
     /// A call from another core.
     Request {
@@ -29,7 +29,7 @@ pub enum GroupEvent {
         /// The answer.
         answer: Answer,
     },
-    /// A cold range is in memory; loading continues.
+    /// A file range has been loaded into the page cache, so the log replay can continue.
     Warmed {
         /// The token of the `Warm` effect.
         token: u64,
@@ -38,13 +38,13 @@ pub enum GroupEvent {
     Forget(Arc<BTreeSet<Arc<str>>>),
     /// The leader in the partition's view has changed: begin to load, or drop the loaded state.
     View,
-    /// The moment of the latest `Timer` effect has come.
+    /// The timer set by the latest `Timer` effect has fired.
     Timer,
     /// Answer the waiting requests, wait for the append in progress, then emit [`GroupEffect::Stopped`].
     Stop,
 }
 
-/// A request of a group coordinator to its host.
+/// An operation that a group coordinator asks its host to perform.
 #[derive(Debug)]
 pub enum GroupEffect {
     /// Deliver an answer.
@@ -54,18 +54,18 @@ pub enum GroupEffect {
         /// The answer.
         response: GroupResponse,
     },
-    /// Call the replica of its partition; the answer comes back as [`GroupEvent::Answer`].
+    /// Call the replica of the coordinator's partition; the answer comes back as [`GroupEvent::Answer`].
     Call {
-        /// The coordinator's number for the call.
+        /// The token that matches the answer to this call.
         token: u64,
         /// The call.
         call: Call,
     },
-    /// Read a cold range on a storage thread; completes as [`GroupEvent::Warmed`].
+    /// Load a file range into the page cache on a storage thread; completes as [`GroupEvent::Warmed`].
     Warm {
-        /// The coordinator's number for it.
+        /// The token that the completion event carries.
         token: u64,
-        /// The work.
+        /// The read to run on a storage thread.
         job: WarmJob,
     },
     /// Deliver [`GroupEvent::Timer`] at this moment; replaces the previous timer.

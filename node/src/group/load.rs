@@ -1,7 +1,8 @@
-//! Loading: the coordinator replays the log from its start to the end that it had when loading began, one slice per call.
+//! Loading: the coordinator replays the log from its start to the end that it had when loading began, one slice per
+//! call.
 //!
-//! The end may be above the high watermark. The coordinator waits until everything below it is committed. If it served earlier,
-//! an answer could show a record that a later leader does not have (consensus rules, section 9).
+//! The end may be above the high watermark. The coordinator waits until everything below it is committed. If it served
+//! earlier, an answer could show a record that a later leader does not have (consensus rules, section 9).
 
 use std::cmp::min;
 use std::collections::BTreeSet;
@@ -38,10 +39,10 @@ pub(super) struct Load {
     end: Offset,
     /// Bytes of batches read.
     bytes: u64,
-    /// Token of the pending warm-up or watch.
+    /// Token of the pending page-cache read or high watermark watch.
     awaited: Option<u64>,
     retry_at: Option<Instant>,
-    /// Whether the current obstacle has been logged.
+    /// Whether the error that currently blocks the load has been logged.
     has_logged: bool,
     /// Topics that were deleted during the load.
     forgotten: BTreeSet<Arc<str>>,
@@ -54,7 +55,7 @@ pub(super) enum Progress {
     Done,
     /// Continue as soon as other actors have run.
     Yield,
-    /// Continue with the pending event, or when the retry is due.
+    /// Continue when the awaited event arrives or the retry is due.
     Wait,
 }
 
@@ -77,7 +78,7 @@ impl Load {
         self.forgotten.extend(topics.iter().cloned());
     }
 
-    /// Returns the moment to continue without an event.
+    /// Returns when loading should resume if no event arrives first.
     pub(super) fn wakes_at(&self, now: Now) -> Instant {
         match (self.retry_at, self.awaited) {
             (Some(at), _) => at,
@@ -108,7 +109,7 @@ impl Load {
         self.retry_at = Some(now.instant.after(RETRY));
     }
 
-    /// Replays the next slice. `token` is used if an effect is pushed.
+    /// Replays the next part of the log. `token` identifies the page-cache read or watch, if this step requests one.
     pub(super) fn step(&mut self, now: Now, view: &PartitionView, token: u64, out: &mut Vec<GroupEffect>) -> Progress {
         if self.awaited.is_some() || self.retry_at.is_some_and(|at| at > now.instant) {
             return Progress::Wait;
@@ -121,7 +122,8 @@ impl Load {
             if view.reports_latest() {
                 return Progress::Done;
             }
-            // Everything is read, but the start of the epoch is not committed: an earlier coordinator may have acknowledged more.
+            // The whole log is read, but the start of the leader epoch is not committed yet. An earlier coordinator may
+            // have acknowledged more records.
             self.retry_at = Some(now.instant.after(CHECK_INTERVAL));
             return Progress::Wait;
         }
@@ -165,7 +167,8 @@ impl Load {
         Progress::Wait
     }
 
-    /// Replays whole batches. Unreadable records are skipped, so that the groups of all other records can still be served.
+    /// Replays whole batches. Unreadable records are skipped, so that the groups of all other records can still be
+    /// served.
     fn replay(&mut self, batches: &Bytes) {
         self.bytes += batches.len() as u64;
         let mut rest = batches.clone();
@@ -191,7 +194,7 @@ impl Load {
 
     fn replay_record(&mut self, record: Result<Record, RecordError>) {
         match record {
-            // The batch in which the log starts may begin below the start.
+            // The first batch may contain records below the log start offset; skip them.
             Ok(record) if record.offset < self.next => {}
             Ok(record) => {
                 let key = record.key.as_deref().unwrap_or_default();

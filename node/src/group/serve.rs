@@ -1,9 +1,10 @@
 //! Serving: the shard handles requests, its records are appended to the log, and its replies leave when the records are
 //! committed.
 //!
-//! Records are numbered from 0 in the order in which the shard yields them: `committed <= appended <= yielded`. One batch is in
-//! progress at a time. Records that the shard yields meanwhile form the next batch, so a burst of commits costs one flush. Each
-//! reply is stored with the number of records yielded before it, and leaves when `committed` has reached that number.
+//! Records are numbered from 0 in the order in which the shard yields them: `committed <= appended <= yielded`. One
+//! batch is in progress at a time. Records that the shard yields meanwhile form the next batch, so a burst of commits
+//! costs one flush. Each reply is stored with the number of records yielded before it, and leaves when `committed` has
+//! reached that number.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,23 +19,26 @@ use millrace_types::{ErrorCode, Now, Offset};
 use super::checkpoint::Checkpoint;
 use super::event::GroupEffect;
 
-/// Bytes up to which records share a batch. The limit stays below the default fetch size of Kafka's tools.
+/// Records are combined into one batch up to this size in bytes. The limit stays below the default fetch size of
+/// Kafka's tools.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
-/// Bytes that a batch header and a record's framing add to its key and value, at most.
+/// An upper bound on the bytes that the batch header and record framing add to a record's key and value.
 const FRAME_BYTES: usize = 128;
 
-/// Returns the most bytes of key and value of one record, which may fill a batch alone. The limit follows the `max.message.bytes`
-/// of `__consumer_offsets`: a large group, or one with long assignments, needs more than the default.
+/// Returns the maximum number of bytes of key and value of one record, which may fill a batch alone. The limit follows
+/// the `max.message.bytes` of `__consumer_offsets`: a large group, or one with long assignments, needs more than the
+/// default.
 pub(super) fn max_record_bytes(log: &LogView) -> usize {
     log.max_message_bytes().saturating_sub(FRAME_BYTES)
 }
 
-/// The most requests that wait in the shard or for their records. Members and connections have bounds of their own; this one
-/// holds when those are set too high.
+/// The maximum number of requests waiting in the shard or for their records to commit. It is a backstop in case the
+/// member and connection limits are set too high.
 const MAX_WAITING: usize = 200_000;
 
-/// The most bytes of records that wait for the log. With more the disk is too slow, and further requests are rejected.
+/// The maximum size in bytes of the records queued for appending. A longer queue means that the disk is too slow, so
+/// further requests are rejected.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 
 /// A loaded shard with its waiting requests and records.
@@ -44,7 +48,7 @@ pub(super) struct Serve {
     /// Requests that the shard has not answered, by their token.
     waiting: BTreeMap<u64, ReplyTo>,
     next_token: u64,
-    /// Replies that wait for their records, with the value that `committed` must reach.
+    /// Replies that wait for their records to commit, with the value that `committed` must reach.
     held: VecDeque<(u64, ReplyTo, GroupResponse)>,
     queue: VecDeque<Record>,
     /// Deleted topics whose tombstones are not committed, with the value that `committed` must reach.
@@ -82,7 +86,7 @@ impl Serve {
         self.waiting.len() + self.held.len()
     }
 
-    /// Bytes of records that wait for the log.
+    /// The size in bytes of the records queued for appending.
     pub(super) fn queued_bytes(&self) -> usize {
         self.queued_bytes
     }
@@ -123,7 +127,7 @@ impl Serve {
         self.forgotten.iter().map(|(_, topics)| &**topics)
     }
 
-    /// Queues an outcome's records and holds its replies until they are committed.
+    /// Queues an outcome's records and holds its replies until the records are committed.
     pub(super) fn take(&mut self, outcome: Outcome, out: &mut Vec<GroupEffect>) {
         for (group, bytes) in outcome.oversized {
             tracing::warn!(

@@ -1,6 +1,6 @@
-//! Figures about a group coordinator.
+//! Statistics about a group coordinator.
 
-/// Figures about one group coordinator, for metrics.
+/// Statistics about one group coordinator, for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GroupCoordinatorStats {
     /// The number of groups.
@@ -11,7 +11,7 @@ pub struct GroupCoordinatorStats {
     pub offsets: usize,
     /// Requests without a reply.
     pub waiting_requests: usize,
-    /// Bytes of records that wait for the log.
+    /// The size in bytes of the records queued for appending.
     pub queued_bytes: usize,
     /// Whether the log is still being read.
     pub loading: bool,

@@ -28,7 +28,7 @@ use crate::testing::World;
 enum Fault {
     /// The append fails, and nothing is in the log.
     Refused(ErrorCode),
-    /// The records are in the log, but the coordinator gets a time-out.
+    /// The records are in the log, but the coordinator gets a timeout.
     TimedOut,
 }
 
@@ -40,7 +40,7 @@ struct Host {
     responses: BTreeMap<u64, GroupResponse>,
     timer: Instant,
     fault: Option<Fault>,
-    /// Calls that are answered with a time-out instead of their result.
+    /// Calls that are answered with a timeout instead of their result.
     timed_out: Vec<u64>,
     stopped: bool,
     next: u64,
@@ -56,7 +56,7 @@ impl Host {
         Self::over(world, TopicPartition::new(topic, 0))
     }
 
-    /// A process start with the disk of `world`.
+    /// Starts a new process on the disk of `world`.
     fn over(world: World, partition: TopicPartition) -> Self {
         let view = world.shared.directory.partition(&partition).expect("the replica is there");
         let core = GroupCoordinator::new(view, &world.shared.settings, 7);
@@ -134,7 +134,7 @@ impl Host {
         }
     }
 
-    /// Does one piece of held storage work; returns false when there is none.
+    /// Runs one storage job that the test has held back; returns false if there is none.
     fn work(&mut self) -> bool {
         let worked = self.world.work_once();
         self.settle();
@@ -230,7 +230,7 @@ fn answered_commits_are_durable() -> bool {
     host.world.hold = true;
     let token = host.ask(commit(&[(0, 5)], "m"));
     let answered = host.responses.contains_key(&token);
-    // The disk chooses the surviving unflushed pages, differently at each crash.
+    // Crash repeatedly, because the simulated disk keeps different unflushed pages each time.
     !answered || (0..20).all(|_| host.crash(CrashKind::Power).offset(0) == 5)
 }
 

@@ -19,25 +19,26 @@ use crate::metadata_store::MetadataEvent;
 /// A notification about one replica, from its host to other parts of the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Announcement {
-    /// The leader or the in-sync replicas have changed. [`Directory::settle`] returns the requests that waited for it. In a
-    /// cluster, the sessions with other brokers receive [`SessionsEvent::Leader`], and the table of leaders [`LeadersEvent::View`].
+    /// The leader or the in-sync replicas have changed. [`Directory::settle`] returns the requests that waited for it.
+    /// In a cluster, the sessions with other brokers receive [`SessionsEvent::Leader`], and the table of leaders
+    /// [`LeadersEvent::View`].
     Leader,
     /// The partition has its first leader: the metadata store receives [`MetadataEvent::ReplicaLed`].
     FirstLeader,
-    /// The partition's group coordinator starts with the replica's view. If the coordinator of an earlier replica is still
-    /// stopping, the new one starts after it.
+    /// The partition's group coordinator starts with the replica's view. If the coordinator of an earlier replica is
+    /// still stopping, the new one starts after it.
     StartCoordinator,
     /// The partition's group coordinator receives [`GroupEvent::View`].
     TellCoordinator,
 }
 
-/// Derives the notifications for one replica. The replica only publishes its leader; its host calls [`Announcer::announce`] after
-/// the replica's steps.
+/// Derives the notifications for one replica. The replica only publishes its leader; its host calls
+/// [`Announcer::announce`] after the replica's steps.
 #[derive(Debug)]
 pub(super) struct Announcer {
     view: Arc<PartitionView>,
     keeps_groups: bool,
-    /// The number of the view's changes at the last call.
+    /// The view's change counter at the last call to `announce`.
     announced_changes: u64,
     /// Whether [`Announcement::FirstLeader`] was returned.
     led: bool,
@@ -46,7 +47,7 @@ pub(super) struct Announcer {
 }
 
 impl Announcer {
-    /// The state for a replica that has made no step.
+    /// Creates the announcer for a replica that has not handled any event yet.
     #[must_use]
     pub(super) fn new(view: Arc<PartitionView>, image: &Image) -> Self {
         let topic = image.topic_by_id(view.partition.topic);
@@ -75,8 +76,8 @@ impl Announcer {
         if self.view.leader().is_some() && !std::mem::replace(&mut self.led, true) {
             news.push(Announcement::FirstLeader);
         }
-        // The coordinator keeps running while other brokers lead, and answers `NOT_COORDINATOR`: this broker may lead the
-        // partition again.
+        // The coordinator keeps running while other brokers lead, and answers `NOT_COORDINATOR`: this broker may lead
+        // the partition again.
         if self.keeps_groups && self.view.leader_epoch().is_some() && !std::mem::replace(&mut self.coordinates, true) {
             news.push(Announcement::StartCoordinator);
         }

@@ -10,7 +10,7 @@ use super::{Address, ClientSocket, Host, Message, Pool};
 use crate::connection::{Connection, ConnectionEffect, ConnectionEvent, Origin};
 use crate::front_state::FrontState;
 
-/// A client connection in its host.
+/// Runs a client connection's state machine and carries out its effects.
 #[derive(Debug)]
 pub struct HostedConnection {
     id: ConnectionId,
@@ -25,7 +25,7 @@ impl HostedConnection {
         Self { id, core: Connection::new(id, origin, front), effects: Vec::new() }
     }
 
-    /// Returns the core, which states whether it takes more frames.
+    /// Returns the connection's state machine, so that the host can ask whether it accepts more frames.
     #[must_use]
     pub const fn core(&self) -> &Connection {
         &self.core

@@ -10,7 +10,7 @@ use super::{Address, Host, Message, SupervisorEvent};
 use crate::call::Answer;
 use crate::group::{GroupCoordinator, GroupCoordinatorStats, GroupEffect, GroupEvent};
 
-/// A group coordinator in its host.
+/// Runs a group coordinator and carries out its effects.
 #[derive(Debug)]
 pub struct HostedGroup {
     partition: TopicPartition,
@@ -33,7 +33,7 @@ impl HostedGroup {
         self.partition.partition
     }
 
-    /// Returns the figures for metrics.
+    /// Returns statistics for metrics.
     #[must_use]
     pub fn stats(&self) -> GroupCoordinatorStats {
         self.core.stats()

@@ -14,7 +14,7 @@ use crate::metadata_store::MetadataEvent;
 pub struct JournalWrite {
     pub(super) token: u64,
     pub(super) records: Vec<Bytes>,
-    /// The state after the last of `records`.
+    /// A snapshot of the metadata as of the last of `records`.
     pub(super) snapshot: Option<Vec<Bytes>>,
     /// Whether the write fails if the snapshot does. Otherwise the snapshot only shortens the journal.
     pub(super) needs_snapshot: bool,

@@ -7,8 +7,8 @@ use millrace_types::TopicPartition;
 use crate::front_state::FrontState;
 use crate::metadata_store::{part, target};
 
-/// Returns the event that gives a replica the target voters of its partition. `None` when the topic is deleted, since the replica
-/// is then about to stop. The host delivers it when the replica starts, and at each
+/// Returns the event that gives a replica the target voters of its partition. `None` when the topic is deleted, since
+/// the replica is then about to stop. The host delivers it when the replica starts, and at each
 /// [`crate::metadata_store::MetadataEffect::RetargetReplica`].
 #[must_use]
 pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
@@ -17,8 +17,8 @@ pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<R
     Some(ReplicaEvent::Target(target(topic, partition.partition, &image)))
 }
 
-/// Returns the events that tell a replica or a witness whether to retire once it is no longer a member. The current leader is
-/// included: the replica may not know it, and the leader knows the members.
+/// Returns the events that tell a replica or a witness whether to retire once it is no longer a member. The current
+/// leader is included: the replica may not know it, and the leader knows the members.
 #[must_use]
 pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec<ReplicaEvent> {
     let mut events = vec![ReplicaEvent::Retire(retire)];

@@ -12,7 +12,7 @@ use crate::connection::ConnectionEvent;
 use crate::group::GroupEvent;
 use crate::metadata_store::MetadataEvent;
 
-/// The name of a core within its process.
+/// Identifies a core within the process, as the receiver of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Address {
     /// The metadata store.
@@ -86,8 +86,8 @@ impl Message {
         move |result| Self::Replica(partition, ReplicaEvent::Flushed { upto, epoch, result })
     }
 
-    /// Returns the receiver. Messages to a supervisor have the address of their partition, so that they keep their order
-    /// with the messages to its replica.
+    /// Returns the receiver. Messages to a supervisor have the address of their partition, so that they keep their
+    /// order with the messages to its replica.
     #[must_use]
     pub const fn address(&self) -> Address {
         match self {
@@ -143,7 +143,7 @@ pub(super) fn reply(to: ReplyTo, answer: Answer, host: &mut impl Host) {
     }
 }
 
-/// Reads a cold range on a storage thread, then sends `done`.
+/// Loads a file range into the page cache on a storage thread, then sends `done`.
 pub(super) fn warm(job: WarmJob, done: Message, host: &mut impl Host) {
     let complete = host.completer();
     host.run(StorageJob::new("warm", move || {

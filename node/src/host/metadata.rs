@@ -32,22 +32,23 @@ pub enum MetadataInput {
     Opened(Vec<OpenResult>),
 }
 
-/// The metadata store in its host.
+/// Runs the metadata store and carries out its effects.
 #[derive(Debug)]
 pub struct HostedMetadata {
     store: MetadataStore,
-    /// The hard state of partitions that do not run: found at the start of the process, or kept of retired replicas.
+    /// The hard state of partitions that are not running: read at startup, or kept from retired replicas.
     remembered: BTreeMap<TopicPartition, Remembered>,
-    /// The logs that this turn has asked for. They are opened together at its end.
+    /// The logs requested since the last `end_turn`. The next `end_turn` opens them together.
     to_open: Vec<LogToOpen>,
     opening: BTreeSet<TopicPartition>,
-    /// The part of `opening` that was deleted meanwhile. A removal must not run while recovery writes to the same files.
+    /// The partitions in `opening` that were deleted while their logs were being opened. Their removal must wait,
+    /// because recovery still writes to the same files.
     deleted: BTreeSet<TopicPartition>,
     /// Writes that wait until the previous batch is durable; at most one for each command in progress.
     to_write: Vec<JournalWrite>,
-    /// The number of results that are missing of the previous batch.
+    /// The number of journal writes in the previous batch that have not completed.
     writing: usize,
-    /// Whether this turn has published an image.
+    /// Whether a metadata image was published since the last `end_turn`.
     published: bool,
 }
 
@@ -68,7 +69,7 @@ impl HostedMetadata {
         }
     }
 
-    /// Returns the core.
+    /// Returns the metadata store.
     #[must_use]
     pub const fn store(&self) -> &MetadataStore {
         &self.store
@@ -100,7 +101,7 @@ impl HostedMetadata {
         }
     }
 
-    /// Hands the collected journal writes and logs to the disk.
+    /// Submits the queued journal writes, and starts opening the requested logs.
     pub fn end_turn(&mut self, host: &mut impl Host) {
         if self.writing == 0 && !self.to_write.is_empty() {
             self.writing = self.to_write.len();
@@ -162,7 +163,8 @@ impl HostedMetadata {
         }
     }
 
-    /// Sends events to a replica or a witness. One whose log is being opened gets the current metadata when it starts.
+    /// Sends events to a replica or a witness. A replica whose log is being opened gets the current metadata when it
+    /// starts.
     fn notify(&self, partition: TopicPartition, events: impl IntoIterator<Item = ReplicaEvent>, host: &mut impl Host) {
         if !self.opening.contains(&partition) {
             events.into_iter().for_each(|event| host.send(Message::Replica(partition, event)));
@@ -213,7 +215,7 @@ impl HostedMetadata {
     fn start_witness(&mut self, partition: TopicPartition, voters: Vec<Voter>, host: &mut impl Host) {
         let context = host.context();
         if !context.has_peers {
-            return tracing::error!(%partition, "a witness needs other brokers, and `cluster.file` names none");
+            return tracing::error!(%partition, "cannot start a witness: `cluster.file` lists no other brokers");
         }
         let hard_state = self.remembered.remove(&partition).unwrap_or_default().hard_state;
         let timeout = context.front.settings.peer_session_timeout;

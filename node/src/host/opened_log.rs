@@ -42,9 +42,9 @@ pub struct OpenResult {
 pub(super) struct OpenedLog {
     /// The partition.
     pub(super) partition: TopicPartition,
-    /// Its log.
+    /// The partition's log.
     pub(super) log: Log,
-    /// The result of its recovery.
+    /// The result of log recovery.
     pub(super) recovery: Recovery,
     /// The replica's hard state from the write-ahead log.
     pub(super) hard_state: HardState,
@@ -53,9 +53,9 @@ pub(super) struct OpenedLog {
 }
 
 impl OpenedLog {
-    /// Returns the parts of the replica with the current metadata, which may have changed while the log was being opened. `None`
-    /// when the topic is deleted. `me` is this process. `timing` holds the timers of the consensus, except for the session
-    /// timeout, which is a setting of the broker.
+    /// Returns everything needed to build the replica, using the current metadata, which may have changed while the log
+    /// was being opened. `None` when the topic is deleted. `me` is this process. `timing` holds the Raft timeouts,
+    /// except for the session timeout, which is a setting of the broker.
     #[must_use]
     pub(super) fn into_parts(
         self,
@@ -84,8 +84,8 @@ impl OpenedLog {
     }
 }
 
-/// Returns the event that gives a replica new settings. `None` when the topic is deleted, since the replica is then about to
-/// stop.
+/// Returns the event that gives a replica new settings. `None` when the topic is deleted, since the replica is then
+/// about to stop.
 #[must_use]
 pub(super) fn configure(node: &FrontState, partition: TopicPartition, log: Box<LogConfig>) -> Option<ReplicaEvent> {
     let image = node.directory.image();

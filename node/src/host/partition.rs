@@ -21,7 +21,7 @@ enum Member {
     Witness(Box<Witness>),
 }
 
-/// The replica or the witness of a partition in its host.
+/// Runs a partition's replica or witness and carries out its effects.
 #[derive(Debug)]
 pub struct HostedPartition {
     partition: TopicPartition,
@@ -82,7 +82,7 @@ impl HostedPartition {
         }
     }
 
-    /// Notifies the other cores if the leader or the in-sync replicas have changed in this turn.
+    /// Notifies the other cores if the leader or the in-sync replicas have changed since the last call.
     pub fn end_turn(&mut self, now: Now, host: &mut impl Host) {
         let mut has_handed_over = self.handing_over;
         if let Member::Replica(core, announcer) = &mut self.member {
@@ -127,7 +127,7 @@ impl HostedPartition {
         self.partition
     }
 
-    /// Returns the state of the consensus.
+    /// Returns the partition's Raft state.
     #[must_use]
     pub fn consensus(&self) -> &Raft {
         match &self.member {

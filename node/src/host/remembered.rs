@@ -6,9 +6,9 @@ use millrace_storage::{Known, wal};
 /// The state of a replica or a witness in the write-ahead log.
 #[derive(Debug, Clone)]
 pub struct Remembered {
-    /// The state of its log.
+    /// The stored state of the replica's log, from which recovery starts.
     pub known: Known,
-    /// Its hard state: vote, epochs and membership.
+    /// The replica's hard state: vote, epochs and membership.
     pub hard_state: HardState,
 }
 
@@ -26,8 +26,8 @@ impl Remembered {
         Self { known: Known::from_state(state, clean), hard_state: HardState::from(state) }
     }
 
-    /// The state for a replica or a witness that starts again after it had retired: it has no log, but must honour its earlier
-    /// votes.
+    /// The state for a replica or a witness that starts again after it had retired: it has no log, but must honour its
+    /// earlier votes.
     #[must_use]
     pub fn of_retired(hard_state: &HardState) -> Self {
         Self { hard_state: hard_state.clone(), ..Self::default() }

@@ -1,7 +1,7 @@
 //! Carries out the effects of the sessions with other brokers, and of the table of leaders.
 //!
-//! The two cores share a thread. The table sees each change of a session at once, so that clients are not sent to a broker
-//! that is known to be unreachable.
+//! The two cores share a thread. The table sees each change of a session at once, so that clients are not sent to a
+//! broker that is known to be unreachable.
 
 use millrace_cluster::leaders::{Leaders, LeadersEffect, LeadersEvent};
 use millrace_cluster::sessions::{Plane, PlaneMessage, Sessions, SessionsEffect, SessionsEvent, Start, replica_event};
@@ -16,13 +16,13 @@ use super::{Address, Host, Message, WalWrite};
 use crate::call::Answer;
 use crate::metadata_store::MetadataEvent;
 
-/// The sessions and the table of leaders in their host. A single broker has neither.
+/// Runs the peer sessions and the leader table, and carries out their effects. A standalone broker has neither.
 #[derive(Debug)]
 pub struct HostedSessions {
     sessions: Sessions,
     leaders: Leaders,
     effects: Vec<SessionsEffect>,
-    /// Whether this turn has queued messages for other brokers.
+    /// Whether messages for other brokers were queued since the last `end_turn`.
     has_queued: bool,
 }
 
@@ -33,7 +33,7 @@ impl HostedSessions {
         Self { sessions, leaders, effects: Vec::new(), has_queued: false }
     }
 
-    /// Returns the core of the sessions.
+    /// Returns the state machine of the peer sessions.
     #[must_use]
     pub const fn core(&self) -> &Sessions {
         &self.sessions
@@ -80,7 +80,8 @@ impl HostedSessions {
         }
     }
 
-    /// Writes the messages of this turn in as few frames as possible, and publishes the lengths of the queues.
+    /// Writes the messages queued since the last call in as few frames as possible, and publishes the lengths of the
+    /// queues.
     pub fn end_turn(&mut self, now: Now, host: &mut impl Host) {
         if std::mem::take(&mut self.has_queued) {
             self.step(now, SessionsEvent::TurnEnded, host);
@@ -132,7 +133,7 @@ impl HostedSessions {
     }
 }
 
-/// Returns the name that the metadata log has for a process of another broker.
+/// Converts the identity of a peer's process to its proposer id in the metadata log.
 const fn proposer(peer: ReplicaInstance) -> Proposer {
     Proposer { broker: peer.key.broker, directory: peer.key.directory, incarnation: peer.incarnation }
 }

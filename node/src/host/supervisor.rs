@@ -16,13 +16,13 @@ pub enum SupervisorEvent {
     Start(Box<HostedPartition>),
     /// The topic is deleted: stop the partition if it runs, then remove its data.
     Delete,
-    /// The replica no longer leads, or has no successor.
+    /// The leadership handover is over: the replica no longer leads, or has no successor to hand over to.
     HandedOver,
     /// The replica or witness has stopped.
     Stopped {
-        /// If it has retired: its kind, and the hard state that must outlive it.
+        /// Set if it has retired: whether it was a replica or a witness, and the hard state to keep after its removal.
         retired: Option<(Part, Box<HardState>)>,
-        /// Whether all records of its log are durable.
+        /// Whether all records of the replica's log are durable.
         is_flushed: bool,
     },
     /// Run the group coordinator that keeps its state in this replica.
@@ -34,7 +34,7 @@ pub enum SupervisorEvent {
 /// The stages of an orderly stop, in their order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// No stop has begun.
+    /// Normal operation; shutdown has not begun.
     #[default]
     Serving,
     /// Leaders hand over to other brokers, and continue as followers.
@@ -49,11 +49,12 @@ pub enum Stage {
 #[derive(Debug)]
 struct Coordinator {
     partition: TopicPartition,
-    /// A later replica of the partition, whose coordinator starts when this one has stopped.
+    /// The view of a newer replica of the partition. Its coordinator starts once the current coordinator has stopped.
     next: Option<Arc<PartitionView>>,
 }
 
-/// The partitions and group coordinators of one thread. It sends no message to a supervisor, so its methods never nest.
+/// Manages the partitions and group coordinators of one thread. It never sends a message to a supervisor, so its
+/// methods are never re-entered.
 #[derive(Debug, Default)]
 pub struct Supervisor {
     stage: Stage,
@@ -99,7 +100,7 @@ impl Supervisor {
         }
     }
 
-    /// Begins a stage of the stop. A host may skip [`Stage::HandOver`], and need not wait until a stage is done.
+    /// Begins a shutdown stage. A host may skip [`Stage::HandOver`], and need not wait until a stage is done.
     pub fn begin(&mut self, stage: Stage, host: &mut impl Host) {
         self.stage = stage;
         match stage {
@@ -115,13 +116,13 @@ impl Supervisor {
         }
     }
 
-    /// Returns the stage that was begun last.
+    /// Returns the current shutdown stage.
     #[must_use]
     pub const fn stage(&self) -> Stage {
         self.stage
     }
 
-    /// Whether the stage that was begun last waits for no partition or coordinator.
+    /// Whether all partitions and coordinators have completed the current shutdown stage.
     #[must_use]
     pub fn is_stage_done(&self) -> bool {
         match self.stage {
@@ -132,7 +133,8 @@ impl Supervisor {
         }
     }
 
-    /// Sets whether some thread of the process hangs. Meanwhile no replica leads if another one can.
+    /// Sets whether some thread of the process hangs. While a thread hangs, local replicas leave leadership to other
+    /// brokers where possible.
     pub fn set_process_hangs(&mut self, hangs: bool, host: &mut impl Host) {
         if std::mem::replace(&mut self.process_hangs, hangs) != hangs {
             self.send_to_all(|| ReplicaEvent::ProcessHangs(hangs), host);
@@ -149,7 +151,8 @@ impl Supervisor {
             return host.started_twice(partition);
         }
         if self.stage >= Stage::StopGroups {
-            // The next process starts the partition. The records that recovery has found may be only in the page cache.
+            // The broker is shutting down, so the partition starts only after the restart. The recovered records may be
+            // only in the page cache, so report the log as unflushed.
             if view.is_some() {
                 host.log_left_unflushed();
                 host.replica_start_ended();

@@ -20,7 +20,7 @@ use super::opened_log::{OpenedLog, configure};
 use super::*;
 use crate::testing::{BROKER, DIRECTORY, World, at_ms};
 
-/// Three brokers, and a partition on each pair of two of them.
+/// Creates three brokers, with one partition replicated on each pair of them.
 fn world(topic: &str) -> (World, TopicId) {
     let mut world = World::new(1);
     world.neighbour(2, None);

@@ -1,5 +1,5 @@
 //! The services that a host provides. No method blocks, and none refuses work: a host with a full queue keeps the work,
-//! in order, until there is room. Each core has only a few jobs in progress, which bounds that.
+//! in order, until there is room. Each core has only a few jobs in progress, which bounds the backlog.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,15 +27,15 @@ pub trait Host: DiskIo + Network + Timers + Threads + Observer {
 /// The state that all cores of one process share.
 #[derive(Debug)]
 pub struct Context {
-    /// Directory and settings.
+    /// The state shared with client connections, including the directory and the broker's settings.
     pub front: Arc<FrontState>,
-    /// The identity of this process in the consensus of partitions.
+    /// The identity of this process in the partitions' Raft groups.
     pub me: ReplicaInstance,
     /// The data directory. Only jobs on storage threads use it.
     pub disk: Arc<dyn Disk>,
-    /// The bytes that are queued for other brokers.
+    /// Tracks how many bytes are queued for sending to other brokers.
     pub room: Arc<Room>,
-    /// The timers of the consensus.
+    /// The Raft timeouts.
     pub timing: Settings,
     /// Whether the cluster has other brokers.
     pub has_peers: bool,
@@ -44,7 +44,7 @@ pub struct Context {
 /// Sends the result of a job from a storage thread to a core.
 pub type Completer = Arc<dyn Fn(Message) + Send + Sync>;
 
-/// Work that waits for the disk.
+/// Runs disk operations on behalf of the cores, which must not block.
 pub trait DiskIo {
     /// Makes the records of a log durable, then delivers [`Message::flushed`].
     fn flush(&mut self, partition: TopicPartition, work: FlushWork);
@@ -79,11 +79,11 @@ pub trait ClientSocket {
     /// Writes a response after the previous ones.
     fn respond(&mut self, frame: Frame);
 
-    /// Closes the socket after the previous responses. `why` is for the log.
+    /// Closes the socket after the previous responses. `why` is the reason to log.
     fn close(&mut self, why: &'static str);
 }
 
-/// Work at a later time.
+/// Schedules timer events and delayed retries.
 pub trait Timers {
     /// Delivers the timer event of a core at `at`, instead of the time set before. [`Instant::NEVER`] cancels it.
     fn set_timer(&mut self, core: Address, at: Instant);
@@ -92,12 +92,13 @@ pub trait Timers {
     fn retry_after(&mut self, pause: Duration, write: WalWrite);
 }
 
-/// The worker threads for one kind of computation. They are separate, so that large responses do not delay produces.
+/// The worker threads for one kind of computation. The pools are separate, so that large responses do not delay
+/// produces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pool {
-    /// Checks of records that must be decompressed or compressed.
+    /// Validates records that must be decompressed or compressed.
     Checks,
-    /// Large responses.
+    /// Builds large responses.
     Responses,
 }
 
@@ -113,11 +114,13 @@ pub trait Threads {
     /// Runs a group coordinator on the calling thread. It receives all messages that are sent after this call.
     fn start_group(&mut self, group: HostedGroup);
 
-    /// Runs a long computation on a worker thread, and delivers its result. The host may drop it if the connection ends.
+    /// Runs a long computation on a worker thread, and delivers its result. The host may drop the job if the connection
+    /// ends.
     fn compute(&mut self, pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static);
 }
 
-/// Reports to the host: for readiness and metrics in the broker, for invariants in the simulator.
+/// Callbacks that notify the host of events. The broker uses them for readiness and metrics, the simulator for checking
+/// invariants.
 pub trait Observer {
     /// A metadata image was published, and [`DiskIo::open_logs`] was called for its new replicas.
     fn image_published(&mut self);
@@ -128,7 +131,8 @@ pub trait Observer {
     /// A log was closed with records that may not be durable, so the process must not mark its stop as clean.
     fn log_left_unflushed(&mut self);
 
-    /// A replica of [`DiskIo::open_logs`] knows its first leader, or has ended without one. Called once for each.
+    /// A replica opened by [`DiskIo::open_logs`] has learned its first leader, or has ended without one. Called once
+    /// per replica.
     fn replica_start_ended(&mut self) {}
 
     /// A partition was started while it was running already, which is a bug of the metadata store.

@@ -12,10 +12,10 @@ use millrace_types::{BrokerId, TopicPartition};
 use super::{Host, Message};
 use crate::metadata_store::MetadataEvent;
 
-/// The pause before the start of another broker is written again after a failure.
+/// The delay before retrying a failed write that records a peer's process start.
 const SEEN_START_PAUSE: Duration = Duration::from_secs(1);
 
-/// The pause before a removal is written again after the disk was full.
+/// The delay before retrying the write that records a partition's removal, after the disk was full.
 const FULL_DISK_PAUSE: Duration = Duration::from_secs(5);
 
 /// Records for the write-ahead log, with their purpose.
@@ -34,24 +34,25 @@ enum Purpose {
 }
 
 impl WalWrite {
-    /// Hard state of a replica or a witness.
+    /// Creates a write of a replica's or witness's hard state.
     pub(super) const fn replica(partition: TopicPartition, token: u64, records: Vec<Record>) -> Self {
         Self { records, purpose: Purpose::Replica { partition, token } }
     }
 
-    /// A start of another broker. The session with it begins only after this write.
+    /// Creates a write that records a peer's process start. The session with that peer begins only after this write.
     pub(super) fn seen_start(token: u64, seen: SeenStart) -> Self {
         Self { records: vec![Record::Seen(seen)], purpose: Purpose::SeenStart { broker: seen.broker, token } }
     }
 
-    /// The start of this broker that another broker remembers. Nothing waits for this write.
+    /// Creates a write that records which of this broker's process starts a peer remembers. Nothing waits for this
+    /// write.
     pub(super) fn reported_start(reported: ReportedStart) -> Self {
         Self { records: vec![Record::Reported(reported)], purpose: Purpose::ReportedStart }
     }
 
     /// Drops the hard state of a partition, except for the part that a `retired` replica must keep. The data is removed
-    /// afterwards. After a crash in between, the next start removes data without hard state. In the other order it would
-    /// find hard state without data, and take that for lost records.
+    /// afterwards. After a crash in between, the next start removes data without hard state. In the other order it
+    /// would find hard state without data, and take that for lost records.
     pub(super) fn removal(partition: TopicPartition, retired: Option<Box<HardState>>) -> Self {
         let records = match &retired {
             Some(hard_state) => hard_state.retirement(partition),
@@ -76,15 +77,15 @@ impl WalWrite {
                 host.send(Message::Sessions(SessionsEvent::Peer { broker, event: PeerEvent::Remembered { token } }));
             }
             (Purpose::SeenStart { broker, .. }, Err(error)) => {
-                tracing::error!(%broker, %error, "cannot record the start of a broker; no session with it until a retry succeeds");
+                tracing::error!(%broker, %error, "cannot persist a peer's incarnation; no session with the peer until a retry succeeds");
                 host.retry_after(SEEN_START_PAUSE, self);
             }
             (Purpose::ReportedStart, Ok(())) => {}
             (Purpose::ReportedStart, Err(error)) => {
-                tracing::warn!(%error, "cannot record which start of this broker another broker knows");
+                tracing::warn!(%error, "cannot persist the incarnation that a peer reported for this broker");
             }
             (Purpose::Removal { partition, retired }, Ok(())) => remove_data(*partition, retired.clone(), host),
-            // The removal frees space, so it must not wait for the next start.
+            // Removing the partition frees disk space, so retry instead of waiting for the next restart.
             (Purpose::Removal { partition, .. }, Err(error)) if error.is_full() => {
                 tracing::warn!(%partition, %error, "the disk is too full to record the removal of a partition; retrying");
                 host.retry_after(FULL_DISK_PAUSE, self);
@@ -96,7 +97,8 @@ impl WalWrite {
     }
 }
 
-/// Removes the files of a partition. For a retired replica the metadata store then learns that another one may start.
+/// Removes the files of a partition. For a retired replica the metadata store then learns that a new replica of the
+/// partition may start.
 fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, host: &mut impl Host) {
     let mut removal = PartitionRemoval::new(Arc::clone(&host.context().disk), partition);
     let complete = host.completer();

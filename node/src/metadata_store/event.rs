@@ -36,23 +36,24 @@ pub enum MetadataEvent {
     },
     /// A message of the metadata log arrived from another broker.
     PeerMessage {
-        /// The process that sent it, as identified by the session.
+        /// The process that sent the message, as identified by the session.
         from: Proposer,
-        /// Its bytes (`docs/metadata_protocol.md`).
+        /// The encoded message (`docs/metadata_protocol.md`).
         bytes: Bytes,
     },
-    /// This process is reachable. A later process of a broker replaces an earlier one.
+    /// The given process of another broker has become reachable. A later process of a broker replaces an earlier one.
     BrokerUp(Proposer),
     /// The broker is no longer reachable.
     BrokerDown(BrokerId),
-    /// A replica of this broker has its first leader, itself or another broker.
-    /// It comes once for every `CreateReplica` effect. The answer to the command that created the partition waits for it, for
+    /// A replica of this broker has its first leader, itself or another broker. This event arrives once for every
+    /// `CreateReplica` effect. The answer to the command that created the partition waits for this event, for
     /// [`super::LEADER_WAIT`] at most.
     ReplicaLed {
         /// The partition.
         partition: TopicPartition,
     },
-    /// A leader reports that its partition has reached its target, see [`millrace_replica::ReplicaEffect::TargetReached`].
+    /// A leader reports that its partition has reached its target voters, see
+    /// [`millrace_replica::ReplicaEffect::TargetReached`].
     TargetReached {
         /// The partition.
         partition: TopicPartition,
@@ -65,33 +66,33 @@ pub enum MetadataEvent {
     ReplicaRetired {
         /// The partition.
         partition: TopicPartition,
-        /// The hard state that outlives it. The host keeps it for a later replica of the partition on this broker; the store does
-        /// not read it.
+        /// The hard state that outlives the replica. The host keeps it for a later replica of the partition on this
+        /// broker; the store does not read it.
         hard_state: Box<HardState>,
     },
-    /// The moment of the latest `Timer` effect has come.
+    /// The timer set by the latest `Timer` effect has fired.
     Timer,
 }
 
-/// A request of the metadata store to its host.
+/// An operation that the metadata store asks its host to perform.
 #[derive(Debug)]
 pub enum MetadataEffect {
-    /// Append the records to the metadata journal and flush it; completes as [`MetadataEvent::Persisted`]. With a snapshot, then
-    /// replace the journal's content by it: the snapshot covers all records up to the last of `records`. If only the snapshot
-    /// fails, the `Persist` still succeeds, since the records are durable without it. The next snapshot follows after the usual
-    /// number of entries.
+    /// Append the records to the metadata journal and flush it; completes as [`MetadataEvent::Persisted`]. With a
+    /// snapshot, then replace the journal's content by it: the snapshot covers all records up to the last of `records`.
+    /// If only the snapshot fails, the `Persist` still succeeds, since the records are durable without it. The next
+    /// snapshot follows after the usual number of entries.
     Persist {
-        /// The store's number for it.
+        /// The token that the completion event carries.
         token: u64,
         /// The records, in order.
         records: Vec<Bytes>,
-        /// The state after the last of these records.
+        /// A snapshot of the metadata as of the last of `records`.
         snapshot: Option<Vec<Bytes>>,
     },
-    /// Durably replace the content of the metadata journal by these records, which came from another broker. Completes as
-    /// [`MetadataEvent::Persisted`], also with a failure.
+    /// Durably replace the content of the metadata journal by these records, which came from another broker. Completes
+    /// as [`MetadataEvent::Persisted`], whether it succeeds or fails.
     Replace {
-        /// The store's number for it.
+        /// The token that the completion event carries.
         token: u64,
         /// The records.
         snapshot: Vec<Bytes>,
@@ -100,7 +101,7 @@ pub enum MetadataEffect {
     SendPeer {
         /// The receiver.
         to: BrokerId,
-        /// Its bytes.
+        /// The encoded message.
         bytes: Bytes,
     },
     /// These partitions are new, and will soon have leaders: requests for them wait
@@ -108,9 +109,10 @@ pub enum MetadataEffect {
     Expect(Vec<TopicPartition>),
     /// Publish a newer image to the directory, and to the settings by [`crate::Settings::refresh`].
     Publish(Arc<Image>),
-    /// This process is registered, and has this number among the starts of its broker; [`crate::ProducerIds::begin`] needs it.
+    /// This process is registered in the metadata and has been assigned a start number, which
+    /// [`crate::ProducerIds::begin`] needs.
     Registered {
-        /// The number.
+        /// The sequence number of this process start among all starts of the broker.
         start: u64,
     },
     /// Open the log of a partition and start its replica.
@@ -119,29 +121,29 @@ pub enum MetadataEffect {
         partition: TopicPartition,
         /// The settings of its log.
         config: LogConfig,
-        /// The first voters, beginning with the preferred leader.
+        /// The initial voters, beginning with the preferred leader.
         voters: Vec<Voter>,
     },
     /// Start the witness of a partition, which has no log. No answer waits for its first leader.
     CreateWitness {
         /// The partition.
         partition: TopicPartition,
-        /// The first voters.
+        /// The initial voters.
         voters: Vec<Voter>,
     },
-    /// Tell the running replica or witness of a partition to retire, or to stay after all ([`ReplicaEvent::Retire`]), because the
-    /// metadata no longer assign it to this broker, or assign it again. Each time the host adds the current leader, if it is
-    /// known ([`ReplicaEvent::Hint`]).
+    /// Tell the running replica or witness of a partition to retire, or to stay after all ([`ReplicaEvent::Retire`]),
+    /// because the metadata no longer assign it to this broker, or assign it again. Each time the host adds the current
+    /// leader, if it is known ([`ReplicaEvent::Hint`]).
     ///
-    /// A replica retires when it is no longer a member. Then the host replaces its state in the write-ahead log by the part that
-    /// must outlive it, removes its data, and sends [`MetadataEvent::ReplicaRetired`]. A replica that starts although the image
-    /// does not assign it here is told at once.
+    /// A replica retires when it is no longer a member. Then the host replaces its state in the write-ahead log by the
+    /// part that must outlive it, removes its data, and sends [`MetadataEvent::ReplicaRetired`]. A replica that starts
+    /// although the image does not assign it here is told at once.
     ///
     /// The store repeats the effect until the replica has retired. It has no meaning while no replica runs.
     RetireReplica {
         /// The partition.
         partition: TopicPartition,
-        /// Whether it should retire.
+        /// True if the replica or witness should retire, false if it should stay after all.
         retire: bool,
     },
     /// Stop a replica or a witness, and remove its data.
@@ -149,8 +151,8 @@ pub enum MetadataEffect {
         /// The partition.
         partition: TopicPartition,
     },
-    /// Topics are deleted: notify every group coordinator of this broker ([`GroupEvent::Forget`]). The effect precedes the answer
-    /// to the command, also on other brokers, since the answer waits for all reachable brokers.
+    /// Topics are deleted: notify every group coordinator of this broker ([`GroupEvent::Forget`]). The effect precedes
+    /// the answer to the command, also on other brokers, since the answer waits for all reachable brokers.
     ForgetTopics(Arc<BTreeSet<Arc<str>>>),
     /// The settings of a replica's log changed.
     ConfigureReplica {
@@ -159,8 +161,8 @@ pub enum MetadataEffect {
         /// The settings.
         config: LogConfig,
     },
-    /// The target voters of a partition have changed: send [`super::target`] to its replica. Every replica also receives it at
-    /// its start.
+    /// The target voters of a partition have changed: send [`super::target`] to its replica. Every replica also
+    /// receives the target when it starts.
     RetargetReplica {
         /// The partition.
         partition: TopicPartition,

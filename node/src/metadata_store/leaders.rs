@@ -1,7 +1,7 @@
 //! Answers that wait for the leaders of newly created partitions.
 //!
-//! A client that created a topic requests its metadata next. When the answer waits until the partitions have leaders, that
-//! request succeeds at once. The wait is bounded, and a missing leader is no error of the command.
+//! A client that created a topic requests its metadata next. When the answer waits until the partitions have leaders,
+//! that request succeeds at once. The wait is bounded, and a missing leader does not fail the command.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,15 +12,15 @@ use millrace_types::{Instant, Now, TopicPartition};
 use super::LEADER_WAIT;
 use super::event::MetadataEffect;
 
-/// The waiting answers.
+/// Command results that are held back until their new partitions have leaders.
 ///
 /// Invariant: `missing` of an answer is the number of partitions in `partitions` that carry its number.
 #[derive(Debug, Default)]
 pub(super) struct Awaited {
-    /// The number of the answer that waits for each partition.
+    /// Maps each leaderless partition to the number of the answer that waits for it.
     partitions: BTreeMap<TopicPartition, u64>,
     answers: BTreeMap<u64, Waiting>,
-    /// Deadlines in the order of the numbers, which is also their order in time.
+    /// The deadline and number of each waiting answer. They are ordered by number, and therefore also by deadline.
     deadlines: VecDeque<(Instant, u64)>,
     next: u64,
 }

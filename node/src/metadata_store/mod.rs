@@ -1,7 +1,7 @@
 //! The metadata store: one broker's copy of the replicated metadata, and the commands that change it.
 //!
-//! The log (`millrace_metadata::log`) decides the entries and makes them durable. The store hosts it, and starts, changes and
-//! stops the replicas of this broker accordingly.
+//! The log (`millrace_metadata::log`) decides the entries and makes them durable. The store hosts it, and starts,
+//! changes and stops the replicas of this broker accordingly.
 
 mod event;
 mod leaders;
@@ -20,7 +20,7 @@ pub use orphans::Orphans;
 pub use replicas::{part, target};
 pub use store::{MAX_QUEUED, MetadataStore, StoreOptions};
 
-/// How long an answer waits until the other brokers have applied its entry.
+/// The maximum time that a command's answer waits for the other brokers to apply the command's entry.
 pub const SPREAD_WAIT: Duration = Duration::from_secs(1);
 
 /// How long the answer to a command that created partitions waits for their leaders.

@@ -1,10 +1,10 @@
-//! Finds data on the disk that does not match the replayed metadata at a start: the process ended in the middle of a deletion or
-//! a move.
+//! Finds data on the disk that does not match the replayed metadata at a start: the process ended in the middle of a
+//! deletion or a move.
 //!
-//! A deletion is first durable in the metadata. Then the write-ahead log drops the partition, and then its directory is removed.
-//! So if the replayed metadata do not have a topic, its state and its directories can both be removed. Replicas that have moved
-//! to other brokers are removed too, unless they may still be members: those run until they can retire
-//! ([`Orphans::left_behind`]).
+//! A deletion is first durable in the metadata. Then the write-ahead log drops the partition, and then its directory is
+//! removed. So if the replayed metadata do not have a topic, its state and its directories can both be removed.
+//! Replicas that have moved to other brokers are removed too, unless they may still be members: those run until they
+//! can retire ([`Orphans::left_behind`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,19 +23,20 @@ pub struct Orphans {
     remembered: Vec<TopicPartition>,
     /// Partitions of deleted topics with a directory.
     directories: Vec<TopicPartition>,
-    /// Partitions whose replica or witness here is not assigned to this broker and no longer a member, with the hard state that
-    /// outlives it.
+    /// Partitions whose local replica or witness is no longer assigned to this broker and no longer a Raft member, each
+    /// with the hard state to keep.
     retired: Vec<(TopicPartition, HardState)>,
-    /// Partitions with a witness here, and with the directory of an earlier replica. That replica has retired, but the removal of
-    /// its directory did not reach the disk.
+    /// Partitions with a witness here, and with the directory of an earlier replica. That replica has retired, but the
+    /// removal of its directory did not reach the disk.
     former: Vec<TopicPartition>,
-    /// Partitions with a replica or a witness here that the metadata do not name, and that may still be a member.
+    /// Partitions whose local replica or witness is no longer assigned to this broker, but may still be a Raft member.
     left: Vec<(TopicPartition, Part)>,
 }
 
 impl Orphans {
-    /// Compares the data on the disk with `image`, the replayed metadata. `remembered` is the state in the write-ahead log,
-    /// `directories` are the partitions with a directory, and `me` is this broker with the identity of its data directory.
+    /// Compares the data on the disk with `image`, the replayed metadata. `remembered` is the state in the write-ahead
+    /// log, `directories` are the partitions with a directory, and `me` is this broker with the identity of its data
+    /// directory.
     #[must_use]
     pub fn find(
         image: &Image,
@@ -44,7 +45,7 @@ impl Orphans {
         me: ReplicaKey,
     ) -> Self {
         if image.cluster_id().is_empty() {
-            // A journal without entries does not show that a partition is an orphan.
+            // The metadata journal is empty, so a missing topic does not prove that the topic was deleted.
             return Self::default();
         }
         let is_orphan = |partition: &TopicPartition| image.topic_by_id(partition.topic).is_none();
@@ -92,23 +93,24 @@ impl Orphans {
         self.left.clone()
     }
 
-    /// Returns the records that drop the orphans from the write-ahead log. They are written together, and are durable before any
-    /// data is removed: state without its data would look like a loss. For a retired replica, the log keeps its vote and epochs.
+    /// Returns the records that drop the orphans from the write-ahead log. They are written together, and are durable
+    /// before any data is removed: state without its data would look like a loss. For a retired replica, the log keeps
+    /// its vote and epochs.
     #[must_use]
     pub fn records(&self) -> Vec<wal::Record> {
         let forgotten = self.remembered.iter().map(|tp| wal::Record::Forget { tp: *tp });
         forgotten.chain(self.retired.iter().flat_map(|(tp, hard_state)| hard_state.retirement(*tp))).collect()
     }
 
-    /// Returns the retired replicas and witnesses, with the hard state that outlives them. Their directories are removed before
-    /// the broker serves, so that a new replica does not take them for its own.
+    /// Returns the retired replicas and witnesses, with the hard state that outlives them. Their directories are
+    /// removed before the broker serves, so that a new replica does not take them for its own.
     #[must_use]
     pub fn retired(&self) -> &[(TopicPartition, HardState)] {
         &self.retired
     }
 
-    /// Returns the partitions with a witness and the directory of an earlier replica. These directories are also removed before
-    /// the broker serves.
+    /// Returns the partitions with a witness and the directory of an earlier replica. These directories are also
+    /// removed before the broker serves.
     #[must_use]
     pub fn former(&self) -> &[TopicPartition] {
         &self.former

@@ -84,8 +84,8 @@ pub(super) fn created(before: &Image, after: &Image, entries: &[Entry]) -> Vec<T
     grown.into_iter().flat_map(added).collect()
 }
 
-/// Returns the names of the topics that were deleted between two images, by `entries` or before a snapshot. A topic that was
-/// created again in between is included.
+/// Returns the names of the topics that were deleted between two images, by `entries` or before a snapshot. A topic
+/// that was created again in between is included.
 pub(super) fn deleted(before: &Image, after: &Image, entries: Option<&[Entry]>) -> BTreeSet<Arc<str>> {
     let name = |topic: &Arc<Topic>| Arc::clone(&topic.name);
     let Some(entries) = entries else {
@@ -96,7 +96,8 @@ pub(super) fn deleted(before: &Image, after: &Image, entries: Option<&[Entry]>) 
     ids.filter_map(|id| before.topic_by_id(id)).map(name).collect()
 }
 
-/// Sends new target voters to the replicas here whose other replicas are on a broker with a new data directory.
+/// Sends new target voters to each local replica whose partition is also on a broker in `moved`. Those brokers have a
+/// new data directory.
 #[mutation(RetargetNobody)]
 fn retarget(image: &Image, moved: &BTreeSet<BrokerId>, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
     if moved.is_empty() {
@@ -142,8 +143,8 @@ fn hosted(topic: Option<&Arc<Topic>>, broker: BrokerId) -> (BTreeSet<TopicPartit
     topic.map_or_else(Default::default, |topic| (replicas_on(topic, broker), topic.witnessed_on(broker).collect()))
 }
 
-/// Returns the partitions of a topic with a replica on `broker`. During a reassignment a replica stays until the target is
-/// reached, even if the target does not include its broker.
+/// Returns the partitions of a topic with a replica on `broker`. During a reassignment a replica stays until the target
+/// is reached, even if the target does not include its broker.
 #[mutation(RetireBeforeDone => topic
     .partitions_on(broker)
     .filter(|at| topic.assignment(at.partition).is_some_and(|one| one.target_replicas().contains(&broker)))
@@ -177,9 +178,10 @@ fn create(
     }));
 }
 
-/// Returns the first voters of a partition: its replicas and its witness, with the data directories that their brokers had when
-/// the partition was created or last reassigned. A single replica has the current directory of its broker, since there is no
-/// other copy. Empty when this broker hosts none of them: its replica learns the voters when it becomes a member.
+/// Returns the initial voters of a partition: its replicas and its witness, with the data directories that their
+/// brokers had when the partition was created or last reassigned. A single replica has the current directory of its
+/// broker, since there is no other copy. Empty when this broker hosts none of them: its replica learns the voters when
+/// it becomes a member.
 fn voters(topic: &Topic, partition: i32, image: &Image) -> Vec<Voter> {
     let Some(assignment) = topic.assignment(partition) else { return Vec::new() };
     if image.local().broker.is_some_and(|here| assignment.hosts().all(|host| host != here)) {

@@ -1,11 +1,11 @@
 //! The replicas and witnesses of this broker that the metadata no longer assign to it, until they have retired.
 //!
-//! A replica retires when it is no longer a member, which may be long after the metadata changed. Until then no other replica or
-//! witness of the partition starts here, since it would not know the earlier votes.
+//! A replica retires when it is no longer a member, which may be long after the metadata changed. Until then no other
+//! replica or witness of the partition starts here, since it would not know the earlier votes.
 //!
-//! A replica that is no longer a member receives no messages, so it must ask the leader. The store sends it the current leader
-//! together with the request to retire. That leader may be unknown or unreachable, or may have lost its leadership meanwhile. So
-//! the store repeats the request until the replica has retired.
+//! A replica that is no longer a member receives no messages, so it must ask the leader. The store sends it the current
+//! leader together with the request to retire. That leader may be unknown or unreachable, or may have lost its
+//! leadership meanwhile. So the store repeats the request until the replica has retired.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,11 +21,11 @@ use super::replicas;
 /// The interval at which the request to retire is repeated.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The replicas and witnesses that retire.
+/// Tracks the local replicas and witnesses that were told to retire and have not done so yet.
 #[derive(Debug)]
 pub(super) struct Retiring {
     parts: BTreeMap<TopicPartition, Part>,
-    /// The moment of the next repetition; never while no replica retires.
+    /// When to repeat the requests to retire; `Instant::NEVER` while no replica is retiring.
     again: Instant,
 }
 
@@ -36,12 +36,13 @@ impl Default for Retiring {
 }
 
 impl Retiring {
-    /// The replicas and witnesses that the process finds at its start.
+    /// Starts tracking the unassigned replicas and witnesses that were found on disk at startup.
     pub(super) fn left_behind(left: impl IntoIterator<Item = (TopicPartition, Part)>) -> Self {
         Self { parts: left.into_iter().collect(), ..Self::default() }
     }
 
-    /// Repeats the requests to retire when they are due: a replica may not have found out that it is no longer a member.
+    /// Repeats the requests to retire when they are due: a replica may not have found out that it is no longer a
+    /// member.
     #[mutation(RetireOnce)]
     pub(super) fn remind(&mut self, now: Instant, image: &Image, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
         if self.parts.is_empty() {
@@ -58,12 +59,13 @@ impl Retiring {
         }
     }
 
-    /// Returns the moment of the next repetition.
+    /// Returns when the requests to retire must next be repeated.
     pub(super) const fn deadline(&self) -> Instant {
         self.again
     }
 
-    /// Starts the replicas and witnesses that were found at the start and that the image does not assign to this broker.
+    /// Starts the replicas and witnesses that were found at the start and that the image does not assign to this
+    /// broker.
     pub(super) fn start(&mut self, image: &Image, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
         self.parts.retain(|partition, part| {
             let stays = image.topic_by_id(partition.topic).is_some();
@@ -75,8 +77,9 @@ impl Retiring {
         }
     }
 
-    /// Passes on the changes that can be carried out. A replica or witness that should start where another one retires either
-    /// waits, or cancels the retirement if both are of the same kind. `before` is the image before the changes.
+    /// Forwards the replica changes that can be carried out now. A new replica or witness waits while the partition's
+    /// previous one is retiring. If both are of the same kind, the retirement is cancelled instead. `before` is the
+    /// image before the changes.
     pub(super) fn filter(
         &mut self,
         before: &Image,

@@ -1,7 +1,7 @@
 //! Answers that wait until every reachable broker has applied their entry.
 //!
-//! A client may send its next request to any broker, and expects to see its change there. The wait is bounded, and a slow broker
-//! is no error of the command.
+//! A client may send its next request to any broker, and expects to see its change there. The wait is bounded, and a
+//! slow broker does not fail the command.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,8 @@ use millrace_types::{Instant, Now};
 
 use super::SPREAD_WAIT;
 
-/// The waiting answers in the order of their arrival, which is also the order of their deadlines.
+/// Command results held back until the other brokers have applied their entries. They are in arrival order, which is
+/// also deadline order.
 #[derive(Debug, Default)]
 pub(super) struct Spread {
     waiting: VecDeque<(Instant, u64, ReplyTo, CommandResult)>,

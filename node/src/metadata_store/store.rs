@@ -1,7 +1,8 @@
 //! The core of the metadata store: it hosts the metadata log, and changes the replicas of this broker accordingly.
 //!
-//! An image is published, and an answer sent, only when its entry is durable here. An answer then waits, for a limited time,
-//! until the other reachable brokers have the entry too and the new partitions have leaders: the client will use them next.
+//! An image is published, and an answer sent, only when its entry is durable here. An answer then waits, for a limited
+//! time, until the other reachable brokers have the entry too and the new partitions have leaders: the client will use
+//! them next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,10 +24,11 @@ use super::replicas;
 use super::retiring::Retiring;
 use super::spread::Spread;
 
-/// The most commands that wait to be decided; further ones are answered `REQUEST_TIMED_OUT`, which clients retry.
+/// The maximum number of commands that wait to be decided; further ones are answered `REQUEST_TIMED_OUT`, which clients
+/// retry.
 pub const MAX_QUEUED: usize = 4_096;
 
-/// The parts of a new store.
+/// The options for creating a metadata store.
 #[derive(Debug)]
 pub struct StoreOptions {
     /// Id of the cluster to create if the journal is empty.
@@ -35,22 +37,22 @@ pub struct StoreOptions {
     pub broker: Broker,
     /// The brokers of the cluster.
     pub members: Members,
-    /// The configuration of its process.
+    /// The configuration that this broker's process started with.
     pub config: BrokerConfig,
-    /// Times and bounds of the log. The bound of the queue is always [`MAX_QUEUED`].
+    /// Timeouts and limits of the metadata log. The queue limit is always [`MAX_QUEUED`].
     pub log: Settings,
     /// 128 random bits, drawn at each start, for topic ids.
     pub seed: u128,
 }
 
-/// One broker's metadata: the log, and the answers that wait for it.
+/// One broker's copy of the metadata log, and the commands that wait for their results.
 #[derive(Debug)]
 pub struct MetadataStore {
     log: Log,
     broker: BrokerId,
     /// Whether the cluster has no other broker.
     alone: bool,
-    /// The durable state, which is published.
+    /// The published metadata image. It reflects only durable entries.
     image: Arc<Image>,
     /// The calls that wait for an answer, by the ticket of their command.
     asked: BTreeMap<u64, ReplyTo>,
@@ -65,14 +67,14 @@ pub struct MetadataStore {
     fresh: BTreeSet<TopicPartition>,
     /// Replicas and witnesses that the metadata no longer assign to this broker.
     retiring: Retiring,
-    /// The partitions for which a command that ends their reassignment is in progress, by ticket.
+    /// The partition of each pending `FinishReassignment` command, by the command's ticket.
     finishing: BTreeMap<u64, TopicPartition>,
     /// The time of the latest `Timer` effect.
     timer: Instant,
 }
 
 impl MetadataStore {
-    /// The store for a journal with `records`, beginning with the snapshot.
+    /// Creates the store by replaying the journal's `records`, which begin with the snapshot.
     ///
     /// # Errors
     /// When the journal cannot be replayed; the broker must not start then.
@@ -102,21 +104,21 @@ impl MetadataStore {
         })
     }
 
-    /// Adds the replicas and witnesses from the write-ahead log that the replayed image does not name here. They run until they
-    /// can retire.
+    /// Adds the replicas and witnesses from the write-ahead log that the replayed image does not assign to this broker.
+    /// They run until they can retire.
     #[must_use]
     pub fn with_left_behind(mut self, left: impl IntoIterator<Item = (TopicPartition, Part)>) -> Self {
         self.retiring = Retiring::left_behind(left);
         self
     }
 
-    /// Returns the durable state.
+    /// Returns the latest durable metadata image.
     #[must_use]
     pub const fn image(&self) -> &Arc<Image> {
         &self.image
     }
 
-    /// Whether the log has stopped until the process restarts.
+    /// Whether the metadata log has failed and accepts no changes until the process restarts.
     #[must_use]
     pub const fn is_poisoned(&self) -> bool {
         self.log.halted().is_some()
@@ -128,7 +130,7 @@ impl MetadataStore {
         self.log.queued()
     }
 
-    /// Handles one event of the log, and its effects.
+    /// Passes one event to the metadata log and handles the resulting effects.
     fn run(&mut self, now: Now, event: Event, out: &mut Vec<MetadataEffect>) {
         let mut effects = Vec::new();
         self.log.step(now.instant, event, &mut effects);
@@ -158,7 +160,7 @@ impl MetadataStore {
         }
     }
 
-    /// Publishes the durable state and creates every replica, once.
+    /// Publishes the durable metadata image and creates all local replicas. Later calls do nothing.
     fn serve(&mut self, out: &mut Vec<MetadataEffect>) {
         out.push(MetadataEffect::Publish(Arc::clone(&self.image)));
         if !std::mem::replace(&mut self.serving, true) {
@@ -169,8 +171,8 @@ impl MetadataStore {
         }
     }
 
-    /// Serves the known partitions at once, which needs neither a registration nor a majority. A single broker first waits for
-    /// its registration, which costs one write.
+    /// Serves the known partitions at once, which needs neither a registration nor a majority. A single broker first
+    /// waits for its registration, which costs one write.
     fn start(&mut self, now: Now, out: &mut Vec<MetadataEffect>) {
         let known = !self.alone && !self.image.cluster_id().is_empty() && self.is_known_directory();
         if self.log.is_member() || known {
@@ -179,12 +181,13 @@ impl MetadataStore {
         self.run(now, Event::Start, out);
     }
 
-    /// Whether this broker is registered with this data directory. With another one, its replicas are not on this disk.
+    /// Whether this broker is registered with this data directory. If it is registered with a different directory, its
+    /// replicas are not on this disk.
     fn is_known_directory(&self) -> bool {
         self.log.is_registered_directory()
     }
 
-    /// Publishes a newer state, and changes the replicas accordingly.
+    /// Publishes a newer metadata image, and changes the replicas accordingly.
     fn applied(&mut self, image: Image, entries: Option<&[Entry]>, out: &mut Vec<MetadataEffect>) {
         let before = std::mem::replace(&mut self.image, Arc::new(image));
         if !self.serving {
@@ -242,7 +245,8 @@ impl MetadataStore {
         }
     }
 
-    /// Proposes the end of a reassignment that a local leader has reported as complete, unless this is already proposed.
+    /// Proposes the end of a reassignment that a local leader has reported as complete, unless this is already
+    /// proposed.
     fn reached(&mut self, now: Now, request: FinishReassignment, out: &mut Vec<MetadataEffect>) {
         let partition = TopicPartition::new(request.topic, request.partition);
         if self.finishing.values().any(|known| *known == partition) {
@@ -277,8 +281,8 @@ impl MetadataStore {
 
     fn answered(&mut self, now: Now, ticket: u64, epoch: u64, result: CommandResult, out: &mut Vec<MetadataEffect>) {
         if let Some(partition) = self.finishing.remove(&ticket) {
-            // If the command failed, the leader reports it again.
-            tracing::debug!(%partition, ?result, "command that ends a reassignment is answered");
+            // If the command failed, the leader reports the completed reassignment again.
+            tracing::debug!(%partition, ?result, "FinishReassignment command returned");
         }
         let Some(to) = self.asked.remove(&ticket) else { return };
         if matches!(result, CommandResult::Failed(_)) || epoch <= self.log.applied_everywhere() {
@@ -307,8 +311,8 @@ impl MetadataStore {
 
     fn persisted(&mut self, now: Now, token: u64, result: Result<(), DiskError>, out: &mut Vec<MetadataEffect>) {
         let Err(error) = result else { return self.run(now, Event::Persisted { token }, out) };
-        // A full disk rejects the records before any of them is written. After any other failure the content of the journal is
-        // unknown: a later entry could follow one that was never published.
+        // A full disk rejects the records before any of them is written. After any other failure the content of the
+        // journal is unknown: a later entry could follow one that was never published.
         tracing::error!(%error, full = error.is_full(), "metadata entries could not be made durable");
         let event = if error.is_full() { Event::Refused { token } } else { Event::Poisoned };
         self.run(now, event, out);
@@ -325,7 +329,7 @@ impl MetadataStore {
     }
 
     fn timer(&mut self, now: Now, out: &mut Vec<MetadataEffect>) {
-        // The host no longer has the timer that fired.
+        // The timer has fired, so no timer is set any more.
         self.timer = Instant::NEVER;
         self.awaited.expire(now, out);
         self.run(now, Event::Timer, out);
@@ -392,7 +396,7 @@ impl Core for MetadataStore {
     }
 }
 
-/// Whether an entry counts before it is durable. It never does; a test breaks this rule.
+/// Whether an entry takes effect before it is durable. Always false, except in a mutation test.
 #[mutation(AnswerMetadataBeforeDurable => true)]
 fn counts_at_once() -> bool {
     false

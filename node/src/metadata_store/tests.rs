@@ -39,7 +39,7 @@ struct Host {
     starting: BTreeSet<TopicPartition>,
     configured: Vec<(TopicPartition, i64)>,
     answers: Vec<(u64, CommandResult)>,
-    /// The numbers from `Registered` effects.
+    /// The start numbers from `Registered` effects.
     registered: Vec<u64>,
     timer: Instant,
     next: u64,
@@ -87,7 +87,7 @@ impl Host {
         }
     }
 
-    /// A host whose store serves.
+    /// Creates a host whose store has started and accepts commands.
     fn started() -> Self {
         let mut host = Self::open(Vec::new(), 1);
         host.step(MetadataEvent::Start);

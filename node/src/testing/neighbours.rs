@@ -31,7 +31,8 @@ impl World {
         self.shared.directory.hints().set_reachable(BrokerId(id), is_reachable);
     }
 
-    /// Creates a topic whose partitions are on these brokers. Replicas on this broker start as if they had no others.
+    /// Creates a topic whose partitions are on these brokers. Replicas on this broker start as if each were its
+    /// partition's only replica.
     pub(crate) fn placed(&mut self, name: &str, partitions: &[&[i32]]) -> TopicId {
         let brokers = |replicas: &&[i32]| replicas.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let mut topic = NewTopic::with_defaults(name);
@@ -50,7 +51,8 @@ impl World {
         self.shared.directory.partition(&partition).expect("it is hosted")
     }
 
-    /// Makes the local replica follow this leader; `None` for an election in progress. The next event to its core reverts it.
+    /// Makes the local replica follow this leader; `None` for an election in progress. The next event that the replica
+    /// handles undoes this override.
     pub(crate) fn follow(&self, partition: TopicPartition, epoch: LeaderEpoch, leader: Option<i32>) {
         let leader = leader.map(BrokerId);
         self.view(partition).set_leadership(Leadership { epoch, leader, is_own: false });
@@ -70,7 +72,7 @@ impl World {
         self.shared.directory.hints().put(partition, Some(hint));
     }
 
-    /// Does a host's work after any event that may have changed the leader.
+    /// Wakes the requests that wait for the partition's leader, as a real host does after a possible leader change.
     pub(crate) fn settle(&mut self, partition: TopicPartition) {
         for to in self.shared.directory.settle(self.now.instant, &partition) {
             self.answer(to, Answer::Elected(ErrorCode::None));

@@ -11,7 +11,7 @@ pub(crate) fn topic_name(name: &str) -> TopicName {
     StrBytes::from_string(name.to_owned()).into()
 }
 
-/// Returns a produce request to partitions of one topic, with a time-out of 1,000 ms.
+/// Returns a produce request to partitions of one topic, with a timeout of 1,000 ms.
 pub(crate) fn produce(acks: i16, topic: &str, records: &[(i32, Bytes)]) -> ProduceRequest {
     let data = records.iter().map(|(partition, records)| {
         PartitionProduceData::default().with_index(*partition).with_records(Some(records.clone()))

@@ -38,7 +38,7 @@ enum Message {
     Replica(TopicPartition, ReplicaEvent),
 }
 
-/// The work of a connection for other threads.
+/// A job that a connection hands to a storage or worker thread.
 enum Job {
     Warm(WarmJob),
     Check(CheckJob),
@@ -64,7 +64,7 @@ pub(crate) struct World {
     pub(crate) now: Now,
     pub(crate) shared: Arc<FrontState>,
     pub(crate) storage: Storage,
-    /// While set, storage work waits.
+    /// While set, storage jobs are queued but not run.
     pub(crate) hold: bool,
     /// Answers that reached no connection: those to [`World::call`].
     pub(crate) answers: BTreeMap<u64, PartitionAnswer>,
@@ -83,7 +83,7 @@ pub(crate) struct World {
     sent: BTreeMap<ConnectionId, VecDeque<Bytes>>,
     closed: BTreeMap<ConnectionId, &'static str>,
     next_connection: u64,
-    /// Work for connections, by its number in the queue of storage work.
+    /// The connections' pending jobs, keyed by their number in the storage queue.
     jobs: BTreeMap<u64, (ConnectionId, u64, Job)>,
     next_job: u64,
 }
@@ -140,7 +140,8 @@ impl World {
         }
     }
 
-    /// Returns the next process start, on the disk as a crash leaves it. The metadata are kept as they are.
+    /// Simulates a crash and returns the restarted broker, with the disk as the crash left it. The metadata are kept
+    /// unchanged.
     pub(crate) fn crash(&self, kind: CrashKind) -> Self {
         self.crash_after(kind, |_| {})
     }
@@ -286,7 +287,7 @@ impl World {
         self.event(partition, ReplicaEvent::Call { from, op });
     }
 
-    /// Delivers an event to a replica and runs.
+    /// Delivers an event to a replica and runs until no work is left.
     pub(crate) fn event(&mut self, partition: TopicPartition, event: ReplicaEvent) {
         self.messages.push_back(Message::Replica(partition, event));
         self.run();

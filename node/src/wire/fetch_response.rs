@@ -1,7 +1,7 @@
 //! Encodes a Fetch response without copying its record batches.
 //!
-//! The codec copies records into its buffer. This writer produces the same bytes as chunks: small buffers for the fields between
-//! the batches, and slices of the mapped segment for the batches. A test compares it with the codec.
+//! The codec copies records into its buffer. This writer produces the same bytes as chunks: small buffers for the
+//! fields between the batches, and slices of the mapped segment for the batches. A test compares it with the codec.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::FetchResponse;
@@ -14,7 +14,7 @@ use super::{Frame, WireError};
 
 /// From this version on, lengths are compact and tagged fields follow.
 const FLEXIBLE_FROM: i16 = 12;
-/// Shorter records are copied: a chunk of their own would cost more than the copy.
+/// Record data shorter than this is copied, because a separate chunk would cost more than the copy.
 const COPY_BELOW: usize = 512;
 
 /// Encodes the body of a Fetch response at `version` (4 to 18).

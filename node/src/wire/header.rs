@@ -20,8 +20,8 @@ pub struct RequestHeader {
 }
 
 impl RequestHeader {
-    /// Reads the header and leaves the body in `frame`. After an unknown API key only the fixed fields are read, since the rest
-    /// of the header has no known layout.
+    /// Reads the header and leaves the body in `frame`. After an unknown API key only the fixed fields are read, since
+    /// the rest of the header has no known layout.
     ///
     /// # Errors
     /// When the frame is too short.

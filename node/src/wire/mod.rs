@@ -1,8 +1,8 @@
 //! Decodes request headers and bodies, and encodes responses.
 //!
-//! The codec is the crate `kafka-protocol`, with two additions. [`lengths`] checks every array length of a request against the
-//! remaining bytes, because the codec allocates memory for the length that it reads. [`encode_fetch`] sends record batches from
-//! the mapped segment, without a copy.
+//! The codec is the crate `kafka-protocol`, with two additions. [`lengths`] checks every array length of a request
+//! against the remaining bytes, because the codec allocates memory for the length that it reads. [`encode_fetch`] sends
+//! record batches from the mapped segment, without a copy.
 
 mod fetch_response;
 mod header;
@@ -30,7 +30,7 @@ pub enum WireError {
         api: i16,
         /// Version of the request.
         version: i16,
-        /// The field, with its struct.
+        /// The name of the field and of its struct.
         field: String,
     },
     /// A length or a count is impossible.
@@ -40,7 +40,7 @@ pub enum WireError {
         api: i16,
         /// Version of the request.
         version: i16,
-        /// The field, with its struct.
+        /// The name of the field and of its struct.
         field: String,
         /// The length as read.
         length: i64,
@@ -88,8 +88,8 @@ impl WireError {
     }
 }
 
-/// Decodes the body of a request without a copy: strings and records are slices of `body`. Only a request with strings that are
-/// not valid UTF-8 is copied.
+/// Decodes the body of a request without a copy: strings and records are slices of `body`. Only a request with strings
+/// that are not valid UTF-8 is copied.
 ///
 /// # Errors
 /// When the body is truncated, has an impossible length, or is rejected by the codec.

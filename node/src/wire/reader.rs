@@ -8,7 +8,8 @@ use millrace_protocol::lengths::MAX_ELEMENTS;
 
 use super::{WireError, text};
 
-/// Reads the fields of a request, and never beyond its end. It allocates nothing: the returned values are slices of the request.
+/// Reads the fields of a request, and never beyond its end. It allocates nothing: the returned values are slices of the
+/// request.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
@@ -27,7 +28,7 @@ impl<'a> Reader<'a> {
     /// Returns the next `count` bytes.
     ///
     /// # Errors
-    /// When there are fewer.
+    /// When fewer than `count` bytes remain.
     pub(crate) fn take(&mut self, count: usize, field: &str) -> Result<&'a [u8], WireError> {
         let Some((taken, rest)) = self.rest.split_at_checked(count) else {
             return Err(WireError::Truncated { api: self.api, version: self.version, field: field.to_owned() });
@@ -55,7 +56,7 @@ impl<'a> Reader<'a> {
     /// Reads the number of elements of an array.
     ///
     /// # Errors
-    /// When it is negative, or the request has more elements than allowed.
+    /// When the count is negative, or the request has more elements than allowed.
     pub(crate) fn count(&mut self, field: &str) -> Result<u32, WireError> {
         let count = self.int32(field)?;
         let Ok(count) = u32::try_from(count) else {
@@ -71,7 +72,7 @@ impl<'a> Reader<'a> {
     /// Reads a string that may be null.
     ///
     /// # Errors
-    /// When it is truncated or its length is negative.
+    /// When the string is truncated or its length is negative.
     pub(crate) fn nullable_string(&mut self, field: &str) -> Result<Option<Cow<'a, str>>, WireError> {
         Ok(self.nullable_string_bytes(field)?.map(text::read))
     }
@@ -96,7 +97,7 @@ impl<'a> Reader<'a> {
     /// Reads a string.
     ///
     /// # Errors
-    /// As [`Reader::nullable_string`], and when it is null.
+    /// As [`Reader::nullable_string`], and when the string is null.
     pub(crate) fn string(&mut self, field: &str) -> Result<Cow<'a, str>, WireError> {
         self.nullable_string(field)?.ok_or_else(|| self.bad_length(field, -1))
     }

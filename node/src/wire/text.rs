@@ -1,19 +1,20 @@
 //! Decodes strings that are not valid UTF-8: each invalid byte becomes U+FFFD, as in Java.
 //!
-//! Clients send strings as they were configured, also in Latin-1. Apache Kafka accepts them all, so groups, clients and metadata
-//! texts have the same names here as there. The codec rejects such a request, so the request is encoded again in UTF-8.
+//! Clients send strings as they were configured, also in Latin-1. Apache Kafka accepts them all, so groups, clients and
+//! metadata texts have the same names here as there. The codec rejects such a request, so the request is encoded again
+//! in UTF-8.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use millrace_protocol::lengths::{InvalidText, invalid_texts};
 use millrace_protocol::put_unsigned;
 
-/// Decodes `bytes`.
+/// Decodes `bytes` as UTF-8, replacing invalid bytes with U+FFFD.
 pub(super) fn read(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     String::from_utf8_lossy(bytes)
 }
 
-/// Returns the request with its strings in UTF-8. `None` when they already are, or when one becomes too long for its length
-/// field.
+/// Returns the request with its strings in UTF-8. `None` when they already are, or when one becomes too long for its
+/// length field.
 pub(super) fn in_utf8(api: i16, version: i16, body: &[u8]) -> Option<Bytes> {
     let invalid = invalid_texts(api, version, body);
     if invalid.is_empty() {

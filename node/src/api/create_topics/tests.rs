@@ -43,12 +43,12 @@ fn every_version_returns_its_fields() {
     }
 }
 
-/// A client with a time-out of 0 does not want to wait, but the topic is created a moment later.
+/// A client with a timeout of 0 does not want to wait, but the topic is created a moment later.
 #[test]
 fn the_shortest_time_out_is_long_enough_to_create_a_topic() {
     for timeout_ms in [0, -1, i32::MIN, 1] {
         let mut admin = Admin::new(&[]);
-        // The test host answers at once, and asserts that a request without an answer has a later deadline.
+        // The test host answers at once, and asserts that the deadline of a waiting request is in the future.
         let created = admin.request(7, &request(vec![wanted("a", 1)]).with_timeout_ms(timeout_ms));
         assert_eq!(created.topics[0].error_code, 0);
         admin.store = Store::Silent;

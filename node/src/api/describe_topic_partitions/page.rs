@@ -12,7 +12,7 @@ use crate::api::{Context, authorized, lookup};
 
 /// A response to which topics are added until it is full.
 ///
-/// Invariant: the number of partitions in `response` plus `room` is the limit.
+/// Invariant: the number of partitions in `response` plus `room` equals the page's partition limit.
 pub(super) struct Page<'a> {
     cx: &'a Context<'a>,
     image: &'a Image,
@@ -26,8 +26,8 @@ impl<'a> Page<'a> {
         Self { cx, image, room: limit, response: DescribeTopicPartitionsResponse::default().with_next_cursor(None) }
     }
 
-    /// Adds the topic `name` from its partition `first` on; returns `false` when the page is full. Topics must be added in the
-    /// order of their names, since the next page begins at a name.
+    /// Adds the topic `name` from its partition `first` on; returns `false` when the page is full. Topics must be added
+    /// in the order of their names, since the next page begins at a name.
     pub(super) fn add(&mut self, name: &str, first: i32) -> bool {
         if self.room == 0 {
             self.next(name, 0);
@@ -89,8 +89,8 @@ impl<'a> Page<'a> {
         let leader = leader.filter(|leader| reachable(leader.broker));
         let is_offline = |id: &&millrace_types::BrokerId| !reachable(**id) || !self.cx.directory.is_reachable(**id);
         let offline = replicas.iter().filter(is_offline).map(|id| BrokerId(id.0));
-        // Unlike in Metadata, a partition without a leader is no error here. Millrace has no eligible leader replicas (KIP-966).
-        // The lists are empty and not null, which clients up to Kafka 3.9 cannot decode.
+        // Unlike in Metadata, a partition without a leader is not an error here. Millrace has no eligible leader
+        // replicas (KIP-966). The lists are empty rather than null, because clients up to Kafka 3.9 cannot decode null.
         DescribeTopicPartitionsResponsePartition::default()
             .with_partition_index(number)
             .with_leader_id(BrokerId(leader.as_ref().map_or(-1, |leader| leader.broker.0)))

@@ -77,7 +77,7 @@ fn topics_that_do_not_exist_are_errors() {
     assert!(response.topics[0].is_internal && response.topics[3].topic_id.is_nil());
 }
 
-/// With any limit, the cursors lead to every partition once.
+/// For any page size, following the cursors returns every partition exactly once.
 #[test]
 fn all_pages_together_have_every_partition_once() {
     let mut admin = admin();

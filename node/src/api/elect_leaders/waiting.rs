@@ -10,11 +10,12 @@ use crate::api::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
 use crate::wire::{self, WireError};
 
-/// The response. The row of each partition has the error of a time-out until its election has ended.
+/// An ElectLeaders response under construction. Each partition's entry holds a timeout error until its election ends.
 pub(super) struct Electing {
     pub(super) response: ElectLeadersResponse,
     pub(super) deadline: Instant,
-    /// Tokens of the calls, ascending, and the places of their rows: positions of topic and partition.
+    /// The token of each election call, in ascending order, with the topic and partition index of its entry in the
+    /// response.
     slots: Vec<(u64, (usize, usize))>,
     left: usize,
 }
@@ -24,7 +25,7 @@ impl Electing {
         Self { response: ElectLeadersResponse::default(), deadline, slots: Vec::new(), left: 0 }
     }
 
-    /// Adds a topic, to which the following rows belong.
+    /// Starts a new topic in the response. Partitions added afterwards belong to this topic.
     pub(super) fn topic(&mut self, name: TopicName) {
         self.response.replica_election_results.push(ReplicaElectionResult::default().with_topic(name));
     }

@@ -1,4 +1,5 @@
-//! Determines the partitions of a fetch: those that it names, or the pending ones of its session.
+//! Determines which partitions a fetch reads: those listed in the request, or the pending partitions of its fetch
+//! session.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ const MAX_NAME_LEN: usize = 249;
 pub(super) struct Target {
     pub(super) key: PartitionKey,
     pub(super) wanted: Wanted,
-    /// Its slot in the session.
+    /// The partition's slot in the fetch session.
     pub(super) slot: Option<SlotId>,
 }
 
@@ -27,8 +28,8 @@ pub(super) struct Target {
 #[derive(Debug)]
 pub(super) struct InSession {
     pub(super) session: SharedSession,
-    /// The epoch of the next fetch. If the session has another epoch at the end of this fetch, the client has already sent a
-    /// later one.
+    /// The session epoch expected of the next fetch. If the session's epoch differs when this fetch ends, the client
+    /// has already sent a later fetch.
     pub(super) next_epoch: i32,
 }
 
@@ -72,7 +73,7 @@ fn topic_key(version: i16, name: &str, id: uuid::Uuid) -> TopicKey {
 /// The error code for the whole request: the session is unknown, or its epoch differs from the client's.
 pub(super) fn open(cx: &mut Context<'_>, request: &FetchRequest) -> Result<Opened, ErrorCode> {
     let named = Target::of_request(request, cx.version);
-    // No topic has such a long name, and a session would store it.
+    // Check for names that are too long for any topic, because a session would keep them in memory.
     let is_too_long = request.topics.iter().any(|topic| topic.topic.len() > MAX_NAME_LEN);
     match request.session_epoch {
         _ if cx.version < SESSION_FROM => Ok(outside(cx, named)),
@@ -112,7 +113,7 @@ fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
     Opened { session: Some(InSession { session, next_epoch }), full: true, targets }
 }
 
-/// Opens a further fetch of a session: applies its changes, and returns the pending partitions.
+/// Opens an incremental fetch: applies the request's changes to the session, and returns the pending partitions.
 fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> Result<Opened, ErrorCode> {
     let shared = Arc::clone(cx.shared);
     let session = shared.fetch_sessions.get(request.session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;

@@ -11,7 +11,8 @@ use super::Target;
 use crate::api::{Context, lookup};
 use crate::fetch_session::TopicKey;
 
-/// The most cold ranges that one fetch reads into memory: each is a job for a storage thread.
+/// The maximum number of file ranges that one fetch loads into the page cache. Each range is a job for a storage
+/// thread.
 const MAX_COLD: usize = 8;
 
 /// The result for one partition.
@@ -23,13 +24,14 @@ pub(super) struct Outcome {
     pub(super) high_watermark: Offset,
     pub(super) last_stable: Offset,
     pub(super) log_start: Offset,
-    /// The high watermark at the time of the read; above it the result may differ. The response has no high watermark beside an
-    /// error.
+    /// The high watermark at the time of the read; the result may change once it advances. Kept apart from
+    /// `high_watermark`, which is unset in an error response.
     pub(super) seen: Offset,
     pub(super) records: Bytes,
-    /// Whether the offset is at the end. Otherwise empty records only mean that the fetch had no room left.
+    /// Whether the fetch offset is at the readable end of the log. If not, empty `records` only means that the fetch
+    /// had reached its size limit.
     pub(super) caught_up: bool,
-    /// Whether there are more records than `records`, or these are in an older segment.
+    /// Whether the log has more records after `records`, or `records` came from an older segment.
     pub(super) has_more: bool,
     /// The job that reads the records from the disk; `records` is empty until it is done.
     pub(super) cold: Option<WarmJob>,
@@ -44,22 +46,22 @@ pub(super) struct Outcome {
 /// The properties of a fetch that apply to every partition.
 #[derive(Debug, Clone)]
 pub(super) struct Consumer {
-    /// Whether it reads only committed transactions.
+    /// Whether the consumer's isolation level is `READ_COMMITTED`.
     pub(super) committed_only: bool,
-    /// Whether it may read from a follower (KIP-392).
+    /// Whether the consumer may read from a follower (KIP-392).
     pub(super) any_replica: bool,
     /// The consumer's rack; empty when the request has none.
     pub(super) rack: StrBytes,
 }
 
-/// The remaining limits of a fetch.
+/// Tracks how much more a fetch may read.
 #[derive(Debug)]
 pub(super) struct Budget {
-    /// Bytes left of the request's limit.
+    /// The bytes remaining under the request's size limit.
     pub(super) left: usize,
     /// Whether the next batch is returned even if it exceeds the limit, because it is the first one (KIP-74).
     pub(super) at_least_one: bool,
-    /// Cold ranges found so far.
+    /// The number of ranges found so far that are not in the page cache.
     pub(super) cold: usize,
 }
 
@@ -98,8 +100,8 @@ impl Outcome {
         self.records.is_empty() && !self.is_final()
     }
 
-    /// Whether waiting cannot change the result. Unreadable records may be repaired in the meantime, and an immediate error would
-    /// only make the client retry at once.
+    /// Whether the result is final, so the fetch need not wait. A storage error is not final: the records may be
+    /// repaired during the wait, and an immediate error would only make the client retry at once.
     pub(super) fn is_final(&self) -> bool {
         let is_error = !matches!(self.error, ErrorCode::None | ErrorCode::KafkaStorageError);
         is_error || self.preferred.is_some() || self.diverging.is_some()
@@ -139,8 +141,8 @@ pub(super) fn read(
     Outcome { known_epoch, ..found.unwrap_or_else(failed) }
 }
 
-/// Checks that this consumer may read from the replica: the replica leads, or it follows a reachable leader and the consumer
-/// supports reads from followers. At a replica without its leader, the consumer would wait for ever.
+/// Checks that this consumer may read from the replica: the replica leads, or it follows a reachable leader and the
+/// consumer supports reads from followers. On a follower that cannot reach its leader, the consumer would wait forever.
 fn serves(
     cx: &Context<'_>,
     view: &PartitionView,
@@ -153,9 +155,9 @@ fn serves(
     if serves { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
 
-/// Returns the follower to which a leader redirects the consumer: one that is in sync and reachable, and in the consumer's rack,
-/// where the leader is not. Every such replica has all records below the high watermark. Several of them share the partitions of
-/// a topic.
+/// Returns the preferred read replica for a consumer outside the leader's rack: a reachable in-sync follower in the
+/// consumer's rack. Such a follower has all records below the high watermark. If several qualify, a topic's partitions
+/// are spread across them.
 fn nearer(
     cx: &Context<'_>,
     image: &Image,
@@ -215,7 +217,8 @@ fn slice(
         return Err(ErrorCode::KafkaStorageError);
     }
     if from > log.log_end().max(end) && view.leader_epoch().is_none() {
-        // The high watermark is above this follower's log end, so the records will arrive soon.
+        // The fetch offset is beyond this follower's log end. The follower may only be lagging, so the client should
+        // retry.
         return Err(ErrorCode::OffsetNotAvailable);
     }
     if from < log_start || from > log.log_end().max(end) {
@@ -251,7 +254,8 @@ impl Budget {
     }
 }
 
-/// Returns the error code of a failed read. Corruption was logged when it was found; a failing disk is logged each time.
+/// Returns the error code of a failed read. Corruption was logged when it was found; a failing disk is logged each
+/// time.
 fn read_error(view: &PartitionView, error: &ReadError) -> ErrorCode {
     if let ReadError::Storage(error) = error {
         tracing::error!(partition = %view.partition, %error, "a segment cannot be read");

@@ -22,7 +22,8 @@ use crate::deadline;
 use crate::fetch_session::{NO_SESSION, Sent};
 use crate::wire::WireError;
 
-/// How often a fetch warms cold ranges before it answers without them: their pages may be evicted again while it waits.
+/// How many times a fetch loads its ranges into the page cache before it responds without them. The pages may be
+/// evicted again while the fetch waits.
 const MAX_WARM_ROUNDS: u32 = 3;
 
 /// A fetch in progress.
@@ -32,17 +33,17 @@ const MAX_WARM_ROUNDS: u32 = 3;
 pub(super) struct Fetching {
     opened: Opened,
     outcomes: Vec<Outcome>,
-    /// Position of a partition among the targets.
+    /// Maps each partition to its index in `opened.targets`.
     positions: HashMap<TopicPartition, usize>,
     budget: Budget,
     bytes: usize,
     min_bytes: usize,
     consumer: Consumer,
     deadline: Instant,
-    /// The targets whose cold ranges are being warmed, by token; the response follows the last one.
+    /// Pending page-cache reads, from token to target index. The response waits for all of them.
     warming: BTreeMap<u64, usize>,
     warm_rounds: u32,
-    /// The wait for the leaders of partitions that this broker does not lead, while the response has no records.
+    /// Set while a fetch without records waits to learn the leaders of partitions that this broker does not lead.
     election: Option<Wait>,
 }
 
@@ -107,7 +108,7 @@ impl Fetching {
         self.finish(cx)
     }
 
-    /// Continues after the end of an awaited election, or after its time-out.
+    /// Resumes the fetch after an awaited election ends or times out.
     fn elected(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.election.as_mut().is_some_and(|wait| wait.goes_on(cx)) {
             return Ok(Resume::Wait);
@@ -125,9 +126,9 @@ impl Fetching {
         Ok(Resume::Wait)
     }
 
-    /// Whether to respond without waiting. The fetch waits for `min_bytes`, with one exception: a partition with more records
-    /// than its limits allow is behind, and a wait would only delay it. As in Kafka, this includes a partition that is read from
-    /// an older segment.
+    /// Whether to respond without waiting. The fetch waits for `min_bytes`, with one exception: a partition with more
+    /// records than its limits allow is behind, and a wait would only delay it. As in Kafka, this includes a partition
+    /// that is read from an older segment.
     fn is_enough(&self) -> bool {
         let found_any = self.bytes > 0;
         let settled =
@@ -161,7 +162,8 @@ impl Fetching {
         self.bytes += outcome.records.len();
     }
 
-    /// Returns the position of a partition among the targets. A partition of the session that was only watched is added to them.
+    /// Returns a partition's index in `opened.targets`. A session partition that was only being watched is added to the
+    /// targets first.
     fn position(&mut self, partition: TopicPartition) -> Option<usize> {
         if let Some(at) = self.positions.get(&partition) {
             return Some(*at);
@@ -176,7 +178,7 @@ impl Fetching {
         Some(at)
     }
 
-    /// Warms the cold ranges, then responds.
+    /// Loads any uncached ranges into the page cache, then responds.
     fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         self.deadline = Instant::NEVER;
         self.budget.cold = 0;
@@ -272,7 +274,7 @@ impl Waiting for Fetching {
         }
         self.election = None;
         let unwatched = |partition| cx.connection.watches.is_refused(&partition);
-        // Unreadable records may have been repaired.
+        // Read failed and unwatched partitions again. Unreadable records may have been repaired during the wait.
         let may_differ =
             |outcome: &Outcome| outcome.error != ErrorCode::None || outcome.partition.is_some_and(unwatched);
         let outcomes = self.outcomes.iter().enumerate();

@@ -1,5 +1,5 @@
-//! Tests of the group APIs at every version, from the bytes of the request to those of the response, with real coordinator
-//! shards.
+//! Tests of the group APIs at every version, from the bytes of the request to those of the response, with real
+//! coordinator shards.
 
 mod errors;
 mod find_coordinator;
@@ -223,7 +223,7 @@ fn groups_are_assigned_to_partitions_as_in_java() {
     assert_eq!(partition_for("", 50), Some(0));
     // In Java, a character outside the basic multilingual plane is two units.
     assert_eq!(partition_for("\u{1f600}", 50), Some((0xd83d * 31 + 0xde00) % 50));
-    // "hello world".hashCode() = 1794106052 and "zzzzzz".hashCode() = -685785664, of which the absolute value counts.
+    // "hello world".hashCode() = 1794106052 and "zzzzzz".hashCode() = -685785664, whose absolute value is used.
     assert_eq!(partition_for("hello world", 50), Some(2));
     assert_eq!(partition_for("zzzzzz", 50), Some(14));
     assert_eq!(partition_for("test", 0), None);

@@ -15,15 +15,17 @@ use crate::call::{Answer, Call};
 use crate::deadline;
 use crate::wire::WireError;
 
-/// The time limit for the creation, in milliseconds, since the request has none. Kafka does not wait, but reports an error for a
-/// new topic so that the client tries again. Here, the client gets this error only after the limit.
+/// The time limit for the creation, in milliseconds, since the request has none. Kafka does not wait, but reports an
+/// error for a new topic so that the client tries again. Here, the client gets this error only if the creation times
+/// out.
 const WAIT_MS: i32 = 5_000;
 
 /// A request that waits for the creation of its missing topics.
 pub(super) struct Creating {
     names: Vec<StrBytes>,
     options: Options,
-    /// The pending calls. A call for an internal topic has its name, the call for all other topics has `None`.
+    /// The pending creation calls, by token. The value is the name of an internal topic, or `None` for the one call
+    /// that creates all other topics.
     calls: BTreeMap<u64, Option<String>>,
     refused: BTreeMap<String, ErrorCode>,
     deadline: Instant,

@@ -42,7 +42,8 @@ pub(super) enum Item {
     Refused { name: Option<StrBytes>, id: TopicId },
 }
 
-/// The state from which one response is built, so that every leader in the response is also in its list of brokers.
+/// A snapshot of the cluster state from which one response is built, so that every leader in the response is also in
+/// its list of brokers.
 struct Told {
     image: Arc<Image>,
     /// The brokers that the response omits.
@@ -69,7 +70,7 @@ impl Item {
         }
     }
 
-    /// How many partitions it adds to the response.
+    /// How many partitions this topic adds to the response.
     fn partitions(&self, image: &Image) -> usize {
         let topic = match self {
             Self::Name(name) => image.topic(name),
@@ -100,14 +101,15 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
     }
     let size = items.len() + items.iter().map(|item| item.partitions(&image)).sum::<usize>();
     if size >= LARGE {
-        // Clients of one application ask for the same topics, each in an order of its own.
+        // Sort the topics so that clients that request the same topics in different orders can share a cached response.
         items.sort_unstable_by(|a, b| a.key().cmp(&b.key()));
     }
     let request = if size >= LARGE { question(Some(&items), options) } else { Bytes::new() };
     cx.answer((ApiKey::Metadata, size, Source::Directory), || request, move |cx| of(cx, items, options))
 }
 
-/// The inputs of a response other than version, listener and directory.
+/// Encodes the requested topics and options for the response cache key. Version, listener and directory state are
+/// tracked separately.
 fn question(items: Option<&[Item]>, options: Options) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.extend([options.topic_operations, options.cluster_operations, items.is_some()].map(u8::from));

@@ -214,7 +214,7 @@ fn a_crowd_that_asks_for_thousands_of_partitions_does_not_hold_up_the_arbiter() 
         world.send(*client, 12, 7, &request(&names));
         assert!(world.receive::<MetadataRequest>(*client, 12).is_none(), "the response is built elsewhere");
     }
-    // The change happens between the requests and their responses, so the responses may include it.
+    // The leader change happens between the requests and their responses, so the responses may include it.
     leads(&world, TopicPartition::new(topics[1], 3), 9);
     world.hold = false;
     world.run();

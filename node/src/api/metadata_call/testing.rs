@@ -15,14 +15,14 @@ use crate::connection_state::{ConnectionState, Origin};
 use crate::testing::{DIRECTORY, LISTENER, World};
 use crate::wire::Frame;
 
-/// The fate of the commands that a handler sends.
+/// How the mock metadata store treats a handler's commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Store {
-    /// They are carried out.
+    /// Commands are carried out.
     Works,
-    /// They fail with this code.
+    /// Commands fail with this code.
     Gone(ErrorCode),
-    /// They are never answered; the deadline passes.
+    /// Commands are never answered; the deadline passes.
     Silent,
 }
 
@@ -139,12 +139,12 @@ impl Admin {
     }
 }
 
-/// Returns a topic name of the codec.
+/// Converts `name` to the codec's topic name type.
 pub(crate) fn topic(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
-/// Returns a string of the codec.
+/// Converts `text` to the codec's string type.
 pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }

@@ -27,7 +27,7 @@ pub(super) struct Verdict {
     log_append_time: Timestamp,
     log_start: Offset,
     message: Option<String>,
-    /// The record that caused the error.
+    /// The index within the batch of the record that caused the error.
     record: Option<i32>,
     /// The partition, if the client may have to be redirected to its leader.
     partition: Option<TopicPartition>,
@@ -56,7 +56,7 @@ impl Verdict {
         Self { message: Some(error.to_string()), record, ..Self::refused(error.error_code()) }
     }
 
-    /// Adds the partition.
+    /// Sets the partition that this result belongs to.
     pub(super) fn at(self, partition: TopicPartition) -> Self {
         Self { partition: Some(partition), ..self }
     }

@@ -16,8 +16,8 @@ use crate::api::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
 use crate::wire::{self, WireError};
 
-/// The reason to close the connection: a client that gets no response could not learn of the failure otherwise. Kafka does the
-/// same.
+/// The reason given for closing the connection when a produce with acks 0 fails. The client gets no response, so it
+/// cannot learn of the failure in any other way. Kafka does the same.
 const CLOSING: &str = "a produce request with acks 0 failed";
 
 /// The partition, acks and deadline for an append.
@@ -28,10 +28,10 @@ pub(super) struct Append {
     pub(super) deadline: Instant,
 }
 
-/// The place of an answer: the positions of topic and partition in the response.
+/// The topic index and partition index of an entry in the response.
 type Place = (usize, usize);
 
-/// A call to a replica, and the place of its answer.
+/// A call to a replica, and the response entry that its answer fills in.
 struct Slot {
     token: u64,
     partition: TopicPartition,
@@ -43,17 +43,18 @@ pub(super) struct Producing {
     response: ProduceResponse,
     /// The partitions that this broker does not lead.
     led_elsewhere: Vec<(TopicPartition, Place)>,
-    /// The wait for their leaders, when everything else is done. A client that does not learn the leader sends more requests,
-    /// with pauses between them.
+    /// Set while an otherwise finished request waits to learn the leaders of `led_elsewhere`. Without the leader in the
+    /// response, the client needs more requests, with backoff between them.
     wait: Option<Wait>,
     /// Whether the client gets no response (acks 0).
     silent: bool,
     failed: bool,
-    /// The calls, by ascending token.
+    /// The calls to replicas, in ascending token order.
     slots: Vec<Slot>,
-    /// Records with a slow check. One check runs at a time, so that a connection occupies at most one worker thread.
+    /// Batches queued for validation on a worker thread. They are validated one at a time, so that a connection
+    /// occupies at most one worker thread.
     slow: VecDeque<(Append, Place, CheckJob)>,
-    /// The append for which a check is running.
+    /// The append whose batch a worker thread is validating.
     checking: Option<(Append, Place)>,
     /// The number of partitions without a result.
     left: usize,
@@ -74,12 +75,14 @@ impl Producing {
         }
     }
 
-    /// Adds a topic, as the request names it, to which the following partitions belong.
+    /// Starts a new topic in the response, with the name or id from the request. Partitions added afterwards belong to
+    /// this topic.
     pub(super) fn topic(&mut self, name: TopicName, id: Uuid) {
         self.response.responses.push(TopicProduceResponse::default().with_name(name).with_topic_id(id));
     }
 
-    /// Checks the records of a partition and sends them to its replica, or queues them for a slow check.
+    /// Validates a partition's records and sends them to its replica. If validation is expensive, queues them for a
+    /// worker thread instead.
     pub(super) fn take(&mut self, cx: &mut Context<'_>, append: Append, check: CheckJob) {
         let number = append.partition.partition;
         if check.is_slow() {
@@ -103,7 +106,7 @@ impl Producing {
         self.slots.push(Slot { token, partition, place });
     }
 
-    /// Starts the next slow check, unless one is running.
+    /// Hands the next queued batch to a worker thread for validation, unless a validation is already running.
     fn check_next(&mut self, cx: &mut Context<'_>) {
         if self.checking.is_none()
             && let Some((append, place, job)) = self.slow.pop_front()
@@ -165,7 +168,7 @@ impl Producing {
         Ok(Resume::Reply(wire::encode_body(&self.response, cx.version)?))
     }
 
-    /// Continues after the end of an awaited election, or after its time-out.
+    /// Resumes the request after an awaited election ends or times out.
     fn go_on(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         let goes_on = self.wait.as_mut().is_some_and(|wait| wait.goes_on(cx));
         if goes_on { Ok(Resume::Wait) } else { self.reply(cx) }

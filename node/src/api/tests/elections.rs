@@ -77,7 +77,7 @@ fn the_wait_for_a_partition_without_a_leader_is_limited() {
     world.advance(1);
     let (_, response) = world.receive::<MetadataRequest>(connection, 9).expect("a second after the loss");
     assert_eq!(leaders(&response), [(0, 3), (UNAVAILABLE, -1), (0, 1)]);
-    // Unsuccessful candidates do not start another wait.
+    // A failed election round does not make requests wait again.
     world.settle(at[1]);
     assert_eq!(leaders(&world.request(connection, 9, &all()))[1], (UNAVAILABLE, -1), "at once");
     elect(&mut world, at[1], 4);
@@ -188,7 +188,7 @@ fn a_consumer_is_redirected_when_the_new_leader_is_known() {
     assert_eq!((row.error_code, row.current_leader.leader_id.0), (ErrorCode::NotLeaderOrFollower.code(), 4));
     assert_eq!(response.node_endpoints.len(), 1);
 
-    // Records of other partitions do not wait for it.
+    // A fetch that has records from other partitions does not wait for the election.
     let (mut world, connection, at) = scene();
     let mut request = fetch("t", &[(1, 0), (2, 0)]);
     (request.topics[0].topic, request.topics[0].topic_id) = (Default::default(), at[1].topic.0);
@@ -219,7 +219,7 @@ fn a_leader_that_may_be_unreachable_is_not_named() {
     let at = TopicPartition::new(id, 0);
     world.hint(at, 5, 2, &[2, 3]);
     let connection = world.connect();
-    // Its connection has ended, and the sessions have not reported it as unreachable yet.
+    // The connection to broker 2 has closed, but the broker has not been reported as unreachable yet.
     world.shared.directory.note_disconnect(world.now.instant, millrace_types::BrokerId(2));
     world.send(connection, 9, 1, &all());
     assert!(world.receive_bytes(connection).is_none());
@@ -229,7 +229,8 @@ fn a_leader_that_may_be_unreachable_is_not_named() {
     assert!(world.receive_bytes(connection).is_none(), "now it waits for the next leader");
     elect(&mut world, at, 3);
     assert_eq!(leaders(&world.receive::<MetadataRequest>(connection, 9).expect("an answer").1), [(0, 3)]);
-    // A broker that is still reachable, because it has lost only one of several connections, is named after a moment.
+    // A broker that has lost only one of several connections stays reachable. After a short wait, the response names it
+    // as the leader.
     world.shared.directory.note_disconnect(world.now.instant, millrace_types::BrokerId(3));
     world.send(connection, 9, 2, &all());
     world.advance(100);

@@ -1,4 +1,5 @@
-//! Tests a consumer that fetches in a session while others write. It must get every record in order, and no watch may be missed.
+//! Tests a consumer that fetches in a session while others write. It must get every record in order, and no watch may
+//! be missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

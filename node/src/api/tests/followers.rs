@@ -126,8 +126,8 @@ fn a_replica_without_an_epoch_does_not_serve() {
 #[test]
 fn leader_and_follower_return_the_diverging_epoch() {
     let (world, _, at) = scene(false);
-    // The second start leads epoch 2 from offset 10 on, and the third start leads epoch 3 from there, too. So epoch 2 has no
-    // record.
+    // The broker leads epoch 2 after the first restart and epoch 3 after the second. Both begin at offset 10, so epoch
+    // 2 has no records.
     let mut world = world.crash(CrashKind::Process).crash(CrashKind::Process);
     world.set_reachable(2, true);
     let connection = world.connect();

@@ -95,7 +95,7 @@ fn metadata_has_the_latest_known_leader() {
     assert_eq!(rows[0], ((0, 2, 5), vec![1, 2, 3], vec![2, 3], vec![]));
     assert_eq!(rows[1], ((0, 1, 7), vec![1, 2, 3], vec![1, 3], vec![]));
     assert_eq!(rows[2], ((0, 3, 4), vec![2, 3, 4], vec![3], vec![]));
-    // Another broker leads a later epoch than this one knows of.
+    // Another broker leads in a later epoch than the local replica knows of.
     world.hint(at[1], 8, 2, &[2]);
     assert_eq!(summary(&metadata(&mut world, connection)[1]), ((0, 2, 8), vec![1, 2, 3], vec![2], vec![]));
 }

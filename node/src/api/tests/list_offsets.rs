@@ -77,7 +77,7 @@ fn a_timestamp_finds_the_first_record_at_or_after_it() {
     assert_eq!(list(&mut world, connection, 8, START_WALL + 22), (ErrorCode::None, -1, -1, -1), "after the last");
 }
 
-/// sarama before 1.45 writes such batches.
+/// sarama before 1.45 writes batches without a max timestamp.
 #[test]
 fn records_are_found_by_time_in_batches_without_a_max_timestamp() {
     let mut world = World::new(1);

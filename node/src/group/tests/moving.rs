@@ -141,7 +141,7 @@ impl Hosts {
         panic!("no coordinator");
     }
 
-    /// Joins a group of one; returns the member.
+    /// Joins a group as its only member; returns the member id.
     fn member(&mut self, at: usize) -> std::sync::Arc<str> {
         let GroupResponse::Join(joined) = self.answer(at, join()) else { panic!("joined") };
         let assignments = vec![(joined.member_id.clone(), bytes::Bytes::from_static(b"all"))];

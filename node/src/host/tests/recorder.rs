@@ -1,4 +1,4 @@
-//! A host that only records the requests to it.
+//! A mock host that only records the calls it receives.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -21,14 +21,14 @@ struct Node {
     answers: Vec<(u64, CommandResult)>,
     timer: Instant,
     published: usize,
-    /// The numbers from `Registered` effects.
+    /// The start numbers from `Registered` effects.
     registered: Vec<u64>,
     retargeted: Vec<TopicPartition>,
     /// The requests to retire, or to stay after all.
     retiring: Vec<(TopicPartition, bool)>,
-    /// The number of repeated requests.
+    /// How many times a request to retire was repeated.
     reminded: usize,
-    /// Topics whose committed offsets its coordinators had to delete.
+    /// Topics whose committed offsets this broker's coordinators had to delete.
     forgotten: Vec<String>,
 }
 
@@ -38,7 +38,8 @@ struct Cluster {
     mail: VecDeque<(i32, MetadataEvent)>,
     /// Brokers whose messages are lost, in both directions.
     silent: BTreeSet<i32>,
-    /// The replicas and witnesses that the next start finds although its journal does not name them.
+    /// The replicas and witnesses that the next broker to start finds on disk, although its metadata journal does not
+    /// assign them to it.
     left: Vec<(TopicPartition, millrace_replica::Part)>,
     /// The broker that hosts only witnesses, if there is one.
     witness: Option<i32>,

@@ -1,4 +1,4 @@
-//! Tests of errors from coordinators, which each version returns in its own place.
+//! Tests that coordinator errors appear in the right response field at each version.
 
 use super::*;
 
@@ -27,7 +27,7 @@ fn assert_every_request_fails(apis: &mut GroupApis, error: ErrorCode) {
         let committed = apis.ask(version, &commit(version, &string("m"), 1, &[("t", 0)]));
         assert_eq!(committed.topics[0].partitions[0].error_code, error);
     }
-    // Version 1 has errors only in its partitions.
+    // Version 1 has no top-level error code, only one per partition.
     let fetched = apis.ask(1, &fetch_old(Some(&["t"])));
     assert_eq!(
         (fetched.topics[0].partitions[0].error_code, fetched.topics[0].partitions[0].committed_offset),

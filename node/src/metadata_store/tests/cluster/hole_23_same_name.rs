@@ -1,5 +1,5 @@
-//! Pitfall 23: a topic is created again under the same name. Its epochs and offsets start again, so state kept by name would mix
-//! the two topics. All state is kept by topic id.
+//! Pitfall 23: a topic is created again under the same name. Its epochs and offsets start again, so state kept by name
+//! would mix the two topics. All state is kept by topic id.
 
 use super::*;
 
@@ -34,7 +34,7 @@ fn hole_23_a_broker_that_missed_both_changes_has_replicas_of_the_new_topic_only(
     assert_ne!(old, new, "an id is never used again");
     assert_eq!((id_of(&cluster, 3, "t"), hosted(&cluster, 3)), (old, BTreeSet::from([old])));
 
-    // It learns of both at once, and keeps no replica of the old topic.
+    // Broker 3 learns of both changes at once, and keeps no replica of the old topic.
     cluster.silent.clear();
     cluster.pass(3_000);
     for id in 1..=3 {

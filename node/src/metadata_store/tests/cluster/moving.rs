@@ -27,7 +27,7 @@ fn move_to(cluster: &mut Cluster, replicas: Option<&[i32]>) {
     assert_eq!(cluster.answer(1, token), Some(&CommandResult::AlteredReassignments(vec![Ok(())])));
 }
 
-/// Returns the event by which the leader on broker `id` reports that the members are the target.
+/// Returns the event by which the leader on broker `id` reports that the partition has reached its target voters.
 fn reached(cluster: &Cluster, id: i32, partition: TopicPartition) -> MetadataEvent {
     let image = cluster.nodes[&id].store.image();
     let target = target(image.topic_by_id(partition.topic).expect("there"), 0, image);
@@ -81,7 +81,8 @@ fn a_replica_retires_when_the_target_is_reached() {
     assert_noticed("a_replica_retires_when_the_target_is_reached", &[(Mutation::RetireBeforeDone, a_replica_moves)]);
 }
 
-/// The request to retire is repeated until the replica is gone, since the leader may be unknown at the first one.
+/// The request to retire is repeated until the replica is gone, since the leader may be unknown when the first request
+/// is sent.
 fn the_request_to_retire_is_repeated() {
     let (mut cluster, partition) = scene(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
@@ -121,14 +122,14 @@ fn a_new_replica_waits_until_the_old_one_has_retired() {
     // The replica is assigned again before it has retired, so it stays.
     move_to(&mut cluster, Some(&[1, 2, 3]));
     assert_eq!(cluster.nodes[&1].retiring, [(partition, true), (partition, false)]);
-    // It had already retired, and starts again.
+    // The replica had already retired, so a new one starts.
     remove_retired(&mut cluster, 1, partition);
     assert!(cluster.nodes[&1].replicas.contains_key(&partition));
     let led = MetadataEvent::ReplicaLed { partition };
     cluster.step(1, led);
     finish(&mut cluster, 2, partition);
     assert_eq!(cluster.nodes[&1].retiring.len(), 2);
-    // It retires again, and is deleted with its topic.
+    // The replica retires again, and is deleted with its topic.
     move_to(&mut cluster, Some(&[2, 3]));
     finish(&mut cluster, 2, partition);
     assert_eq!(cluster.nodes[&1].retiring.last(), Some(&(partition, true)));
