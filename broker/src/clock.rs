@@ -19,7 +19,7 @@ impl Clock {
         Self { start: std::time::Instant::now() }
     }
 
-    /// Reads both clocks.
+    /// Reads the monotonic clock and the wall clock.
     #[must_use]
     pub(crate) fn now(&self) -> Now {
         Now { instant: self.instant(), wall: wall() }
@@ -31,7 +31,7 @@ impl Clock {
         Instant::ZERO.after(self.start.elapsed())
     }
 
-    /// Converts a moment for timers of the runtime; `None` when it never comes.
+    /// Converts `at` to a deadline for the runtime's timers; `None` if `at` means "never".
     #[must_use]
     pub(crate) fn deadline(&self, at: Instant) -> Option<std::time::Instant> {
         self.start.checked_add(Duration::from_micros(at.as_micros()))

@@ -1,35 +1,36 @@
 //! The process's limit on open files, and its division between connections and segment files.
 //!
 //! Client connections use as many descriptors as they need, up to a limit, and segment files use the rest: for each new
-//! connection the storage closes some files, and opens them again when it needs them. A reserve belongs to neither. So with any
-//! number of clients and partitions, the HTTP interface, the journals and the connections to other brokers still work.
+//! connection the storage closes some files, and opens them again when it needs them. A reserve belongs to neither. So
+//! with any number of clients and partitions, the HTTP interface, the journals and the connections to other brokers
+//! still work.
 
 use std::sync::Once;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The most descriptors of the reserve.
+/// The maximum number of file descriptors reserved for uses other than client connections and segment files.
 const RESERVE_MAX: u64 = 512;
-/// The most descriptors that are kept for segment files, with any number of clients.
+/// Up to this many file descriptors are guaranteed to segment files, however many clients connect.
 const FILES_MAX: u64 = 1_024;
-/// The most accepted connections that wait for their arbiter.
+/// The maximum number of accepted connections that wait for their arbiter.
 const WAITING_MAX: u64 = 1_024;
 
-/// The division of this process's descriptors.
+/// How the process's file descriptors are divided between connections and files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Shares {
-    /// The most client connections.
+    /// The maximum number of client connections.
     pub(crate) clients: usize,
-    /// The most connections of the HTTP interface.
+    /// The maximum number of connections of the HTTP interface.
     pub(crate) http: usize,
-    /// The most accepted connections that wait for their arbiter. Each has a second descriptor until then.
+    /// The maximum number of accepted connections that wait for their arbiter. Each has a second descriptor until then.
     pub(crate) waiting: usize,
     /// Descriptors for client connections and segment files together.
     common: u64,
 }
 
 impl Shares {
-    /// Returns the division for this process, after its limit was raised.
+    /// Computes the shares from the process's limit on open files. Call it after raising that limit.
     pub(crate) fn of_process() -> Self {
         Self::of(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
     }

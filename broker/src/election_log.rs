@@ -1,8 +1,8 @@
 //! Counts and logs elections and changes of in-sync replicas.
 //!
-//! The end of one broker moves thousands of leaders at once, and thousands of log lines would hide everything else. So within a
-//! few seconds only the first lines name their partitions, and the others are reported as a number. A possible loss of records is
-//! always logged.
+//! The loss of one broker moves thousands of leaders at once, and thousands of log lines would hide everything else. So
+//! within a few seconds only the first lines name their partitions, and the others are reported as a number. A possible
+//! loss of records is always logged.
 
 use metrics::Counter;
 use millrace_raft::{RoleKind, Status, Tally};
@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 
 use crate::metrics as names;
 
-/// The most lines of one kind that are written within [`MOMENT`].
+/// The maximum number of lines of one kind that are written within [`MOMENT`].
 const LINES: u64 = 16;
-/// The duration of one limit. After it, the number of omitted lines is logged.
+/// The length of one rate-limit window. At its end, the number of omitted lines is logged.
 pub(crate) const MOMENT: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// The kinds of bounded log lines.
+/// The kinds of rate-limited log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Elected,
@@ -24,14 +24,14 @@ enum Kind {
     InSync,
 }
 
-/// The kinds, with the message for omitted lines of each.
+/// For each kind of log line, the summary message that reports its omitted lines.
 const KINDS: [(Kind, &str); 3] = [
     (Kind::Elected, "leadership of further partitions has begun here"),
     (Kind::Ended, "leadership of further partitions has ended here"),
     (Kind::InSync, "further changes of in-sync replicas"),
 ];
 
-/// The counts of one kind.
+/// The rate-limit counters for one kind of log line.
 #[derive(Debug, Clone, Copy, Default)]
 struct Lines {
     begun: Instant,
@@ -40,7 +40,7 @@ struct Lines {
 }
 
 impl Lines {
-    /// Returns whether a line may be written now; otherwise it is counted.
+    /// Returns whether a log line may be written now. If not, counts the line as omitted.
     fn admit(&mut self, now: Instant) -> bool {
         if self.begun.after(MOMENT) <= now && self.omitted == 0 {
             *self = Self { begun: now, ..Self::default() };
@@ -54,14 +54,14 @@ impl Lines {
         may
     }
 
-    /// Returns the number of omitted lines once the moment is over.
+    /// Returns the number of omitted lines once the rate-limit window is over.
     fn take(&mut self, now: Instant) -> Option<u64> {
         let over = self.begun.after(MOMENT) <= now && self.omitted > 0;
         over.then(|| std::mem::take(self).omitted)
     }
 }
 
-/// The counters of replication, and its bounded log.
+/// Metrics and rate-limited logging for elections and changes of in-sync replicas.
 #[derive(Debug)]
 pub(crate) struct Replication {
     begun: Counter,
@@ -73,7 +73,7 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    /// The counters of the installed recorder, like [`crate::metrics::Meters::new`].
+    /// Looks up the counters in the installed metrics recorder, like [`crate::metrics::Meters::new`].
     pub(crate) fn new() -> Self {
         Self {
             begun: metrics::counter!(names::ELECTIONS_BEGUN),
@@ -99,7 +99,7 @@ impl Replication {
         }
     }
 
-    /// Counts and logs the changes of a replica between two tallies.
+    /// Compares a replica's consensus counters `before` and `after`, and reports the changes as metrics and log lines.
     pub(crate) fn tell(&self, now: Instant, of: (&str, TopicPartition), before: &Tally, after: &Tally, state: &Status) {
         let (topic, TopicPartition { partition, .. }) = of;
         self.begun.increment(after.elections_begun - before.elections_begun);

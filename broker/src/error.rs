@@ -1,4 +1,4 @@
-//! Errors that prevent the start of a broker, or end it.
+//! Errors that prevent a broker from starting, or make it exit.
 
 use std::fmt::Write;
 use std::io;
@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use crate::net::address::AddressError;
 
-/// An error that prevents the start of a broker, or ends it.
+/// An error that prevents a broker from starting, or makes it exit.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -34,7 +34,7 @@ pub enum StartError {
     ConfigSyntax {
         /// File, line and column.
         place: String,
-        /// The reason.
+        /// Why the file cannot be parsed.
         reason: String,
     },
     /// The file that names the brokers of the cluster cannot be read.
@@ -45,7 +45,7 @@ pub enum StartError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The data directory belongs to another cluster than the cluster file.
+    /// The cluster id of the data directory differs from the one in the cluster file.
     #[error(
         "data directory {}: it belongs to cluster {found}, but `cluster.file` is of cluster {expected}: another \
          directory is needed, or another file", path.display()
@@ -53,9 +53,9 @@ pub enum StartError {
     WrongCluster {
         /// The directory.
         path: PathBuf,
-        /// The cluster it belongs to.
+        /// The cluster id stored in the data directory.
         found: String,
-        /// The cluster of the file.
+        /// The cluster id in the cluster file.
         expected: String,
     },
     /// The data directory belongs to a broker of a cluster, and there is no cluster file.
@@ -66,15 +66,15 @@ pub enum StartError {
     NoClusterFile {
         /// The directory.
         path: PathBuf,
-        /// The broker that should start.
+        /// The id of the broker being started.
         me: BrokerId,
-        /// The brokers that decide the metadata.
+        /// The brokers that vote on the metadata log, according to the data directory.
         deciders: Vec<BrokerId>,
     },
-    /// A key does not exist.
+    /// A configuration key is unknown.
     #[error("{place}: there is no configuration key `{key}`{}", hint(.similar.as_deref()))]
     UnknownKey {
-        /// Its place in the configuration.
+        /// Where the key was set.
         place: String,
         /// The key.
         key: String,
@@ -84,17 +84,17 @@ pub enum StartError {
     /// A key has an invalid value.
     #[error("{place}: {source}")]
     InvalidValue {
-        /// Its place in the configuration.
+        /// Where the value was set.
         place: String,
-        /// The reason.
+        /// Why the value is invalid.
         source: BrokerConfigErrors,
     },
-    /// An address cannot be read.
+    /// An address cannot be parsed.
     #[error("`{key}`: {source}")]
     Address {
-        /// The key.
+        /// The configuration key that holds the address.
         key: &'static str,
-        /// The reason.
+        /// Why the address is invalid.
         source: AddressError,
     },
     /// Settings contradict each other.
@@ -119,7 +119,7 @@ pub enum StartError {
     DataDir {
         /// The directory.
         path: PathBuf,
-        /// The reason.
+        /// Why the directory cannot be used.
         source: DataDirError,
     },
     /// The write-ahead log cannot be opened.

@@ -1,5 +1,5 @@
-//! Listeners. They are bound before the broker starts, so that the chosen ports are known, and accept connections once it is
-//! ready.
+//! Listeners. They are bound before the broker starts, so that the chosen ports are known, and accept connections once
+//! it is ready.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use crate::net::address::ListenerAddress;
 use crate::net::limits::Exceeded;
 use crate::server_state::ServerState;
 
-/// The most connections that the kernel queues until they are accepted.
+/// The maximum number of connections that the kernel queues until they are accepted.
 const BACKLOG: u32 = 1_024;
 
 /// How long to wait after a failed accept, usually because the process has no descriptor left.
@@ -26,7 +26,7 @@ const CROWDED_PAUSE: Duration = Duration::from_millis(1);
 /// A bound listener.
 #[derive(Debug)]
 pub(crate) struct Listener {
-    /// Its address, with the chosen port.
+    /// The listener's address, with the port that was actually bound.
     pub(crate) address: ListenerAddress,
     sockets: Vec<TcpListener>,
 }
@@ -75,7 +75,8 @@ impl Listener {
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv6() { TcpSocket::new_v6()? } else { TcpSocket::new_v4()? };
-    // Otherwise a restart would have to wait until old connections of the previous process have timed out.
+    // Without `SO_REUSEADDR`, a restart would have to wait until old connections of the previous process have timed
+    // out.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
@@ -87,7 +88,7 @@ async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>)
             tokio::time::sleep(CROWDED_PAUSE).await;
         }
         match listener.accept().await {
-            // The broker hangs, and the client should use another one.
+            // This broker hangs, so close the connection to make the client try another broker.
             Ok((_, client)) if shared.leaves_clients() => {
                 tracing::debug!(%client, "closed a connection: the broker hangs")
             }
@@ -105,7 +106,7 @@ async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>)
     }
 }
 
-/// Gives a connection to the arbiter with the fewest, or closes it when a limit is reached.
+/// Hands a new connection to the arbiter with the fewest connections, or closes it if a connection limit is reached.
 fn admit(stream: tokio::net::TcpStream, client: SocketAddr, name: &Arc<str>, shared: &ServerState) -> io::Result<()> {
     let limits = &shared.node.settings.limits;
     let (wanted, possible) = (limits.max_connections(), shared.descriptors.clients);
@@ -126,7 +127,7 @@ fn admit(stream: tokio::net::TcpStream, client: SocketAddr, name: &Arc<str>, sha
         }
     };
     shared.share_descriptors();
-    // Each response is written as a whole, so a delay to collect more data would only slow it down.
+    // Disable Nagle's algorithm: each response is written whole, so waiting for more data would only add latency.
     stream.set_nodelay(true)?;
     let stream = stream.into_std()?;
     let hang_up = shared.hang_ups.add(&stream)?;

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use clap::Parser;
 use millrace_broker::cli::{self, Cli};
 
-/// With the system's allocator, request frames of a megabyte take twice the processor time, since it maps new memory for each of
-/// them.
+/// With the system's allocator, request frames of a megabyte take twice the processor time, since it maps new memory
+/// for each of them.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,7 +1,7 @@
 //! Every metric of the broker: its name, its help text, and its cached handle.
 //!
-//! Each handle is looked up once, here, and the serving path only adds to it. Values that other parts keep, such as queue lengths
-//! and sizes, are read when `/metrics` is rendered, by the HTTP admin.
+//! Each handle is looked up once, here, and the serving path only adds to it. Values that other parts keep, such as
+//! queue lengths and sizes, are read when `/metrics` is rendered, by the HTTP admin.
 
 use std::collections::VecDeque;
 
@@ -28,15 +28,15 @@ pub enum Kind {
 /// One metric, as listed in the documentation.
 #[derive(Debug, Clone, Copy)]
 pub struct Metric {
-    /// Its name.
+    /// The metric's name.
     pub name: &'static str,
-    /// Its kind.
+    /// Counter, gauge or histogram.
     pub kind: Kind,
-    /// Its unit.
+    /// The metric's unit.
     pub unit: Unit,
-    /// Its labels, separated by commas.
+    /// The metric's labels, separated by commas.
     pub labels: &'static str,
-    /// Its help text.
+    /// The metric's help text.
     pub doc: &'static str,
 }
 
@@ -254,7 +254,7 @@ metrics! {
         "Witnesses on this broker: voters without records.";
 }
 
-/// The cached handles of the serving path.
+/// Metric handles, cached so that serving a request needs no lookup.
 #[derive(Debug)]
 pub(crate) struct Meters {
     /// [`CONNECTIONS_ACCEPTED`].
@@ -299,13 +299,13 @@ pub(crate) struct Meters {
     pub(crate) logs_damaged: Counter,
     /// [`REPLICAS_FAILED`].
     pub(crate) replicas_failed: Counter,
-    /// The handles of the peer sockets.
+    /// The metric handles of the peer sockets.
     pub(crate) peers: PeerMeters,
     /// [`REQUEST_SECONDS`], by API key.
     request_seconds: Vec<Histogram>,
 }
 
-/// The cached handles of the peer sockets.
+/// The cached metric handles of the peer sockets.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerMeters {
     /// [`PEER_CONNECTIONS`].
@@ -321,7 +321,7 @@ pub(crate) struct PeerMeters {
 }
 
 impl PeerMeters {
-    /// The handles of the installed recorder, like [`Meters::new`].
+    /// Looks up the metric handles in the installed recorder, like [`Meters::new`].
     pub(crate) fn new() -> Self {
         Self {
             connections: metrics::gauge!(PEER_CONNECTIONS),
@@ -340,7 +340,7 @@ impl PeerMeters {
 }
 
 impl Meters {
-    /// The handles of the installed recorder; without one they count nothing.
+    /// Looks up the metric handles in the installed recorder. Without a recorder, the handles do nothing.
     pub(crate) fn new() -> Self {
         let refused = |limit: &'static str| metrics::counter!(CONNECTIONS_REFUSED, "limit" => limit);
         let highest = millrace_node::api::APIS.iter().map(|api| api.key as i16).max().unwrap_or(0);
@@ -403,14 +403,14 @@ pub(crate) fn install() -> Result<PrometheusHandle, StartError> {
     Ok(recorder)
 }
 
-/// Converts a count for gauges.
+/// Converts a count to the `f64` that gauges take.
 #[allow(clippy::cast_precision_loss, reason = "the rounding above 2^53 is negligible for a metric")]
 pub(crate) fn figure(count: usize) -> f64 {
     count as f64
 }
 
-/// The most requests of a connection whose arrival times are stored. The entry of a request without a response is removed by the
-/// response to a later one.
+/// The maximum number of request arrival times stored per connection. If a request gets no response, the response to a
+/// later request removes its entry.
 const TIMED_REQUESTS: usize = 128;
 
 /// The arrival times of one connection's requests.
@@ -421,7 +421,7 @@ pub(crate) struct Latencies {
 }
 
 impl Latencies {
-    /// Stores the arrival of a request.
+    /// Records the arrival time of a request.
     pub(crate) fn begin(&mut self, frame: &[u8], now: Instant) {
         let Some([key_high, key_low, _, _, id @ ..]) = frame.first_chunk::<8>() else { return };
         if self.pending.len() == TIMED_REQUESTS {
@@ -430,7 +430,8 @@ impl Latencies {
         self.pending.push_back((i32::from_be_bytes(*id), i16::from_be_bytes([*key_high, *key_low]), now));
     }
 
-    /// Records the time of a request when its response is written to the socket. The frame begins with length and correlation id.
+    /// Records the latency of a request when its response is written to the socket. The frame begins with length and
+    /// correlation id.
     pub(crate) fn end(&mut self, frame: &Frame, now: Instant, meters: &Meters) {
         let head = frame.chunks().first().and_then(|chunk| chunk.get(4..8));
         let Some(id) = head.and_then(|id| id.try_into().ok()).map(i32::from_be_bytes) else { return };

@@ -1,13 +1,13 @@
-//! Detects arbiters that hang. A hung disk blocks every thread that accesses it, also the arbiters, since they write to files. So
-//! each arbiter increments a counter at an interval, and a thread that never accesses a disk checks the counters
-//! (`docs/internals/broker.md`, "When the disk hangs").
+//! Detects arbiters that hang. A hung disk blocks every thread that accesses it, also the arbiters, since they write to
+//! files. So each arbiter increments a counter at an interval, and a thread that never accesses a disk checks the
+//! counters (`docs/internals/broker.md`, "When the disk hangs").
 //!
-//! An arbiter that computes, or waits for a processor, does not hang. So only the time in which the kernel reports its thread as
-//! blocked counts ([`thread_state`]).
+//! An arbiter that computes, or waits for a processor, does not hang. So only the time in which the kernel reports its
+//! thread as blocked counts ([`thread_state`]).
 //!
-//! While an arbiter hangs, other brokers take over. The thread of the peer sockets closes its connections, so that other brokers
-//! elect leaders. The replicas on the other arbiters resign. Client connections are closed, since their requests might never be
-//! answered.
+//! While an arbiter hangs, other brokers take over. The thread of the peer sockets closes its connections, so that
+//! other brokers elect leaders. The replicas on the other arbiters resign. Client connections are closed, since their
+//! requests might never be answered.
 
 mod thread_state;
 
@@ -23,19 +23,21 @@ use parking_lot::{Condvar, Mutex};
 use crate::clock::Clock;
 use thread_state::ThreadState;
 
-/// How often each arbiter increments its counter, and how often the counters are checked.
+/// How often each arbiter increments its progress counter, and how often the counters are checked.
 pub(crate) const BEAT: Duration = Duration::from_millis(100);
 
-/// An arbiter hangs when its thread was blocked for longer since its last increment.
+/// An arbiter counts as hung once its thread has been blocked for longer than this without incrementing its progress
+/// counter.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// The most blocked time that one check adds. After a longer interval the process or the machine itself was suspended.
+/// The maximum blocked time that one check can add. A longer gap between checks means that the whole process or machine
+/// was suspended.
 const LOOK_MAX: Duration = Duration::from_millis(200);
 
 /// The health of the process, which any thread may read.
 #[derive(Debug)]
 pub(crate) struct Pulse {
-    /// The counter of each arbiter.
+    /// Each arbiter's progress counter, which it increments periodically.
     beats: Vec<AtomicU64>,
     /// The arbiters' threads, once they have started.
     threads: Vec<OnceLock<ThreadState>>,
@@ -50,7 +52,7 @@ pub(crate) struct Pulse {
 }
 
 impl Pulse {
-    /// The state for a number of arbiters that have not started.
+    /// Creates the health state for this many arbiters, none of which has started yet.
     pub(crate) fn new(arbiters: usize) -> Self {
         Self {
             beats: (0..arbiters).map(|_| AtomicU64::new(0)).collect(),
@@ -63,7 +65,7 @@ impl Pulse {
         }
     }
 
-    /// Registers the calling thread as the arbiter.
+    /// Registers the calling thread as the thread of `arbiter`.
     pub(crate) fn begin(&self, arbiter: usize) {
         match ThreadState::of_this_thread() {
             Ok(state) => drop(self.threads.get(arbiter).map(|thread| thread.set(state))),
@@ -79,7 +81,7 @@ impl Pulse {
         thread.map_or(Duration::ZERO, |thread| thread.worked(passed))
     }
 
-    /// Increments the arbiter's counter.
+    /// Increments the arbiter's progress counter, to show that it is not hung.
     pub(crate) fn beat(&self, arbiter: usize) {
         if let Some(beats) = self.beats.get(arbiter) {
             beats.fetch_add(1, Ordering::Relaxed);
@@ -111,8 +113,8 @@ impl Pulse {
         !self.is_silent() && self.hung() == 0
     }
 
-    /// Updates the numbers of replicas by the former and the current state of one: whether its disk hangs, and whether it is
-    /// full.
+    /// Updates the counts of replicas with a hung or full disk when one replica changes from `was` to `is`. Each pair
+    /// is (disk hangs, disk is full).
     pub(crate) fn replica(&self, was: (bool, bool), is: (bool, bool)) {
         let count = |counter: &AtomicUsize, was: bool, is: bool| match (was, is) {
             (false, true) => drop(counter.fetch_add(1, Ordering::AcqRel)),
@@ -123,7 +125,7 @@ impl Pulse {
         count(&self.full, was.1, is.1);
     }
 
-    /// Ends the checks, as the arbiters are about to end.
+    /// Stops the hang detection, since the arbiters are about to exit.
     pub(crate) fn stop(&self) {
         *self.stopped.lock() = true;
         self.stop.notify_all();
@@ -143,7 +145,8 @@ impl Pulse {
 /// The state of each arbiter at the last check.
 struct Watch {
     last: Instant,
-    /// The arbiter's counter, and how long its thread was blocked since the counter changed.
+    /// For each arbiter: its last seen progress counter, and how long its thread has been blocked since the counter
+    /// changed.
     seen: Vec<(u64, Duration)>,
 }
 
@@ -152,7 +155,7 @@ impl Watch {
         Self { last: now, seen: vec![(0, Duration::ZERO); pulse.beats.len()] }
     }
 
-    /// Returns the hung arbiters. One that has not started does not hang.
+    /// Returns the hung arbiters. An arbiter that has not started yet does not count as hung.
     fn check(&mut self, pulse: &Pulse, now: Instant) -> Vec<usize> {
         let passed = now.since(std::mem::replace(&mut self.last, now)).min(LOOK_MAX);
         let mut silent = Vec::new();
@@ -195,10 +198,10 @@ fn watch_arbiters(pulse: &Pulse, clock: Clock, after_check: impl Fn()) {
                     "arbiters hang, probably because of the disk; other brokers take over the leadership"
                 )
             }
-            Some(Some(seconds)) => tracing::info!(seconds, "the arbiters run again"),
+            Some(Some(seconds)) => tracing::info!(seconds, "the arbiters have resumed"),
             None => {}
         }
-        // After a hang, an arbiter may first report flushes as overdue that have already ended.
+        // An arbiter that resumes after a hang may briefly report finished flushes as overdue.
         let waits = pulse.hung() > 0;
         match hung.note(now, waits && std::mem::replace(&mut waited, waits)) {
             Some(None) => {
@@ -215,8 +218,8 @@ fn watch_arbiters(pulse: &Pulse, clock: Clock, after_check: impl Fn()) {
 struct Since(Option<Instant>);
 
 impl Since {
-    /// Returns a value when the condition has changed: `Some(None)` at its begin, and at its end the number of seconds for which
-    /// it held.
+    /// Records whether the condition holds. Returns `Some(None)` when it becomes true, its duration in seconds when it
+    /// becomes false, and `None` if it is unchanged.
     fn note(&mut self, now: Instant, is: bool) -> Option<Option<u64>> {
         match (self.0, is) {
             (None, true) => {

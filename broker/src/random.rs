@@ -12,7 +12,7 @@ pub(crate) fn uuid() -> Uuid {
 #[must_use]
 pub(crate) fn seed() -> u64 {
     let (high, low) = uuid().as_u64_pair();
-    // The fixed bits of the UUID's halves are in different places after the rotation, so that each bit keeps a random part.
+    // Rotate one half so that the UUID's fixed version and variant bits are each combined with a random bit.
     high ^ low.rotate_left(32)
 }
 

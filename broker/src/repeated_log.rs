@@ -1,9 +1,9 @@
-//! Joins log lines that repeat for one cause. A full disk or a lost broker affects thousands of partitions or connections, and as
-//! many lines would hide everything else. The first few lines of a cause are written at once, the others are reported as a number
-//! every few seconds.
+//! Collapses log lines that repeat for one cause. A full disk or a lost broker affects thousands of partitions or
+//! connections, and as many lines would hide everything else. The first few lines of a cause are written at once, the
+//! others are reported as a number every few seconds.
 //!
-//! The layer applies to every warning and error of the process, and to information about single partitions and connections. The
-//! code that logs needs no change.
+//! The layer applies to every warning and error of the process, and to information about single partitions and
+//! connections. The code that logs needs no change.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
@@ -15,38 +15,38 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// The number of lines of one cause that are written before the others are counted.
+/// The number of log lines written for one cause. Further lines are only counted.
 const WRITTEN: u64 = 5;
 
-/// The most causes that are distinguished. Above that, all lines of one place in the code count as one cause.
+/// The maximum number of distinct causes that are tracked. Beyond it, all lines from one call site count as one cause.
 const CAUSES: usize = 512;
 
-/// Fields with the reason for a line; the other fields have its subject.
+/// The log fields that give the cause of a line. All other fields identify its subject.
 const REASONS: [&str; 5] = ["broker", "code", "error", "reason", "why"];
 
-/// Fields that name one of thousands of subjects.
+/// The log fields that identify one of thousands of subjects, such as a single partition.
 const SINGLE: [&str; 3] = ["connection", "partition", "peer"];
 
-/// Targets that bound their own lines, and the counts written here.
+/// Log targets that are never suppressed: those with their own rate limit, and this module's summary lines.
 const EXEMPT: [&str; 2] = ["millrace_broker::election_log", module_path!()];
 
-/// A place in the code, and a hash of the reasons.
+/// Identifies a repeated log line by its call site and a hash of its reasons.
 type Cause = (&'static str, u64);
 
 static REPEATED: Mutex<BTreeMap<Cause, Repeated>> = Mutex::new(BTreeMap::new());
 
-/// The lines of one cause since it began.
+/// Counts the log lines of one cause since its first occurrence.
 struct Repeated {
     level: Level,
     message: String,
     written: u64,
     /// The number of lines omitted since the last call of [`write_counts`].
     omitted: u64,
-    /// Whether a line has arrived since that call.
+    /// Whether this cause has occurred since the last call of `write_counts`.
     is_recent: bool,
 }
 
-/// The layer that omits lines that only repeat a cause.
+/// A `tracing` layer that suppresses repeated log lines with the same cause.
 pub(crate) struct JoinRepeated;
 
 impl<S: Subscriber> Layer<S> for JoinRepeated {
@@ -62,7 +62,7 @@ impl<S: Subscriber> Layer<S> for JoinRepeated {
     }
 }
 
-/// Returns whether a line is written; otherwise it is counted.
+/// Returns whether the log line should be written. If not, counts the line as omitted.
 fn admit(repeated: &mut BTreeMap<Cause, Repeated>, place: &'static str, level: Level, line: Line) -> bool {
     let mut cause = (place, line.reasons.finish());
     if repeated.len() >= CAUSES && !repeated.contains_key(&cause) {
@@ -80,8 +80,8 @@ fn admit(repeated: &mut BTreeMap<Cause, Repeated>, place: &'static str, level: L
     is_written
 }
 
-/// Writes the numbers of omitted lines since the last call, one line for each cause. It must be called every few seconds, and at
-/// the end.
+/// Writes the numbers of omitted lines since the last call, one line for each cause. It must be called every few
+/// seconds, and at shutdown.
 pub(crate) fn write_counts() {
     for (level, message, count) in take_counts(&mut REPEATED.lock()) {
         // The lock must be released here, since these lines pass through the layer too.
@@ -93,19 +93,19 @@ pub(crate) fn write_counts() {
     }
 }
 
-/// Returns the counts since the last call. A cause without a new line is removed.
+/// Returns the numbers of lines omitted since the last call, and forgets causes that have not recurred.
 fn take_counts(repeated: &mut BTreeMap<Cause, Repeated>) -> Vec<(Level, String, u64)> {
     repeated.retain(|_, lines| std::mem::take(&mut lines.is_recent));
     let omitted = repeated.values_mut().filter(|lines| lines.omitted > 0);
     omitted.map(|lines| (lines.level, lines.message.clone(), std::mem::take(&mut lines.omitted))).collect()
 }
 
-/// The text of a line.
+/// The message and the cause collected from the fields of a log line.
 #[derive(Default)]
 struct Line {
     message: String,
     reasons: DefaultHasher,
-    /// Whether it names a single partition or connection.
+    /// Whether the log line is about a single partition or connection.
     is_single: bool,
 }
 

@@ -27,10 +27,11 @@ use crate::peer::handoff::{Arrivals, SocketQueue};
 use crate::pulse::Pulse;
 use crate::workers::Workers;
 
-/// The state that all threads of one broker process share: arbiters, storage threads, peer sockets and the HTTP interface.
+/// The state that all threads of one broker process share: arbiters, storage threads, peer sockets and the HTTP
+/// interface.
 #[derive(Debug)]
 pub(crate) struct ServerState {
-    /// The clocks.
+    /// The monotonic clock and the wall clock.
     pub(crate) clock: Clock,
     /// The assignment of actors to arbiters.
     pub(crate) placement: Placement,
@@ -38,7 +39,7 @@ pub(crate) struct ServerState {
     pub(crate) node: Arc<millrace_node::FrontState>,
     /// The storage threads.
     pub(crate) storage: StorageHandle,
-    /// The most jobs in one of their queues.
+    /// The capacity of each storage queue, in jobs.
     pub(crate) storage_bound: usize,
     /// The data directory.
     pub(crate) disk: Arc<dyn Disk>,
@@ -50,15 +51,15 @@ pub(crate) struct ServerState {
     pub(crate) limits: Arc<Limits>,
     /// The division of file descriptors, which also limits the connections.
     pub(crate) descriptors: Shares,
-    /// The client connections, to close them when their arbiters hang.
+    /// Lets another thread close the client connections when their arbiters hang.
     pub(crate) hang_ups: Arc<HangUps>,
-    /// The connections to other brokers.
+    /// Lets any thread check whether a peer has closed its connections.
     pub(crate) peer_ends: Arc<Ends>,
-    /// The memory of large requests.
+    /// Limits the total memory that large client requests use.
     pub(crate) arriving: Arc<Arriving>,
     /// The metrics of the serving path.
     pub(crate) meters: Meters,
-    /// The counters and the log of elections and in-sync replicas.
+    /// Metrics and rate-limited logging for elections and changes of in-sync replicas.
     pub(crate) replication: Replication,
     /// Identity of the data directory.
     pub(crate) directory_id: DirectoryId,
@@ -66,17 +67,17 @@ pub(crate) struct ServerState {
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
     /// The queues to and from the thread of the peer sockets; `None` without a cluster file.
     pub(crate) peer_queues: Option<(Arc<SocketQueue>, Arc<Arrivals>)>,
-    /// The memory of queued messages to other brokers.
+    /// The memory budget for messages queued for other brokers.
     pub(crate) room: Arc<Room>,
     /// Worker threads that check records which must be decompressed or compressed.
     pub(crate) checks: Workers,
     /// Worker threads that build large responses.
     pub(crate) builds: Workers,
-    /// Whether arbiters or disk hang.
+    /// Tracks whether an arbiter or the disk hangs.
     pub(crate) pulse: Arc<Pulse>,
-    /// New replicas without a leader epoch.
+    /// Counts the replicas that are still starting and have no leader epoch yet.
     pub(crate) starting: Starting,
-    /// The listener whose addresses the responses to requests of the process itself have.
+    /// The listener whose addresses appear in responses to the broker's own requests.
     pub(crate) internal_listener: Arc<str>,
     inboxes: Vec<Arc<Inbox>>,
     /// The number of connections per arbiter, which decides where the next one goes.
@@ -88,28 +89,28 @@ pub(crate) struct ServerState {
     unflushed: AtomicBool,
 }
 
-/// The latest figures of an arbiter.
+/// The statistics that an arbiter last published for `/metrics`.
 #[derive(Debug, Default)]
 pub(crate) struct Counted {
-    /// Events that wait for the actors.
+    /// Number of events queued for the arbiter's actors.
     pub(crate) events: AtomicUsize,
-    /// Timers.
+    /// Number of timers that are set.
     pub(crate) timers: AtomicUsize,
-    /// Requests without a response.
+    /// Number of requests in flight.
     pub(crate) requests: AtomicUsize,
-    /// Bytes of these requests.
+    /// Total bytes of the requests in flight.
     pub(crate) request_bytes: AtomicUsize,
     /// Produce requests that wait for their acknowledgement.
     pub(crate) produces: AtomicUsize,
-    /// Bytes of these requests.
+    /// Total bytes of the Produce requests that wait for their acknowledgement.
     pub(crate) produce_bytes: AtomicUsize,
-    /// Fetch requests that wait.
+    /// Number of waiting Fetch requests.
     pub(crate) fetches: AtomicUsize,
 }
 
 /// The parts of [`ServerState`] that exist before the arbiters.
 pub(crate) struct Parts {
-    /// The clocks.
+    /// The monotonic clock and the wall clock.
     pub(crate) clock: Clock,
     /// Number of arbiters.
     pub(crate) arbiters: usize,
@@ -117,7 +118,7 @@ pub(crate) struct Parts {
     pub(crate) node: Arc<millrace_node::FrontState>,
     /// The storage threads.
     pub(crate) storage: StorageHandle,
-    /// The most jobs in one of their queues.
+    /// The capacity of each storage queue, in jobs.
     pub(crate) storage_bound: usize,
     /// The data directory.
     pub(crate) disk: Arc<dyn Disk>,
@@ -125,14 +126,14 @@ pub(crate) struct Parts {
     pub(crate) directory_id: DirectoryId,
     /// The brokers of the cluster; `None` without a cluster file.
     pub(crate) members: Option<Members>,
-    /// The listener whose addresses the responses to requests of the process itself have.
+    /// The listener whose addresses appear in responses to the broker's own requests.
     pub(crate) internal_listener: Arc<str>,
 }
 
 /// The latest report about the sessions with other brokers.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PeerReport {
-    /// By broker.
+    /// The session status of each peer broker.
     pub(crate) sessions: Vec<(BrokerId, PeerStatus)>,
     /// Replicas that wait for the notification that their leader is unreachable.
     pub(crate) waiting: usize,
@@ -159,14 +160,14 @@ impl Starting {
         self.replicas.fetch_add(count, Ordering::AcqRel);
     }
 
-    /// Removes a replica that has a leader epoch, or that will not get one.
+    /// Marks one replica as no longer starting: it has a leader epoch now, or will never get one.
     pub(crate) fn sub(&self) {
         if self.replicas.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.changed.notify_waiters();
         }
     }
 
-    /// Waits until the broker is registered and no replica is missing.
+    /// Waits until the broker is registered and no replica is still starting.
     pub(crate) async fn wait(&self) {
         loop {
             // Subscribes before the check, so that a change in between is not missed.
@@ -262,7 +263,7 @@ impl ServerState {
         &self.loads[arbiter % self.loads.len()]
     }
 
-    /// Returns the latest figures of an arbiter.
+    /// Returns the latest statistics of an arbiter.
     pub(crate) fn counted(&self, arbiter: usize) -> &Counted {
         &self.counted[arbiter % self.counted.len()]
     }
@@ -277,8 +278,8 @@ impl ServerState {
         self.peer_report.store(Arc::new(report));
     }
 
-    /// Finds brokers whose connections have ended, although the sessions still treat them as reachable. Requests for leaders then
-    /// wait until that is resolved.
+    /// Finds brokers whose connections have ended, although the sessions still treat them as reachable. Client requests
+    /// for partition leaders then wait until the sessions actor has handled the disconnect.
     pub(crate) fn look_for_lost_brokers(&self) {
         if self.members.is_some() {
             let lost = self.peer_ends.take_closed().into_iter();
@@ -291,13 +292,13 @@ impl ServerState {
         self.ready.load(Ordering::Acquire) && self.pulse.is_well()
     }
 
-    /// Whether client connections are closed, because this broker hangs and others may serve the clients.
+    /// Whether client connections must be closed, because this broker hangs and others may serve the clients.
     pub(crate) fn leaves_clients(&self) -> bool {
         self.pulse.is_silent() && self.members.is_some()
     }
 
-    /// Returns a message when this broker cannot reach a majority of its cluster, itself included; `None` when it can, or has no
-    /// cluster.
+    /// Returns a message when this broker cannot reach a majority of its cluster, itself included; `None` when it can,
+    /// or has no cluster.
     pub(crate) fn without_majority(&self) -> Option<String> {
         let brokers = self.members.as_ref()?.load().brokers.len();
         let up = self.peer_report.load().sessions.iter().filter(|(_, status)| status.session.is_some()).count();
@@ -309,7 +310,8 @@ impl ServerState {
         })
     }
 
-    /// Whether every log was opened, and closed with all its records durable. Only then may the clean-shutdown marker be written.
+    /// Whether every log was opened, and closed with all its records durable. Only then may the clean-shutdown marker
+    /// be written.
     pub(crate) fn is_flushed(&self) -> bool {
         self.starting.missing() == 0 && !self.unflushed.load(Ordering::Acquire)
     }

@@ -1,4 +1,4 @@
-//! The signals that request the end of the process, and an end that looks like one by a signal.
+//! Handles termination signals, and lets the process exit as if a signal had killed it.
 
 use std::fmt;
 use std::io;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// How long after the first signal another Ctrl-C still counts as the same request. Supervisors and `timeout` signal both the
-/// process and its group, and a pressed key repeats.
+/// How long after the first signal another Ctrl-C still counts as the same request. Supervisors and `timeout` signal
+/// both the process and its group, and a pressed key repeats.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A signal that requests a clean stop.
@@ -50,8 +50,7 @@ impl fmt::Display for Ending {
     }
 }
 
-/// Receives the signals that request the end of this process. Once it exists, the signals no longer end the process by
-/// themselves.
+/// Receives termination signals. Once this value is created, those signals no longer kill the process by themselves.
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -66,7 +65,8 @@ impl Signals {
     /// # Errors
     /// When the process cannot handle them.
     pub(crate) fn listen() -> io::Result<Self> {
-        // With a handler for this signal, a write beyond the file size limit (`ulimit -f`) fails like one to a full disk.
+        // With a handler for this signal, a write beyond the file size limit (`ulimit -f`) fails like one to a full
+        // disk.
         let _unread = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?;
         let hang_up = if is_ignored(SignalKind::hangup()) { None } else { Some(signal(SignalKind::hangup())?) };
         let [terminate, interrupt, quit] =
@@ -90,7 +90,8 @@ impl Signals {
         }
     }
 
-    /// Waits, after a first signal, for another Ctrl-C after [`PATIENCE`]. Other signals only repeat the first request.
+    /// Waits for a second Ctrl-C that comes at least [`PATIENCE`] after the first signal. Any other signal counts as a
+    /// repeat of the first.
     pub(crate) async fn insisted(&mut self) {
         let patience = tokio::time::sleep(PATIENCE);
         tokio::pin!(patience);
@@ -117,11 +118,12 @@ fn ignores(status: &str, signal: i32) -> bool {
     mask >> (signal - 1) & 1 == 1
 }
 
-/// Ends the process as the signal would have, for an exit code above 128. So a shell also ends the loop or script around it, and
-/// a supervisor sees no failure. Returns for other codes, and in the first process of a container, which signals cannot end.
+/// If `exit_code` is above 128, ends the process with the corresponding signal. A shell then also aborts the enclosing
+/// loop or script, and a supervisor sees no failure. Returns for other codes, and when running as PID 1 of a container,
+/// which signals cannot end.
 pub(crate) fn end_by(exit_code: u8) {
     let signal = i32::from(exit_code) - 128;
-    // SIGQUIT would write a core dump.
+    // SIGQUIT is left out, since it would write a core dump.
     let known = [Ending::HangUp, Ending::Interrupt, Ending::Terminate];
     if std::process::id() != 1 && known.iter().any(|ending| ending.kind().as_raw_value() == signal) {
         let _refused = signal_hook::low_level::emulate_default_handler(signal);

@@ -24,15 +24,15 @@ impl Drop for Job {
 pub(crate) struct Jobs(Vec<Job>);
 
 impl Jobs {
-    /// Keeps a job until it is done.
+    /// Holds a job's handle until the job is done, since dropping the handle would cancel it.
     pub(crate) fn add(&mut self, work: Job) {
         self.0.retain(|work| !work.0.is_finished());
         self.0.push(work);
     }
 }
 
-/// Runs jobs of one kind on at most half of the processors. A connection has at most one job for each request in flight,
-/// which bounds the waiting jobs.
+/// Runs jobs of one kind on at most half of the processors. A connection has at most one job for each request in
+/// flight, which bounds the waiting jobs.
 #[derive(Debug)]
 pub(crate) struct Workers {
     slots: Arc<Semaphore>,
@@ -62,7 +62,7 @@ impl Workers {
                 drop(slot);
                 result
             };
-            // This fails only while the process ends.
+            // `spawn_blocking` fails only while the process is exiting.
             if let Ok(result) = actix_rt::task::spawn_blocking(work).await {
                 done(result);
             }

@@ -89,8 +89,8 @@ fn a_change_by_any_broker_is_known_to_all_at_once() {
 
 #[test]
 fn groups_of_a_paused_broker_are_reported_as_unknown() {
-    // The session timeout is long, so that the paused broker counts as reachable during the requests, and no other broker takes
-    // over.
+    // The session timeout is long, so that the paused broker counts as reachable during the requests, and no other
+    // broker takes over.
     let cluster = cluster(&["peer.session.timeout.ms=5000"]);
     let halted = cluster.leader("t", 0, None);
     let asked = halted % 3 + 1;

@@ -1,5 +1,5 @@
-//! Tests of `millrace check`: it reports errors in a data directory and changes nothing. Also tests that consumers get an error
-//! for corrupt records.
+//! Tests of `millrace check`: it reports errors in a data directory and changes nothing. Also tests that consumers get
+//! an error for corrupt records.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -63,7 +63,8 @@ fn run(root: &Path, flags: &[&str]) -> Output {
     common::program().arg("check").args(flags).arg(root).output().expect("the binary runs")
 }
 
-/// Returns the exit code and the findings. Also checks that the text output has the same findings, and that no file was changed.
+/// Returns the exit code and the findings. Also checks that the text output has the same findings, and that no file was
+/// changed.
 fn check(root: &Path) -> (i32, Vec<Value>) {
     let before = snapshot(root);
     let output = run(root, &["--json"]);

@@ -1,7 +1,7 @@
-//! Tests with three broker processes, of which one is killed, stopped or paused: every acknowledged record is in the log once and
-//! in order.
+//! Tests with three broker processes, of which one is killed, stopped or paused: every acknowledged record is in the
+//! log once and in order.
 //!
-//! `MILLRACE_KILL_ROUNDS` sets the number of rounds, `MILLRACE_KILL_SEED` their random moments.
+//! `MILLRACE_KILL_ROUNDS` sets the number of rounds, `MILLRACE_KILL_SEED` the seed for their random timing.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -49,7 +49,7 @@ fn a_record_with_acks_all_is_read_from_the_leader() {
     eprintln!("leaders {leaders:?}");
 }
 
-/// Runs a producer over rounds of `trouble` with the leader of a partition, and checks every record.
+/// Runs a producer while `trouble` repeatedly injects a fault into a partition's leader, then checks every record.
 fn survives(trouble: impl Fn(&mut Cluster, usize, &mut Draw, &Progress, &mut usize)) {
     let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
     let mut draw = Draw::new(seed);
@@ -74,7 +74,7 @@ fn survives(trouble: impl Fn(&mut Cluster, usize, &mut Draw, &Progress, &mut usi
 fn records_survive_the_kill_of_a_leader() {
     survives(|cluster, leader, draw, progress, acknowledged| {
         cluster.kill(leader);
-        // The other brokers continue without it, and the log has grown when it returns.
+        // Let the other brokers append more records, so that the old leader is behind when it returns.
         let more = usize::try_from(200 + draw.below(2_000)).expect("small");
         *acknowledged = progress.await_acknowledged(*acknowledged + more);
         cluster.restart(leader);
@@ -91,8 +91,8 @@ fn records_survive_the_clean_stop_of_a_leader() {
     });
 }
 
-/// Requests the leader until it is another broker than `old`. No response may report a missing leader, since clients then pause
-/// for long.
+/// Polls the metadata until the leader differs from `old`. No response may report a missing leader, since clients would
+/// then back off for a long time.
 fn next_leader(client: &mut Client, old: usize) -> usize {
     let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(TOPIC))));
     let request = MetadataRequest::default().with_topics(Some(vec![topic]));

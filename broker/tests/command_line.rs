@@ -41,7 +41,7 @@ impl Shell {
         self.command(line).spawn().expect("the binary runs")
     }
 
-    /// Runs the command with this input until its end.
+    /// Runs the command to completion, with `input` on its standard input.
     fn run(&self, line: &str, input: &[u8]) -> Output {
         let mut child = self.spawn(line);
         let mut stdin = child.stdin.take().expect("piped");
@@ -103,7 +103,7 @@ fn records_that_cannot_be_printed_are_not_committed() {
     assert_eq!(status.code(), Some(1), "{errors}");
     assert!(errors.contains("No space left on device"), "{errors}");
     assert_eq!(shell.printed("consume t --group g --from-beginning --max 2"), b"1\n2\n");
-    // The reader of the pipe has ended before the first record.
+    // Close the read end of the pipe before the first record is printed.
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let child = shell.command("consume t --group g").stdout(writer).spawn().expect("the binary runs");
@@ -150,8 +150,8 @@ fn an_invalid_line_is_reported_and_the_lines_before_it_are_sent() {
     assert!(errors.contains("line 2: ") && errors.contains("max.message.bytes"), "{errors}");
     assert!(errors.contains("1 of the 2 records up to line 2 were sent"), "{errors}");
 
-    // With acks 0 the error of the broker would be lost, and the broker would close the connection before the earlier records are
-    // sent.
+    // With acks=0 the client must reject an oversized record itself. The broker's error would be lost, and the broker
+    // would close the connection before the earlier records are sent.
     let large = [b"z\n", &[b'y'; 2_000_000][..], b"\n"].concat();
     let output = shell.run("produce t --acks 0", &large);
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -198,7 +198,7 @@ fn consume_starts_at_the_given_position_or_reports_an_error() {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(1) && errors.contains(cause), "{line}: {errors}");
     }
-    // Two members share the partitions; each ends when its own are read.
+    // Two members share the partitions; each exits when it has read its own partitions.
     let members = [shell.spawn("consume t -g g -e"), shell.spawn("consume t -g g -e")];
     let mut lines = 0;
     for member in members {
@@ -272,7 +272,7 @@ fn groups_are_moved_to_a_time_and_described_together() {
         text(&format!("consume t -g {group} -b -e"));
     }
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_secs();
-    // A minute ahead, so that all records are before it.
+    // Use a time one minute in the future, so that all records are older.
     for (time, moved) in [
         (format!("{}", now + 60), "t-0: 3 -> 3\n"),
         (format!("{}", (now + 60) * 1000), "t-0: 3 -> 3\n"),
@@ -348,7 +348,7 @@ fn consume_names_a_partition_without_a_leader_and_prints_the_others() {
         let text = |bytes| String::from_utf8(bytes).expect("text");
         (output.status.code(), text(output.stdout), text(output.stderr))
     };
-    // The first group creates the topic of the offsets, while all brokers run.
+    // Run a first group while all brokers are up, so that `__consumer_offsets` is created.
     assert_eq!(outcome(consume("-g first")).1, "012");
     cluster.kill(leaders[2]);
     until("no leader", || cluster.leader_by(leaders[0], "t", 2).is_none().then_some(()));

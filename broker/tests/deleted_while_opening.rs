@@ -35,7 +35,8 @@ fn a_topic_deleted_while_its_logs_open_leaves_no_state() {
     for round in 0..30 {
         let name = format!("t{round}");
         one.send(&create(&name), 7);
-        // The creation is answered when the logs are open. So the deletions arrive at different moments of the opening.
+        // CreateTopics is answered only once the logs are open, so these deletions arrive at varying points while the
+        // logs are opening.
         while other.call(&delete(&name), 6).responses[0].error_code != 0 {}
         one.receive::<CreateTopicsRequest>(7);
     }

@@ -1,8 +1,9 @@
 //! Tests of a full disk: only requests that need disk space fail, and everything works again as soon as there is space.
 //!
-//! Each test runs on a small filesystem: it starts itself again in a namespace of its own (`unshare`) and mounts the filesystem
-//! there, which disappears with the process. Where that is not permitted, the test is skipped, unless `MILLRACE_DISK_FULL` is
-//! `required`. `MILLRACE_DISK_FULL_DIR` can name a directory on a small filesystem (64 to 256 MiB) to use instead.
+//! Each test runs on a small filesystem: it starts itself again in a namespace of its own (`unshare`) and mounts the
+//! filesystem there, which disappears with the process. Where that is not permitted, the test is skipped, unless
+//! `MILLRACE_DISK_FULL` is `required`. `MILLRACE_DISK_FULL_DIR` can name a directory on a small filesystem (64 to 256
+//! MiB) to use instead.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -37,7 +38,7 @@ const TOPICS: [(&str, &str); 3] = [("flushed", "1"), ("cached", "922337203685477
 /// More records than a small filesystem has space for.
 const FAR_TOO_MANY: usize = 20_000;
 
-/// The configuration of every start.
+/// The broker settings used for every start in this test.
 const SETTINGS: &[&str] = &[
     "offsets.topic.num.partitions=1",
     "log.segment.bytes=4194304",
@@ -84,8 +85,8 @@ impl Scene {
         }
     }
 
-    /// Fills the filesystem: with records, then with the filler file, then the preallocated segments. In the end every topic
-    /// refuses the smallest record.
+    /// Fills the filesystem: with records, then with the filler file, then the preallocated segments. In the end every
+    /// topic refuses the smallest record.
     fn fill(&mut self) {
         let mut topics: Vec<&'static str> = self.acknowledged.keys().copied().collect();
         for size in [100_000, 10_000, 0] {
@@ -199,8 +200,8 @@ impl Scene {
         self.client.call(&request, 8).topics[0].partitions[0].error_code
     }
 
-    /// Commits offsets until the preallocated segment of the offsets topic is full, and checks that the next commit gets Kafka's
-    /// error code.
+    /// Commits offsets until the preallocated segment of the offsets topic is full, and checks that the next commit
+    /// gets Kafka's error code.
     fn assert_commits_fail(&mut self) {
         for round in 1.. {
             assert!(round < FAR_TOO_MANY, "offset commits without end on a full disk");
@@ -287,8 +288,8 @@ impl Scene {
         self.client.call(&request, 6).responses[0].error_code
     }
 
-    /// Deletes the first half of the records of `victim`. Whole segments remain too, so that deleting the topic later also frees
-    /// space.
+    /// Deletes the first half of the records of `victim`. Whole segments remain too, so that deleting the topic later
+    /// also frees space.
     fn delete_records(&mut self) {
         let before = i64::try_from(self.acknowledged["victim"].len() / 2).expect("fits");
         let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(before);
@@ -334,7 +335,7 @@ fn scenario(root: &Path) {
         scene.assert_metadata_changes_work(round);
     }
 
-    // The broker frees space itself, twice.
+    // The broker frees space itself: first by deleting records, then by deleting a topic.
     scene.delete_records();
     scene.acknowledged.remove("victim");
     scene.await_writes("DeleteRecords");
@@ -360,7 +361,7 @@ fn scenario(root: &Path) {
     assert!(check.status.success(), "{check:?}");
 }
 
-/// The variable with a directory on a small filesystem.
+/// The environment variable that names a directory on a small filesystem.
 const DIRECTORY: &str = "MILLRACE_DISK_FULL_DIR";
 
 /// Runs the scenario on a filesystem that the shell command `mount` mounts at `$DIR`.

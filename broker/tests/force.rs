@@ -1,5 +1,5 @@
-//! Tests a partition that loses two of three replicas for good. The operator forces a configuration with the survivor, and
-//! returning brokers must not revert it.
+//! Tests a partition that loses two of three replicas for good. The operator forces a configuration with the survivor,
+//! and returning brokers must not revert it.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -101,7 +101,7 @@ fn returning_replicas_follow_the_forced_configuration() {
         offset = write(&cluster, "all again");
         assert!(begun.elapsed() < DEADLINE, "writes go on");
     }
-    // The other replicas have all records after the survivor is killed.
+    // Once all replicas have caught up, kill the survivor and check that the others have every record.
     until("everything everywhere", || {
         let end = |id: usize| cluster.partitions(id, TOPIC)[0]["replica"]["log_end_offset"].as_i64();
         [1, 2, 4].into_iter().all(|id| end(id) == Some(offset + 1)).then_some(())

@@ -18,7 +18,7 @@ const MEMORY: u64 = 300 << 20;
 /// Error code of a version that is not served.
 const UNSUPPORTED_VERSION: i16 = 35;
 
-/// A small generator (xorshift) with the same bytes in every run.
+/// A small random generator (xorshift) that yields the same bytes in every run.
 struct Noise(u64);
 
 impl Noise {
@@ -50,7 +50,7 @@ fn invalid_bytes_close_only_their_connection() {
         let length = usize::from(noise.byte()) * 4 + 1;
         let mut frame = Vec::new();
         frame.put_i32(i32::try_from(length).expect("fits"));
-        // The keys and versions are known, so that the broker decodes the bodies.
+        // Use plausible API keys and versions, so that the broker goes on to decode the random bodies.
         frame.put_i16(i16::from(noise.byte() % 50));
         frame.put_i16(i16::from(noise.byte() % 10));
         while frame.len() < length + 4 {
@@ -82,7 +82,7 @@ fn announced_bytes_use_no_memory_until_they_arrive() {
         metrics.contains("millrace_connections 200\n").then_some(())
     });
     assert_eq!(broker.connect().call(&common::api_versions(), 3).error_code, 0);
-    // 20 GB are announced.
+    // The length prefixes add up to 20 GB, which the broker must not allocate.
     broker.is_sound(MEMORY);
 }
 
@@ -147,7 +147,8 @@ fn request(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
 fn unknown_keys_and_versions_are_refused() {
     let directory = tempdir().expect("a directory");
     let mut broker = Broker::start(directory.path(), &[]);
-    // KIP-511: for any version, the response has version 0 and the supported versions of ApiVersions.
+    // KIP-511: for any unsupported request version, the broker answers in version 0 and lists the ApiVersions versions
+    // that it supports.
     for version in [99, i16::MAX, -1] {
         let mut client = broker.connect();
         client.stream.write_all(&request(18, version, &[0; 5])).expect("sent");
@@ -196,7 +197,8 @@ fn a_fetch_with_extreme_limits_is_answered() {
 fn thousands_of_half_open_connections_leave_room_for_others() {
     const WANTED: u64 = 10_000;
     let limit = getrlimit(Resource::Nofile);
-    // Each end of a connection is a descriptor of its own process; the broker inherits the limit.
+    // Raise the limit on open files: each connection takes one descriptor here and one in the broker, which inherits
+    // the limit.
     let most = limit.maximum.unwrap_or(WANTED * 2);
     setrlimit(Resource::Nofile, Rlimit { current: Some(most), maximum: limit.maximum }).expect("up to the maximum");
     let count = WANTED.min(most.saturating_sub(500));
@@ -206,8 +208,8 @@ fn thousands_of_half_open_connections_leave_room_for_others() {
     let mut clients = Vec::new();
     for number in 0..count {
         let mut stream = TcpStream::connect(broker.address).expect("the broker listens");
-        // Some send nothing, some half a length, some a length of a megabyte with a few bytes. The last ones are already closed
-        // by the broker.
+        // Each client sends nothing, half a length prefix, or the first bytes of a 1 MB frame. The broker has already
+        // closed the connections beyond its limit.
         let bytes: &[u8] = match number % 3 {
             0 => &[],
             1 => &[0, 0],

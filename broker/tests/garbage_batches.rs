@@ -1,4 +1,5 @@
-//! Tests of invalid record batches: they are rejected with Kafka's error codes, leave no record, and use bounded memory.
+//! Tests of invalid record batches: they are rejected with Kafka's error codes, leave no record, and use bounded
+//! memory.
 //!
 //! With `MILLRACE_GARBAGE_BOOTSTRAP` the same batches are sent to a Kafka broker instead.
 
@@ -19,7 +20,8 @@ const CORRUPT_MESSAGE: i16 = 2;
 const MESSAGE_TOO_LARGE: i16 = 10;
 const INVALID_RECORD: i16 = 87;
 
-/// The codes for batches for which Kafka has no specific error: it returns an unexpected exception as UNKNOWN_SERVER_ERROR.
+/// The codes for batches for which Kafka has no specific error: it returns an unexpected exception as
+/// UNKNOWN_SERVER_ERROR.
 const NO_SPECIFIC_CODE: &[i16] = &[INVALID_RECORD, UNKNOWN_SERVER_ERROR];
 
 // Positions of the fields of a batch's header.
@@ -53,7 +55,7 @@ fn with<const N: usize>(bytes: &[u8], at: usize, field: [u8; N]) -> Vec<u8> {
     bytes
 }
 
-/// Returns the bytes with their correct length and checksum.
+/// Returns a copy of the batch with its length and checksum recomputed.
 fn sealed(bytes: &[u8]) -> Vec<u8> {
     let length = i32::try_from(bytes.len() - 12).expect("fits");
     let bytes = with(bytes, LENGTH, length.to_be_bytes());

@@ -1,8 +1,8 @@
-//! Tests of requests with a wrong length at every position, and truncated at every position: the broker answers or closes the
-//! connection, and uses bounded memory.
+//! Tests of requests with a wrong length at every position, and truncated at every position: the broker answers or
+//! closes the connection, and uses bounded memory.
 //!
-//! Each request is valid except at one position: there a length of 2^31-1, in either encoding of the protocol, overwrites the
-//! bytes, or the request ends.
+//! Each request is valid except at one position: there a length of 2^31-1, in either encoding of the protocol,
+//! overwrites the bytes, or the request ends.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -152,7 +152,8 @@ fn corruptions(whole: &[u8], at: usize) -> [Vec<u8>; 3] {
     };
     let mut cut = whole[..at].to_vec();
     cut[..4].copy_from_slice(&i32::try_from(at - 4).expect("fits").to_be_bytes());
-    // The three variants: 2^31-1 in four bytes; 2^31 as a varint, which means a length of 2^31-1; and a frame that ends here.
+    // The three variants: 2^31-1 in four bytes; 2^31 as a varint, which means a length of 2^31-1; and a frame that ends
+    // here.
     [over(&i32::MAX.to_be_bytes()), over(&[0x80, 0x80, 0x80, 0x80, 0x08]), cut]
 }
 

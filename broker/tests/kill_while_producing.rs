@@ -1,7 +1,8 @@
-//! Tests that `kill -9` at any moment loses no acknowledged record, and causes no duplicate and no gap. One idempotent producer
-//! runs over all restarts.
+//! Tests that `kill -9` at any moment loses no acknowledged record, and causes no duplicate and no gap. One idempotent
+//! producer runs over all restarts.
 //!
-//! `MILLRACE_KILL_ROUNDS` sets the number of kills for each durability setting, `MILLRACE_KILL_SEED` their random moments.
+//! `MILLRACE_KILL_ROUNDS` sets the number of kills for each durability setting, `MILLRACE_KILL_SEED` the seed for their
+//! random timing.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -19,7 +20,7 @@ use tempfile::tempdir;
 /// Restarts the broker. In some rounds it is first killed during its start.
 fn restart(address: &str, directory: &Path, draw: &mut Draw) -> Broker {
     for _ in 0..draw.below(3) {
-        // The wait only chooses the moment of the kill.
+        // This timeout only randomizes the point of the startup at which the broker is killed.
         let patience = Duration::from_micros(draw.below(60_000));
         match Starting::begin(address, directory, &[]).within(patience) {
             Ok(broker) => return broker,
@@ -57,8 +58,8 @@ fn survives(flush_messages: &str, growth: u64) {
     eprintln!("flush.messages={flush_messages}, seed {seed}: {rounds} rounds, {sent} records");
 }
 
-/// Checks that every batch has the same producer id and epoch: the broker detected the duplicates, and the producer did not start
-/// again.
+/// Checks that every batch has the same producer id and epoch: the broker detected the duplicates, and the producer did
+/// not start again.
 fn one_producer(broker: &Broker) {
     let mut client = broker.connect();
     let mut identities: Vec<[u8; 10]> = Vec::new();
@@ -66,7 +67,8 @@ fn one_producer(broker: &Broker) {
         let request = common::fetch_request(TOPIC, partition, 0, 0);
         let response = client.call(&request, 12);
         let mut records = response.responses[0].partitions[0].records.clone().expect("records");
-        // Producer id and epoch are at byte 43 of a batch, whose length without the first 12 bytes is at byte 8.
+        // In a batch header, producer id and epoch start at byte 43. Byte 8 starts the batch length, which excludes the
+        // first 12 bytes.
         while let Some(identity) = records.get(43..53) {
             identities.push(identity.try_into().expect("ten bytes"));
             let length = u32::from_be_bytes(records[8..12].try_into().expect("four bytes"));

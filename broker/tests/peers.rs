@@ -93,7 +93,7 @@ fn an_invalid_hello_closes_only_its_connection() {
         hello(20, &[7; 20]),
         hello(4_096, &[0; 4_096]),
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
-        // These send too few bytes, and are closed when the time for a hello is over.
+        // These inputs are incomplete, so the broker closes their connections when the hello timeout expires.
         hello(100, b"x"),
         Vec::new(),
     ];

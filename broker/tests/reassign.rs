@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest, TopicName,
 };
 
-/// Requests from broker `by` a reassignment of every partition to these brokers, or its cancellation.
+/// Asks broker `by` to reassign every partition to `replicas`, or with `None` to cancel the reassignment.
 fn reassign(cluster: &Cluster, by: usize, replicas: Option<&[i32]>) {
     let wanted = |partition: i32| {
         let replicas = replicas.map(|ids| ids.iter().map(|id| BrokerId(*id)).collect());
@@ -95,7 +95,7 @@ fn replicas_move_while_a_producer_runs_and_leave_no_data() {
     until("nothing is left on broker 3", || (directories(&cluster, 3) == 0).then_some(()));
     await_replicas(&cluster, 3, &vec![vec![4, 1, 2]; partitions]);
 
-    // A broker whose replicas had retired gets them again after a restart.
+    // After a restart, a broker can be assigned the partitions that were moved away from it earlier.
     cluster.stop(3);
     cluster.restart(3);
     reassign(&cluster, 3, Some(&[3, 4, 1]));

@@ -129,7 +129,7 @@ fn a_client_that_reads_late_gets_every_response() {
     client.await_leaders("t");
     let large = "x".repeat(900_000);
     assert_eq!(client.produce("t", 0, &[&large]), Ok(0));
-    // The responses are larger than the kernel's buffers and the broker's bound together.
+    // The responses are larger than the kernel's buffers and the broker's limit on unsent bytes combined.
     let sent: Vec<i32> = (0..60).map(|_| client.send(&fetch_request("t", 0, 0, 0), 12)).collect();
     until("the broker has stopped accepting requests", || {
         let (_, metrics) = broker.http("GET", "/metrics", "");
@@ -318,7 +318,7 @@ fn few_descriptors_serve_many_partitions_and_leave_the_admin_interface_reachable
             assert_eq!(client.produce("many", partition, &["value"]), Ok(offset), "partition {partition}");
         }
     }
-    // More than half of the descriptors serve connections.
+    // More than half of the broker's file descriptors are available for client connections.
     let _others: Vec<Client> = (0..200).map(|_| broker.connect()).collect();
     until("every place is taken", || {
         let (_, metrics) = broker.http("GET", "/metrics", "");
@@ -329,7 +329,7 @@ fn few_descriptors_serve_many_partitions_and_leave_the_admin_interface_reachable
     assert!(broker.stop().success());
 }
 
-/// Returns a full pipe, as to a stuck program that collects log lines.
+/// Returns a full pipe, to simulate a stuck log collector.
 fn full_pipe() -> (std::io::PipeReader, std::io::PipeWriter) {
     let (reader, mut writer) = std::io::pipe().expect("a pipe");
     rustix::io::ioctl_fionbio(&writer, true).expect("set");

@@ -1,5 +1,5 @@
-//! Tests a broker that loses its disk while a producer runs: it restarts with an empty disk, replicates everything again, and
-//! counts as in sync.
+//! Tests a broker that loses its disk while a producer runs: it restarts with an empty disk, replicates everything
+//! again, and counts as in sync.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -27,7 +27,7 @@ fn a_broker_with_an_empty_disk_replicates_everything_again() {
         cluster.await_in_sync(2, TOPIC, 3);
         acknowledged = progress.await_acknowledged(acknowledged + 500);
     }
-    // One of the two remaining brokers was wiped, and acknowledged records need both.
+    // With broker 2 down, every acknowledgement needs both remaining brokers, including one that was wiped.
     cluster.kill(2);
     progress.await_acknowledged(acknowledged + 1_000);
     for partition in 0..partitions {

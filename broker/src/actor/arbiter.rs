@@ -1,7 +1,7 @@
 //! The state that the actors of one arbiter share, and the delivery of their messages.
 //!
-//! A message to a core of the same arbiter goes straight into its [`Mail`], and wakes no other thread. Messages to other
-//! arbiters are collected during an actor's turn, and leave as one batch per arbiter.
+//! A message to a core of the same arbiter goes straight into its [`Mail`], and wakes no other thread. Messages to
+//! other arbiters are collected during an actor's turn, and leave as one batch per arbiter.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -29,17 +29,17 @@ use crate::inbox::countdown::Countdown;
 use crate::inbox::parcel::Parcel;
 use crate::server_state::ServerState;
 
-/// Calls to a core are refused while this many events wait for it.
+/// A core's mail refuses new calls while it holds this many events.
 pub(crate) const CALL_BOUND: usize = 4_096;
 
 /// The state that the actors of one arbiter share. It never leaves the arbiter's thread.
 pub(super) struct Local {
-    /// Number of the arbiter, from 0.
+    /// Index of this arbiter, starting at 0.
     pub(super) number: usize,
     pub(super) shared: Arc<ServerState>,
     pub(super) context: Context,
     pub(super) timers: Timers,
-    /// Limits the time that connections take from the other actors.
+    /// Keeps busy connections from starving the other actors of this arbiter.
     pub(super) pace: Rc<Pace>,
     pub(super) storage: Rc<StorageQueue>,
     pub(super) connections: Connections,
@@ -47,21 +47,21 @@ pub(super) struct Local {
     pub(super) replicas: RefCell<HashMap<TopicPartition, Rc<Mail<ReplicaEvent>>>>,
     /// The mail of this arbiter's group coordinators, by partition of `__consumer_offsets`.
     pub(super) groups: RefCell<BTreeMap<i32, Rc<Mail<GroupEvent>>>>,
-    /// Set on the arbiter of the metadata store, like `journal`.
+    /// The event queue of the metadata store. Like `journal`, it is set only on the arbiter that runs the store.
     pub(super) metadata: OnceCell<Rc<Mail<MetadataInput>>>,
     pub(super) journal: OnceCell<JournalThread>,
-    /// Set on the arbiter of the sessions with other brokers.
+    /// Handle to the actor of the peer sessions. Set only on the arbiter that runs that actor.
     pub(super) sessions: OnceCell<Rc<SessionsHandle>>,
     pub(super) forcing: Forcing,
     supervisor: RefCell<Supervisor>,
-    /// Dropped when the supervisor has finished the current stage of the stop.
+    /// Dropped to signal that the supervisor has finished the current shutdown stage.
     stage_countdown: RefCell<Option<Countdown>>,
-    /// The parcels of this turn, by receiving arbiter.
+    /// Outgoing parcels collected during the current actor's turn, indexed by destination arbiter.
     outbox: Vec<RefCell<Vec<Parcel>>>,
 }
 
 impl Local {
-    /// An arbiter without actors.
+    /// Creates the state of an arbiter that has no actors yet.
     pub(super) fn new(number: usize, shared: Arc<ServerState>) -> Rc<Self> {
         let (inbox, parked) = (Arc::clone(shared.inbox(number)), shared.meters.storage_parked.clone());
         let context = Context {
@@ -109,7 +109,8 @@ impl Local {
             Address::Metadata => placement.metadata(),
             Address::Sessions | Address::Leaders if self.context.has_peers => placement.sessions(),
             Address::Sessions | Address::Leaders => self.number,
-            // A running coordinator must get its messages even after `__consumer_offsets` has left the image.
+            // A running coordinator must get its messages even after `__consumer_offsets` was removed from the metadata
+            // image.
             Address::Group(number) if self.groups.borrow().contains_key(&number) => self.number,
             Address::Group(number) => {
                 let image = self.shared.node.directory.image();
@@ -118,8 +119,9 @@ impl Local {
         })
     }
 
-    /// Delivers a message to a core of this arbiter. Only calls are refused when its mail is long. The number of other
-    /// messages is bounded by the jobs, calls and fetches that the cores have in progress.
+    /// Delivers a message to a core of this arbiter. If the core's queue is full, calls are refused, but other messages
+    /// are still accepted. The number of other messages is bounded by the jobs, calls and fetches that the cores have
+    /// in progress.
     pub(super) fn deliver(self: &Rc<Self>, message: Message) {
         if message.caller().is_some() && self.is_busy(message.address()) {
             return self.refuse(message, Undeliverable::Busy);
@@ -161,7 +163,8 @@ impl Local {
         message.refuse(why, &mut ArbiterHost(self));
     }
 
-    /// Sends the parcels of this turn. Calls that do not fit into an inbox are answered with an error.
+    /// Sends the parcels collected during this turn to their arbiters. A call that finds the inbox full is answered
+    /// with an error.
     pub(super) fn send_outbox(self: &Rc<Self>) {
         for (arbiter, batch) in self.outbox.iter().enumerate().filter(|(_, batch)| !batch.borrow().is_empty()) {
             let refused = self.shared.inbox(arbiter).send_batch(&mut batch.borrow_mut());
@@ -178,7 +181,7 @@ impl Local {
         }
     }
 
-    /// Begins a stage of the stop, and drops `countdown` when it is done.
+    /// Begins a shutdown stage, and drops `countdown` when the stage is complete.
     pub(super) fn begin_stage(self: &Rc<Self>, stage: Stage, countdown: Countdown) {
         self.stage_countdown.replace(Some(countdown));
         self.supervise(|supervisor, host| supervisor.begin(stage, host));

@@ -33,7 +33,7 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
     }
     let stream = match TcpStream::from_std(stream) {
         Ok(stream) => stream,
-        Err(error) => return tracing::warn!(%client, %error, "a connection cannot be served"),
+        Err(error) => return tracing::warn!(%client, %error, "cannot set up a client connection"),
     };
     let id = local.next_connection();
     let arrival = Arrival::new(Arc::clone(&local.shared.arriving), hang_up.number());
@@ -74,11 +74,13 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
 enum End {
     /// The connection serves requests.
     Open,
-    /// The client has closed its side. A producer with acks=0 does so right after its records, which must still be appended.
+    /// The client has closed its side. A producer with acks=0 does so right after its records, which must still be
+    /// appended.
     Ended,
     /// The socket is closed, and the core does not know it yet.
     Lost,
-    /// The core has closed; with `drain`, its earlier responses are written first.
+    /// The connection core has closed the connection. With `drain`, queued responses are written before the socket
+    /// closes.
     Closing { drain: bool },
 }
 
@@ -112,7 +114,7 @@ struct Client {
     readiness: JoinHandle<()>,
     latencies: Latencies,
     counted: Counted,
-    /// The number of consecutive sweeps without a byte read or written.
+    /// The number of consecutive idle checks (sweeps) without a byte read or written.
     silent_for: u32,
     /// Whether the socket had more bytes than one turn may read.
     has_more: bool,
@@ -124,7 +126,7 @@ struct Client {
 }
 
 impl Client {
-    /// A connection that is silent for the idle limit is closed, unless it waits for a response.
+    /// Closes the connection if it has exceeded the idle timeout, unless the client is waiting for a response.
     fn sweep(&mut self, core: &Connection) {
         let Some(moved) = self.socket.take_sweep() else { return };
         let waits_for_broker = !core.is_idle() && self.socket.is_drained();
@@ -202,7 +204,7 @@ impl Client {
             End::Open if has_more || uncongested => After::Again,
             End::Open | End::Ended => After::Wait,
             End::Lost => After::Again,
-            // The connection is dropped if its client reads nothing between two sweeps.
+            // Keep sending the queued responses, but give up if the client reads nothing between two idle checks.
             End::Closing { drain: true } if !drained && !self.socket.is_broken() && self.silent_for == 0 => After::Wait,
             End::Closing { .. } => After::Stop,
         }

@@ -1,4 +1,4 @@
-//! The connections of one arbiter, with their idle limit and their shutdown.
+//! Tracks the connections of one arbiter, and closes them on idle timeout and at shutdown.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -13,19 +13,19 @@ use crate::inbox::countdown::Countdown;
 use crate::net::socket::Socket;
 use crate::workers::{Jobs, Workers};
 
-/// The longest time between two sweeps; a sweep also gives back memory of silent connections.
+/// The longest interval between two sweeps for idle connections. A sweep also frees their unused buffers.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The shortest time between two sweeps.
+/// The shortest interval between two sweeps for idle connections.
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// The minimum number of sweeps within the idle limit.
+/// Connections are checked at least this many times per idle timeout.
 const SWEEPS_PER_LIMIT: u32 = 4;
 
-/// One connection.
+/// The event queue and the socket of one connection.
 struct Entry {
     mail: Rc<Mail<ConnectionEvent>>,
-    /// `None` for a connection of the process itself.
+    /// `None` for an in-process connection, which has no socket.
     socket: Option<Rc<Socket>>,
     jobs: Jobs,
 }
@@ -38,14 +38,14 @@ pub(crate) struct Connections {
     sweep_interval: Duration,
     stopping: Cell<bool>,
     killed: Cell<bool>,
-    /// The sum of their requests in flight.
+    /// The requests in flight, summed over all connections of this arbiter.
     load: Cell<ConnectionLoad>,
     /// Dropped when the broker stops and the last connection has ended.
     countdown: RefCell<Option<Countdown>>,
 }
 
 impl Connections {
-    /// `idle_limit` is how long a connection may be silent.
+    /// Creates an empty connection table. Connections are closed after being idle for `idle_limit`.
     pub(crate) fn new(idle_limit: Option<Duration>) -> Self {
         let interval = idle_limit.map_or(SWEEP_INTERVAL, |limit| SWEEP_INTERVAL.min(limit / SWEEPS_PER_LIMIT));
         Self {
@@ -60,7 +60,7 @@ impl Connections {
         }
     }
 
-    /// The number of the next connection among those of this arbiter.
+    /// Returns the sequence number for this arbiter's next connection.
     pub(crate) fn next_sequence(&self) -> u64 {
         self.last.set(self.last.get() + 1);
         self.last.get()
@@ -95,7 +95,7 @@ impl Connections {
         self.entries.borrow().get(&id).map(|entry| Rc::clone(&entry.mail))
     }
 
-    /// Number of events that wait for connections.
+    /// Returns the total number of events queued for this arbiter's connections.
     pub(crate) fn waiting(&self) -> usize {
         self.entries.borrow().values().map(|entry| entry.mail.len()).sum()
     }
@@ -105,17 +105,17 @@ impl Connections {
         self.load.get()
     }
 
-    /// Updates one connection's share of the requests in flight.
+    /// Updates the arbiter's total of requests in flight when one connection's load changes from `before` to `after`.
     pub(crate) fn exchange_load(&self, before: ConnectionLoad, after: ConnectionLoad) {
         self.load.set(self.load.get().exchanged(before, after));
     }
 
-    /// The time between two sweeps.
+    /// The interval between two sweeps for idle connections.
     pub(crate) const fn sweep_interval(&self) -> Duration {
         self.sweep_interval
     }
 
-    /// Whether a connection that moved no byte between this many sweeps has been silent for too long.
+    /// Whether a connection without traffic for this many sweeps has exceeded the idle timeout.
     pub(crate) fn is_too_silent(&self, sweeps: u32) -> bool {
         self.idle_limit.is_some_and(|limit| self.sweep_interval.saturating_mul(sweeps) >= limit)
     }
@@ -130,8 +130,8 @@ impl Connections {
         }
     }
 
-    /// Takes no more requests; each connection ends when it has answered those it has. `countdown` is dropped with the
-    /// last of them.
+    /// Stops accepting requests. Each connection closes after answering its pending requests, and `countdown` is
+    /// dropped when the last connection has closed.
     pub(crate) fn stop(&self, countdown: Countdown) {
         self.stopping.set(true);
         *self.countdown.borrow_mut() = Some(countdown);
@@ -150,12 +150,12 @@ impl Connections {
         }
     }
 
-    /// Whether connections end at once.
+    /// Whether connections must close immediately, without answering pending requests.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.get()
     }
 
-    /// Whether connections are being ended.
+    /// Whether the connections are shutting down.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.get()
     }

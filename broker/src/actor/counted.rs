@@ -1,4 +1,4 @@
-//! One connection's share in the sums of requests in flight.
+//! Tracks how much one connection contributes to the totals of requests in flight.
 
 use std::rc::Rc;
 
@@ -6,14 +6,14 @@ use millrace_node::connection::ConnectionLoad;
 
 use super::arbiter::Local;
 
-/// The share of a connection; it is subtracted when the connection ends.
+/// One connection's contribution to the totals of requests in flight. It is subtracted when the connection ends.
 pub(super) struct Counted {
     local: Rc<Local>,
     counted: ConnectionLoad,
 }
 
 impl Counted {
-    /// A connection without a request.
+    /// Starts counting for a connection that has no requests in flight.
     pub(super) fn new(local: &Rc<Local>) -> Self {
         Self { local: Rc::clone(local), counted: ConnectionLoad::default() }
     }

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 type Reply = oneshot::Sender<Result<Forced, ForceRefusal>>;
 
-/// The requests that wait for replicas of one arbiter: at most one for each HTTP connection.
+/// Pending requests to force a configuration on a replica of this arbiter: at most one per HTTP connection.
 #[derive(Debug, Default)]
 pub(super) struct Forcing {
     last_token: Cell<u64>,

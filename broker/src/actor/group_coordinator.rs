@@ -1,4 +1,4 @@
-//! The actor of a group coordinator, and its share of the metrics.
+//! The actor that runs a group coordinator and reports its metrics.
 
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use super::mail::Mail;
 use super::turn::{self, After, Behaviour};
 use crate::metrics::{Meters, figure};
 
-/// Starts the actor on the calling thread's arbiter, which also runs the replica with its state.
+/// Starts the coordinator's actor on the current arbiter, which also runs its `__consumer_offsets` replica.
 pub(super) fn start(local: &Rc<Local>, hosted: HostedGroup) {
     let mail = Rc::new(Mail::new(local.timers.slot(), || GroupEvent::Timer));
     local.groups.borrow_mut().insert(hosted.number(), Rc::clone(&mail));

@@ -20,7 +20,7 @@ use super::storage_queue::Work;
 use super::timers::Fire;
 use super::{group_coordinator, open_logs, partition};
 
-/// The arbiter of the calling thread.
+/// Implements the host traits for the arbiter of the calling thread.
 pub(super) struct ArbiterHost<'a>(pub(super) &'a Rc<Local>);
 
 impl Host for ArbiterHost<'_> {
@@ -125,7 +125,7 @@ impl Threads for ArbiterHost<'_> {
 
 impl Observer for ArbiterHost<'_> {
     fn image_published(&mut self) {
-        // The first image is the one that registers this broker.
+        // The first published metadata image already contains this broker's registration.
         self.0.shared.starting.set_registered();
     }
 

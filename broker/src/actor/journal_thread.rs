@@ -1,7 +1,7 @@
 //! The thread that writes the metadata journal.
 //!
-//! It has one job at a time: the actor of the metadata store collects further writes during a batch. A snapshot
-//! can take long, which is why it is not done on a thread that flushes partitions.
+//! It has one job at a time: the actor of the metadata store collects further writes during a batch. A snapshot can
+//! take long, which is why it is not done on a thread that flushes partitions.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The actor of a connection of the process itself: one request, one response, no socket.
+//! The actor of an in-process connection: it serves one request from the broker itself, without a socket.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::mail::Mail;
 use super::turn::{self, After, Behaviour};
 use crate::inbox::parcel::LocalRequest;
 
-/// Serves one request of the process itself.
+/// Serves one request that the broker sends to itself.
 pub(super) fn serve(local: &Rc<Local>, request: LocalRequest) {
     let id = local.next_connection();
     let mail = Rc::new(Mail::new(local.timers.slot(), || ConnectionEvent::Timer));
@@ -44,7 +44,7 @@ impl ClientSocket for LocalCaller {
     }
 
     fn close(&mut self, why: &'static str) {
-        tracing::warn!(why, "a request of the process itself was refused");
+        tracing::warn!(why, "the broker refused its own in-process request");
         self.reply = None;
         self.ended = true;
     }
@@ -62,7 +62,8 @@ impl Behaviour for LocalActor {
     const IS_PACED: bool = true;
 
     fn pull(&mut self, local: &Local) -> Option<ConnectionEvent> {
-        // After the response, or when the caller has given up, the core must cancel its watches.
+        // Once the response is sent or the caller has given up, report a close so that the core cancels its watches on
+        // replicas.
         let is_over =
             self.caller.reply.as_ref().is_none_or(oneshot::Sender::is_closed) || local.connections.is_killed();
         (is_over && !std::mem::replace(&mut self.caller.ended, true)).then_some(ConnectionEvent::Closed)

@@ -1,8 +1,9 @@
 //! The queue of events for one actor.
 //!
-//! The actix mailbox carries only [`Wake`], because its bound does not fit: every clone of an address adds a slot, and a
-//! completion of the storage threads must never be refused. The arbiter refuses calls when this queue is long. Other events
-//! are always taken: there is at most one completion for each job of the core, and one answer for each of its calls.
+//! The actix mailbox carries only [`Wake`], because its bound does not fit: every clone of an address adds a slot, and
+//! a completion of the storage threads must never be refused. The arbiter refuses calls when this queue is long. Other
+//! events are always taken: there is at most one completion for each job of the core, and one answer for each of its
+//! calls.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -30,13 +31,13 @@ pub(crate) struct Mail<E> {
 }
 
 impl<E> Mail<E> {
-    /// An empty queue; `timer_event` makes the event that says that the actor's timer has fired.
+    /// Creates an empty queue. `timer_event` builds the event that is queued when the actor's timer fires.
     pub(crate) fn new(timer: TimerSlot, timer_event: fn() -> E) -> Self {
         let queue = RefCell::new(VecDeque::new());
         Self { queue, scheduled: Cell::new(false), actor: OnceCell::new(), timer, timer_event }
     }
 
-    /// Sets the actor, and wakes it if events are waiting.
+    /// Attaches the queue to its actor, and wakes the actor if events are already queued.
     pub(crate) fn bind(&self, actor: Recipient<Wake>) {
         let bound_before = self.actor.set(actor).is_err();
         debug_assert!(!bound_before, "a queue has one actor");
@@ -56,7 +57,7 @@ impl<E> Mail<E> {
         self.queue.borrow_mut().pop_front()
     }
 
-    /// Number of events that wait.
+    /// Returns the number of queued events.
     pub(crate) fn len(&self) -> usize {
         self.queue.borrow().len()
     }
@@ -66,7 +67,7 @@ impl<E> Mail<E> {
         self.scheduled.set(false);
     }
 
-    /// Gives back the memory of a burst.
+    /// Frees the excess capacity that a burst of events has left in the queue.
     pub(crate) fn shrink(&self) {
         let mut queue = self.queue.borrow_mut();
         if queue.is_empty() && queue.capacity() > KEPT_CAPACITY {
@@ -84,7 +85,8 @@ impl<E> Mail<E> {
     pub(crate) fn schedule(&self) {
         let Some(actor) = self.actor.get() else { return };
         if !self.scheduled.replace(true) && actor.try_send(Wake).is_err() {
-            // The mailbox cannot be full, since it holds at most this one message: the actor is gone.
+            // The send failed, so the actor has stopped. Its mailbox cannot be full, since it holds at most one
+            // wake-up.
             self.scheduled.set(false);
             self.queue.borrow_mut().clear();
         }

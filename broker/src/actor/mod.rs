@@ -9,8 +9,8 @@
 //!                         `-> sessions with other brokers (the last arbiter) <-> peer thread
 //! ```
 //!
-//! `turn.rs` is the loop of every actor. `millrace_node::host` carries out the effects of the cores, with the threads, disk
-//! and sockets that `host.rs` provides.
+//! `turn.rs` is the loop of every actor. `millrace_node::host` carries out the effects of the cores, with the threads,
+//! disk and sockets that `host.rs` provides.
 
 pub(crate) mod arbiter;
 mod connection;

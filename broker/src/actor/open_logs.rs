@@ -1,5 +1,5 @@
-//! Opens logs off the arbiters. The storage threads open a few; thousands, as at the start of the process, get threads of
-//! their own.
+//! Opens logs without blocking the arbiters. A few logs are opened on the storage threads; thousands, as at startup,
+//! get temporary threads of their own.
 
 use std::sync::Arc;
 
@@ -11,13 +11,14 @@ use super::arbiter::Local;
 use super::storage_queue::Work;
 use crate::server_state::ServerState;
 
-/// Logs per job. Fetches of cold ranges use the same storage threads, and wait for one job at most.
+/// The number of logs that one job opens. Fetches that read from disk share the storage threads, and wait for at most
+/// one such job.
 const LOGS_PER_JOB: usize = 32;
 
 /// Above this many logs, threads are started to open them.
 const MANY: usize = 128;
 
-/// The maximum number of these threads.
+/// The maximum number of temporary threads that open logs.
 const THREADS: usize = 8;
 
 /// Opens the logs, and sends the results to the metadata actor.

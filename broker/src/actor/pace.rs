@@ -1,16 +1,17 @@
-//! How connections share an arbiter with its timers, sockets and replicas when their requests are long.
+//! Keeps connections with expensive requests from starving the timers, sockets and replicas of their arbiter.
 //!
-//! The runtime polls timers and sockets after a number of turns, not after a time. With requests for thousands of partitions,
-//! sixty turns take seconds, in which no heartbeat is sent and no producer is answered. So after connections have used
-//! [`SHARE`], further ones wait until the runtime has polled. Connections whose last turn was long form a queue, and only one
-//! of them gets a turn between two polls.
+//! The runtime polls timers and sockets after a number of turns, not after a time. With requests for thousands of
+//! partitions, sixty turns take seconds, in which no heartbeat is sent and no producer is answered. So after
+//! connections have used [`SHARE`], further ones wait until the runtime has polled. Connections whose last turn was
+//! long form a queue, and only one of them gets a turn between two polls.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How long one turn may go on taking events, and how long the connections may take together before others have their turn.
+/// The time budget of one actor's turn. It is also the combined budget of all connections before they must yield to
+/// other tasks.
 pub(crate) const SHARE: Duration = Duration::from_millis(10);
 
 /// A turn above this duration counts as long.
@@ -19,12 +20,12 @@ const LONG: Duration = Duration::from_millis(5);
 /// Wakes the connection whose turn was postponed.
 type Wake = Box<dyn FnOnce()>;
 
-/// The turns of the connections of one arbiter.
+/// Schedules the connections of one arbiter so that they do not starve its other tasks.
 #[derive(Default)]
 pub(crate) struct Pace {
     /// Time that long turns have taken since the runtime last polled timers and sockets.
     spent: Cell<Duration>,
-    /// Whether [`rest`] runs. Invariant: it does while `spent` is above 0 or a turn is postponed.
+    /// Whether the [`rest`] task is running. Invariant: it runs while `spent` is above 0 or a turn is postponed.
     resting: Cell<bool>,
     short: RefCell<Vec<Wake>>,
     long: RefCell<VecDeque<Wake>>,
@@ -42,7 +43,8 @@ impl Pace {
         if long { !self.resting.get() } else { self.spent.get() < SHARE }
     }
 
-    /// Calls `wake` later: when a long turn may begin, or when a short one may ask again.
+    /// Postpones a connection's turn. With `long`, `wake` is called when the turn may begin; otherwise, when the
+    /// connection may ask for admission again.
     pub(crate) fn postpone(&self, long: bool, wake: Wake) {
         debug_assert!(self.resting.get(), "a turn is postponed only while others have taken the time");
         if long {
@@ -63,7 +65,7 @@ impl Pace {
         }
     }
 
-    /// Lets the runtime poll timers and sockets between long turns, until there are none.
+    /// Lets the runtime poll timers and sockets between long turns, and returns when no long or postponed turns remain.
     async fn rest(self: Rc<Self>) {
         loop {
             tokio::task::yield_now().await;

@@ -1,4 +1,4 @@
-//! The actor of a replica or a witness, and its share of the metrics.
+//! The actor that runs a replica or a witness and reports its metrics.
 
 use std::rc::Rc;
 
@@ -24,14 +24,14 @@ pub(super) fn start(local: &Rc<Local>, hosted: HostedPartition) {
 
 struct PartitionActor {
     hosted: HostedPartition,
-    /// The counters of the consensus that are in the metrics already.
+    /// The consensus counters as last reported to the metrics.
     tally: Tally,
-    /// The last reported state of its disk: whether it hangs, and whether it is full.
+    /// The last reported state of the replica's disk: whether it hangs, and whether it is full.
     disk: (bool, bool),
 }
 
 impl PartitionActor {
-    /// Reports changes of a replica's consensus and disk to metrics and log.
+    /// Updates the metrics and writes log lines when the replica's consensus state or disk health has changed.
     fn report(&mut self, local: &Local) {
         let (shared, consensus) = (&local.shared, self.hosted.consensus());
         let Some(view) = self.hosted.view() else { return };

@@ -14,7 +14,7 @@ use crate::inbox::WakeUps;
 use crate::inbox::parcel::{Completion, ForceRequest, Parcel};
 use crate::pulse::BEAT;
 
-/// Completions handled before parcels get their turn.
+/// The maximum number of storage completions that the router handles before it turns to messages from other arbiters.
 const COMPLETIONS_PER_TURN: usize = 1_024;
 
 pub(super) struct Router {
@@ -23,7 +23,7 @@ pub(super) struct Router {
 }
 
 impl Router {
-    /// Starts the router, the timers and the sweeps of the calling thread's arbiter.
+    /// Starts the router, the timers and the idle-connection sweep of the calling thread's arbiter.
     pub(super) fn start(local: Rc<Local>) {
         let timers = Rc::clone(&local);
         actix_rt::spawn(async move { timers.timers.run(timers.shared.clock).await });
@@ -111,7 +111,7 @@ async fn sweep(local: Rc<Local>) {
     }
 }
 
-/// Reports that this arbiter makes progress, and notifies its replicas when another one hangs; never returns.
+/// Reports that this arbiter makes progress, and notifies its replicas when another arbiter hangs; never returns.
 async fn beat(local: Rc<Local>) {
     loop {
         let pulse = &local.shared.pulse;

@@ -21,39 +21,39 @@ use crate::inbox::countdown::Countdown;
 use crate::peer::handoff::{Arrival, Arrivals, SocketQueue};
 use crate::server_state::PeerReport;
 
-/// How often the figures for metrics and the HTTP interface are published while no session changes.
+/// How often the session statistics for metrics and the HTTP interface are published while no session changes.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often the same refusal of a session is logged.
+/// The minimum interval between log lines about a session that is refused for the same reason.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The reason of a refusal, and the time at which it was logged.
 type Logged = (&'static str, Instant);
 
-/// The parts from which the actor starts.
+/// Everything needed to start the sessions actor.
 pub(crate) struct SessionsParts {
     pub(crate) hosted: HostedSessions,
     /// The queue to the thread of the peer sockets.
     pub(crate) sockets: Arc<SocketQueue>,
-    /// The queue from that thread.
+    /// The queue of events from the thread of the peer sockets.
     pub(crate) arrivals: Arc<Arrivals>,
     /// How often the arbiter measures how late its timers are.
     pub(crate) lag_interval: Duration,
 }
 
-/// The queues and timers of the actor, which the rest of its arbiter can reach.
+/// The queues and timers of the sessions actor, shared with the other actors on its arbiter.
 pub(super) struct SessionsHandle {
     mail: Rc<Mail<Arrival>>,
     arrivals: Arc<Arrivals>,
     clock: Clock,
-    /// The time for which the timer of the sessions is set.
+    /// The deadline of the sessions actor's timer.
     due: Cell<Instant>,
     leaders_due: Cell<Instant>,
-    /// Events for the table of leaders, which are handled at the end of the next turn.
+    /// Events for the table of partition leaders, which are handled at the end of the next turn.
     for_leaders: RefCell<Vec<LeadersEvent>>,
-    /// The effects of this turn, which go to the thread of the sockets together.
+    /// Socket effects collected during this turn. They are sent to the peer socket thread as one batch.
     for_sockets: RefCell<Vec<SocketEffect>>,
-    /// Dropped when the mail is empty.
+    /// Pending drain requests. Each countdown is dropped once the actor has handled all queued events.
     draining: RefCell<Vec<Countdown>>,
     next_report: Cell<Instant>,
     /// The last logged refusal, by broker and by the side that has refused.
@@ -85,12 +85,12 @@ impl SessionsHandle {
         self.mail.schedule();
     }
 
-    /// Returns the number of events that wait for the sessions.
+    /// Returns the number of events queued for the sessions actor.
     pub(super) fn waiting(&self) -> usize {
         self.mail.len()
     }
 
-    /// Returns the number of events that wait for the table of leaders.
+    /// Returns the number of events queued for the table of partition leaders.
     pub(super) fn waiting_for_leaders(&self) -> usize {
         self.for_leaders.borrow().len()
     }
@@ -101,12 +101,13 @@ impl SessionsHandle {
         Rc::<Self>::clone(self)
     }
 
-    /// Wakes the table of leaders with the first measurement of the lag after `at`. That is precise enough for it.
+    /// Sets the timer of the leader table. It fires at the first periodic timer-lag measurement after `at`, which is
+    /// precise enough.
     pub(super) fn wake_leaders_at(&self, at: Instant) {
         self.leaders_due.set(at);
     }
 
-    /// Publishes the figures at the end of this turn.
+    /// Publishes the session statistics at the end of this turn.
     pub(super) fn report_now(&self) {
         self.next_report.set(Instant::ZERO);
     }
@@ -121,9 +122,9 @@ impl SessionsHandle {
         refusals.insert((broker, by_remote), (name, now));
         let why = reason.explain();
         if reason.needs_operator() {
-            tracing::error!(%broker, by_remote, why, "a session is refused, until an operator acts");
+            tracing::error!(%broker, by_remote, why, "peer session refused; operator action needed");
         } else {
-            tracing::warn!(%broker, by_remote, why, "a session is refused");
+            tracing::warn!(%broker, by_remote, why, "peer session refused");
         }
     }
 }
@@ -133,8 +134,8 @@ impl Fire for SessionsHandle {
         self.mail.slot()
     }
 
-    /// Frames that have arrived are handled before the timer, and the core learns how late the timer is. Otherwise a busy
-    /// broker would take its own delay for the silence of other brokers.
+    /// Frames that have arrived are handled before the timer, and the core learns how late the timer is. Otherwise a
+    /// busy broker would mistake its own delay for the silence of other brokers.
     fn fire(&self, at: Instant) {
         self.take_arrivals();
         let now = self.clock.instant().max(at);
@@ -146,7 +147,7 @@ impl Fire for SessionsHandle {
 /// Starts the actor on the calling thread's arbiter.
 pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
     let SessionsParts { hosted, sockets, arrivals, lag_interval } = parts;
-    // The mail never creates this event, since the timer fires through the handle.
+    // This timer event is only a placeholder: the real timer fires through `SessionsHandle`.
     let mail = Rc::new(Mail::new(local.timers.slot(), || SessionsEvent::Timer(Instant::ZERO).into()));
     let handle = Rc::new(SessionsHandle {
         mail: Rc::clone(&mail),
@@ -192,7 +193,7 @@ impl Behaviour for SessionsActor {
             self.hosted.step_leaders(now, LeadersEvent::Timer, &mut ArbiterHost(local));
         }
         self.hosted.step(now, arrival.event, &mut ArbiterHost(local));
-        // The reader of the connection may continue.
+        // Return the frame's memory to the connection's budget, so that its reader can continue.
         drop(arrival.charge);
     }
 

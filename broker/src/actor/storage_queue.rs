@@ -17,10 +17,10 @@ use millrace_types::TopicPartition;
 use crate::inbox::Inbox;
 use crate::inbox::parcel::Completion;
 
-/// How soon parked work is offered again.
+/// The delay before retrying work that a full storage queue has refused.
 const RETRY: Duration = Duration::from_millis(1);
 
-/// Work for the storage threads, by their queues.
+/// Work for the storage threads, with one variant per queue.
 pub(super) enum Work {
     Flush(TopicPartition, FlushWork),
     Wal(WalWrite),
@@ -31,7 +31,8 @@ pub(super) enum Work {
 pub(super) struct StorageQueue {
     handle: StorageHandle,
     inbox: Arc<Inbox>,
-    /// Invariant: [`StorageQueue::retry`] runs exactly while this is not empty.
+    /// Work that waits for room in a storage queue. Invariant: [`StorageQueue::retry`] runs exactly while this is not
+    /// empty.
     parked: RefCell<VecDeque<Work>>,
     depth: Gauge,
 }
@@ -42,7 +43,7 @@ impl StorageQueue {
         Rc::new(Self { handle, inbox, parked: RefCell::default(), depth })
     }
 
-    /// Passes work to the storage threads, or parks it.
+    /// Passes work to the storage threads, or parks it for a retry if their queue is full.
     pub(super) fn submit(self: &Rc<Self>, work: Work) {
         let mut parked = self.parked.borrow_mut();
         // New work must not overtake parked work: the writes of a replica have to keep their order.
@@ -54,7 +55,7 @@ impl StorageQueue {
         self.depth.increment(1);
     }
 
-    /// Offers the parked work until none is left.
+    /// Resubmits parked work until the storage threads have accepted all of it.
     async fn retry(self: Rc<Self>) {
         while !self.parked.borrow().is_empty() {
             tokio::time::sleep(RETRY).await;
@@ -86,7 +87,7 @@ impl StorageQueue {
             Work::Run(job) => self.handle.offer_job(job).err().map(|(error, job)| (error, Work::Run(job)))?,
         };
         if error == QueueFull::Stopped {
-            // The threads stop after all partitions, so no request waits for this work.
+            // The storage threads stop only after all partitions have stopped, so no request is waiting for this job.
             tracing::debug!("the storage threads have stopped; a job is dropped");
             return None;
         }

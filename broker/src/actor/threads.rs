@@ -19,8 +19,8 @@ use crate::server_state::ServerState;
 pub(crate) struct Arbiters(Vec<Arbiter>);
 
 impl Arbiters {
-    /// Starts as many arbiters as `shared` has inboxes, the actors of the metadata store and the sessions, and
-    /// the thread that detects arbiters that hang.
+    /// Starts as many arbiters as `shared` has inboxes, the actors of the metadata store and the sessions, and the
+    /// thread that detects arbiters that hang.
     ///
     /// # Errors
     /// When a thread cannot be started.
@@ -68,7 +68,7 @@ impl Arbiters {
         }
         for arbiter in self.0 {
             if arbiter.join().is_err() {
-                tracing::error!("an arbiter ended by a panic");
+                tracing::error!("an arbiter thread panicked");
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The timers of one arbiter: one queue for all its actors, and one task that sleeps until the first is due.
 //!
-//! An actor has one timer. Moving it to a later moment costs nothing: its entry stays in the queue, and is
-//! inserted again when it comes up too early. Deadlines of requests move all the time, and always to later moments.
+//! An actor has one timer. Moving it to a later moment costs nothing: its entry stays in the queue, and is inserted
+//! again when it comes up too early. Deadlines of requests move all the time, and always to later moments.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::clock::Clock;
 
 /// The owner of a timer.
 pub(crate) trait Fire {
-    /// Its timer.
+    /// Returns the owner's timer.
     fn slot(&self) -> &TimerSlot;
     /// Called when the timer is due; `at` is the current time.
     fn fire(&self, at: Instant);
@@ -24,9 +24,10 @@ pub(crate) trait Fire {
 #[derive(Debug)]
 pub(crate) struct TimerSlot {
     key: u64,
-    /// The time of its entry in the queue; [`Instant::NEVER`] when it is not in the queue. Invariant: `queued <= wanted`.
+    /// The deadline under which this timer is queued; [`Instant::NEVER`] when it is not in the queue. Invariant:
+    /// `queued <= wanted`.
     queued: Cell<Instant>,
-    /// When it should fire.
+    /// When the timer should fire.
     wanted: Cell<Instant>,
 }
 
@@ -42,13 +43,13 @@ impl Timers {
         Self { queue: RefCell::default(), last_key: Cell::new(0), earlier: Notify::new() }
     }
 
-    /// A timer that is not set.
+    /// Creates a timer that is not set yet.
     pub(crate) fn slot(&self) -> TimerSlot {
         self.last_key.set(self.last_key.get() + 1);
         TimerSlot { key: self.last_key.get(), queued: Cell::new(Instant::NEVER), wanted: Cell::new(Instant::NEVER) }
     }
 
-    /// Sets the timer of `target` to `at`, in place of the moment set before; [`Instant::NEVER`] cancels it.
+    /// Sets the timer of `target` to `at`, replacing its previous deadline; [`Instant::NEVER`] cancels it.
     pub(crate) fn set(&self, target: &Rc<dyn Fire>, at: Instant) {
         let slot = target.slot();
         slot.wanted.set(at);
@@ -64,7 +65,7 @@ impl Timers {
         }
     }
 
-    /// Forgets the timer of an actor that ends.
+    /// Removes the timer of an actor that is stopping.
     pub(crate) fn forget(&self, slot: &TimerSlot) {
         slot.wanted.set(Instant::NEVER);
         self.queue.borrow_mut().remove(&(slot.queued.replace(Instant::NEVER), slot.key));
@@ -98,7 +99,7 @@ impl Timers {
         self.queue.borrow().len()
     }
 
-    /// Fires the timers as they come; never returns.
+    /// Fires the timers as they become due; never returns.
     pub(crate) async fn run(&self, clock: Clock) {
         loop {
             let next = self.fire_due(clock.instant());

@@ -1,7 +1,7 @@
 //! The loop of every actor.
 //!
-//! A turn takes events from the actor's [`Mail`], up to a budget of events and of time, and steps the core for each. At its
-//! end the collected output leaves together: responses to the socket, parcels to other arbiters.
+//! A turn takes events from the actor's [`Mail`], up to a budget of events and of time, and steps the core for each. At
+//! its end the collected output leaves together: responses to the socket, parcels to other arbiters.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -62,9 +62,9 @@ struct CoreActor<B: Behaviour> {
     behaviour: B,
     mail: Rc<Mail<B::Event>>,
     local: Rc<Local>,
-    /// Whether the last turn was long.
+    /// Whether the actor's last turn ran long enough for its next one to be throttled.
     long: bool,
-    /// Whether a postponed long turn may begin.
+    /// Set when the pacer allows the actor's postponed long turn to begin.
     granted: Rc<Cell<bool>>,
 }
 
@@ -95,7 +95,7 @@ impl<B: Behaviour> CoreActor<B> {
         after
     }
 
-    /// Postpones the turn if connections have used up their share of the arbiter; returns whether it did.
+    /// Postpones the turn if connections have used up their time budget on this arbiter; returns whether it did.
     fn postpone(&self) -> bool {
         let pace = &self.local.pace;
         if !B::IS_PACED || self.granted.replace(false) || pace.admits(self.long) {
@@ -126,7 +126,8 @@ impl<B: Behaviour> Handler<Wake> for CoreActor<B> {
         match self.turn() {
             After::Wait => self.mail.shrink(),
             After::Again => {
-                // A wake-up sent from here would be handled before anything else of the arbiter gets its turn.
+                // Wake the actor from a separate task. A direct wake-up would be handled before the arbiter's other
+                // tasks can run.
                 let mail = Rc::clone(&self.mail);
                 actix_rt::spawn(async move {
                     tokio::task::yield_now().await;

@@ -29,7 +29,8 @@ pub struct BrokerArgs {
 
 #[derive(Debug, Subcommand)]
 enum BrokerCommand {
-    /// List the brokers with address, rack, whether this machine reaches them, and their numbers of leaders and replicas.
+    /// List the brokers with address, rack, whether this machine reaches them, and their numbers of leaders and
+    /// replicas.
     #[command(after_help = "Example:\n  millrace broker list --bootstrap broker1:9092")]
     List,
 }
@@ -48,7 +49,7 @@ pub(super) fn run(args: &BrokerArgs) -> CliResult {
     })
 }
 
-/// A row of the list.
+/// One row of the broker list.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Row {
     /// `None` if the cluster does not reach the broker and thus reports no address.
@@ -97,7 +98,8 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
     if connect.json { Ok(()) } else { connect.print(&json!(null), || table(&cells)) }
 }
 
-/// The brokers of the cluster's response, and those that are only in the replica lists of partitions.
+/// Builds a row for each broker that the cluster lists, and for each broker that appears only in a partition's replica
+/// list.
 fn rows(brokers: Vec<Broker>, topics: &[TopicDescription]) -> BTreeMap<i32, Row> {
     let row = |broker: Broker| {
         // An IPv6 address needs brackets before a port.

@@ -20,7 +20,7 @@ pub(super) const EXIT_MISSING: u8 = 4;
 /// Exit code for a request that the cluster refused for any other reason.
 pub(super) const EXIT_REFUSED: u8 = 5;
 
-/// The advice for a partition without a leader.
+/// The hint printed when a partition has no leader.
 pub(super) const NO_LEADER: &str =
     "A majority of its replicas has to run: start their brokers. `millrace topic describe TOPIC` shows where they are.";
 
@@ -45,7 +45,7 @@ pub(super) struct Connect {
 }
 
 impl Connect {
-    /// The settings of a client.
+    /// Builds the client configuration from the flags.
     #[must_use]
     pub(super) fn client(&self) -> ClientConfig {
         // Docker Compose sets an empty variable for an unset value.
@@ -57,7 +57,7 @@ impl Connect {
         config
     }
 
-    /// An administrative client.
+    /// Connects an admin client to the cluster.
     ///
     /// # Errors
     /// The bootstrap addresses are invalid, or the cluster cannot be reached.
@@ -132,7 +132,7 @@ impl CliError {
         Self { code: signal.exit_code(), message: String::new() }
     }
 
-    /// The failure of one of several items; `what` names the item.
+    /// The error for one item, such as a topic, of a command that handles several. `what` names the item.
     #[must_use]
     pub(super) fn about(what: &str, error: &ClientError) -> Self {
         let (code, hint) = advice(error);
@@ -151,7 +151,7 @@ impl From<ClientError> for CliError {
 
 impl From<std::io::Error> for CliError {
     fn from(error: std::io::Error) -> Self {
-        // It is no failure if a reader such as `head` closes the pipe early.
+        // It is not an error if a reader such as `head` closes the pipe early.
         let code = u8::from(error.kind() != std::io::ErrorKind::BrokenPipe);
         Self { code, message: error.to_string() }
     }
@@ -237,12 +237,14 @@ pub(super) fn run_to_end(command: impl Future<Output = Result<(), CliError>>) ->
     }
 }
 
-/// The failures among several items: all items are tried, and the first failure gives the exit code.
+/// Collects the errors of a command that handles several items. All items are tried, and the first error determines the
+/// exit code.
 #[derive(Debug, Default)]
 pub(super) struct Failures(Option<CliError>);
 
 impl Failures {
-    /// The result of a step, or `None` for one that failed. Every failure after the first is printed at once.
+    /// Returns the value on success, or records the error and returns `None`. Every error after the first is printed
+    /// immediately.
     pub(super) fn keep<T>(&mut self, outcome: Result<T, CliError>) -> Option<T> {
         let error = match outcome {
             Ok(achieved) => return Some(achieved),
@@ -264,7 +266,7 @@ impl Failures {
     }
 }
 
-/// Prints the outcomes of several items.
+/// Prints the result for each item, such as a topic or group, that the command has handled.
 ///
 /// # Errors
 /// The first item that failed.
@@ -291,7 +293,7 @@ pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// All partitions of `topic`, or those asked for.
+/// Returns the partitions of `topic` listed in `only`, or all partitions if `only` is empty.
 ///
 /// # Errors
 /// The topic, or one of the partitions, does not exist.

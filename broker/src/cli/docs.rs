@@ -63,7 +63,7 @@ mod tests {
 
     use super::*;
 
-    /// The highest key of Kafka 4.3.
+    /// The highest API key in Kafka 4.3.
     const HIGHEST: i16 = 92;
 
     /// The API keys in the first column of a row: `1`, `1, 2` or `1 to 3, 5`.

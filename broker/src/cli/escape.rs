@@ -1,6 +1,7 @@
 //! Backslash sequences in the values of flags. Shells do not replace them.
 
-/// Replaces the sequences `\n`, `\r`, `\t`, `\0` and `\xHH` by their bytes. Before any other character, the backslash is removed.
+/// Replaces the sequences `\n`, `\r`, `\t`, `\0` and `\xHH` by their bytes. Before any other character, the backslash
+/// is removed.
 pub(super) fn unescape(text: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;

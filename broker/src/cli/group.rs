@@ -79,8 +79,8 @@ struct ResetTo {
     /// To this offset.
     #[arg(long, value_name = "OFFSET")]
     to_offset: Option<i64>,
-    /// To the first records of this time or later: a date such as 2026-01-31 or 2026-01-31T14:00:00+01:00 (UTC without a zone), a
-    /// time ago such as -2h or -1d12h, or seconds or milliseconds since 1970.
+    /// To the first records of this time or later: a date such as 2026-01-31 or 2026-01-31T14:00:00+01:00 (UTC without
+    /// a zone), a time ago such as -2h or -1d12h, or seconds or milliseconds since 1970.
     #[arg(
         long,
         visible_alias = "to-datetime",
@@ -178,7 +178,7 @@ async fn reset(connect: &Connect, admin: &Admin, args: &ResetArgs) -> Result<(),
     Ok(())
 }
 
-/// The offsets to commit, limited to the range of each log.
+/// Returns the offsets to commit, each clamped between its partition's start and end offsets.
 async fn targets(
     admin: &Admin,
     to: &ResetTo,
@@ -201,7 +201,7 @@ async fn targets(
             let from = committed.get(partition).map_or(start, |committed| committed.offset);
             from.saturating_add(shift)
         } else {
-            // The end, if no record is of that time or later.
+            // Fall back to the end offset if no record has that timestamp or a later one.
             by_time.get(partition).copied().filter(|offset| *offset >= 0).unwrap_or(end)
         };
         Some((partition.clone(), wanted.clamp(start, end.max(start))))

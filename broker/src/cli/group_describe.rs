@@ -1,4 +1,5 @@
-//! `millrace group describe`: shows members, committed offsets and lag. One lookup finds the log ends of all groups' partitions.
+//! `millrace group describe`: shows members, committed offsets and lag. One lookup finds the log ends of all groups'
+//! partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,11 +21,11 @@ struct Group {
     committed: BTreeMap<TopicPartition, OffsetAndMetadata>,
 }
 
-/// One partition of a group.
+/// One output row: a group's progress in one partition.
 struct Row {
     partition: TopicPartition,
     committed: Option<i64>,
-    /// -1 if it is not known, for example because the topic is deleted.
+    /// The partition's end offset; -1 if unknown, for example because the topic was deleted.
     end: i64,
     member: Option<String>,
 }

@@ -6,7 +6,7 @@ use millrace_types::ErrorCode;
 
 use super::connect::CliError;
 
-/// The kind of the missing item.
+/// Whether the missing item is a topic or a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Topic,
@@ -14,7 +14,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// The error code of a missing item.
+    /// The Kafka error code for a missing topic or group.
     pub(super) fn missing_code(self) -> ErrorCode {
         match self {
             Self::Topic => ErrorCode::UnknownTopicOrPartition,
@@ -22,7 +22,8 @@ impl Kind {
         }
     }
 
-    /// The existing names. Empty if the request fails, since they only improve an error message.
+    /// Lists the names of the existing topics or groups. Empty if the request fails, since they only improve an error
+    /// message.
     async fn names(self, admin: &Admin) -> Vec<String> {
         match self {
             Self::Topic => admin.list_topics().await.unwrap_or_default().into_iter().map(|topic| topic.name).collect(),
@@ -42,7 +43,8 @@ impl Kind {
     }
 }
 
-/// Replaces the errors of the outcomes by messages for the user. Requests the list of existing names at most once.
+/// Turns the errors in the outcomes into messages for the user. Fetches the existing topic or group names, for
+/// suggestions, at most once.
 pub(super) async fn explain<T>(
     admin: &Admin,
     kind: Kind,

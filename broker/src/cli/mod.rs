@@ -53,7 +53,7 @@ pub enum Command {
     Topic(topic::TopicArgs),
     /// List the brokers of a cluster and whether each is reachable.
     Broker(broker::BrokerArgs),
-    /// Compare the replicas of a partition, and continue without a majority of them that is permanently lost.
+    /// Compare the replicas of a partition, or recover a partition that has permanently lost its majority.
     Partition(partition::PartitionArgs),
     /// List, describe and delete consumer groups, and reset their offsets.
     Group(group::GroupArgs),

@@ -10,9 +10,9 @@ use super::connect::CliError;
 /// The result of a lookup: offsets by partition, and the first failure.
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    /// The offsets.
+    /// The offsets that were found, by partition.
     pub(super) offsets: BTreeMap<TopicPartition, i64>,
-    /// The first failure of a partition.
+    /// The error of the first partition whose lookup failed.
     pub(super) failed: Option<CliError>,
 }
 
@@ -25,8 +25,8 @@ pub(super) fn led<'a>(topics: impl IntoIterator<Item = &'a TopicDescription>) ->
     topics.into_iter().flat_map(partitions).collect()
 }
 
-/// Looks up the offsets of all partitions at once. Every lookup refreshes the metadata of all topics of earlier lookups. So the
-/// time for one lookup per topic would grow with the square of their number.
+/// Looks up the offsets of all partitions at once. Every lookup refreshes the metadata of all topics of earlier
+/// lookups. So the time for one lookup per topic would grow with the square of their number.
 ///
 /// # Errors
 /// The cluster cannot be reached.

@@ -1,4 +1,5 @@
-//! `millrace partition`: compares the replicas of a partition, and continues without a majority that is permanently lost.
+//! `millrace partition`: compares the replicas of a partition, or recovers a partition that has permanently lost its
+//! majority.
 
 use std::time::Duration;
 
@@ -31,7 +32,8 @@ enum PartitionCommand {
         /// Number of the partition.
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
         partition: i32,
-        /// Admin addresses of the brokers, separated by commas. A broker only listens on the loopback address of its machine.
+        /// Admin addresses of the brokers, separated by commas. A broker only listens on the loopback address of its
+        /// machine.
         #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:9644")]
         admin: Vec<String>,
     },

@@ -10,10 +10,10 @@ use tokio::task::JoinHandle;
 use super::connect::CliError;
 use crate::output;
 
-/// Standard output.
+/// A buffered writer for standard output that writes on another thread.
 #[derive(Debug, Default)]
 pub(super) struct Printer {
-    /// Text whose write has not begun.
+    /// Buffered text that has not been passed to the writing thread yet.
     pub(super) text: Vec<u8>,
     writing: Option<JoinHandle<io::Result<()>>>,
     /// The number of bytes passed to the writing thread.
@@ -23,12 +23,12 @@ pub(super) struct Printer {
 }
 
 impl Printer {
-    /// The total number of bytes so far, which is the position of the next one.
+    /// Returns the output position of the next byte: the total length of all text so far, written or not.
     pub(super) fn position(&self) -> u64 {
         self.given + self.text.len() as u64
     }
 
-    /// The position up to which the text is written.
+    /// Returns the number of bytes actually written to standard output.
     pub(super) fn taken(&self) -> u64 {
         self.taken.load(Ordering::Acquire)
     }
@@ -72,7 +72,7 @@ impl Printer {
         let written = writing.await.unwrap_or_else(|error| Err(io::Error::other(error)));
         self.writing = None;
         written.map_err(|error| {
-            // It is no failure if a reader such as `head` closes the pipe early.
+            // It is not an error if a reader such as `head` closes the pipe early.
             let code = u8::from(error.kind() != io::ErrorKind::BrokenPipe);
             CliError::with_code(code, format!("standard output: {error}"))
         })

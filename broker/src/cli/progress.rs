@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// The line appears after this time.
+/// The progress line appears only after the command has run for this long.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The interval between updates of the line.
+/// The interval between updates of the progress line.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// The progress of a command that moves records.
 pub(super) struct Progress {
     bar: ProgressBar,
-    /// Whether standard error is a terminal without other output.
+    /// Whether to show progress: only if standard error is a terminal that shows no other output.
     wanted: bool,
     shown: bool,
     records: u64,
@@ -54,7 +54,7 @@ impl Progress {
         format!("{} records", HumanCount(self.records))
     }
 
-    /// Removes the line. If it was visible, prints the totals.
+    /// Removes the progress line. If it was visible, prints the totals.
     pub(super) fn finish(&self) {
         self.bar.finish_and_clear();
         if self.shown {

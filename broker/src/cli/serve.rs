@@ -5,7 +5,8 @@ use clap::Args;
 use super::CliResult;
 use crate::config::{self, Config, Flags};
 
-/// Flags of `serve`. They override the environment (`MILLRACE_NUM_PARTITIONS` for `num.partitions`), which overrides the file.
+/// Flags of `serve`. They override the environment (`MILLRACE_NUM_PARTITIONS` for `num.partitions`), which overrides
+/// the file.
 #[derive(Debug, Default, Args)]
 pub struct ServeArgs {
     /// Address to listen on, as host:port or NAME://host:port; port 0 selects a free port. May be repeated [default:

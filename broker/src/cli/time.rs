@@ -8,14 +8,14 @@ use jiff::{Span, Timestamp};
 
 use crate::clock::Clock;
 
-/// The accepted forms, for error messages.
+/// The accepted time formats, for error messages.
 pub(super) const FORMS: &str = "a date such as 2026-01-31 or 2026-01-31T14:00:00+01:00 (UTC without a zone), a time \
                                 ago such as -2h or -1d12h, or seconds or milliseconds since 1970";
 
 /// Smaller numbers are refused: as seconds or milliseconds, they would be a time before 1973.
 const SMALLEST: i64 = 100_000_000;
 
-/// The furthest time in the future, in milliseconds. By default, brokers accept the same in timestamps of records.
+/// How far in the future a time may be, in milliseconds. It matches the brokers' default limit for record timestamps.
 const AHEAD_MAX: i64 = 60 * 60 * 1000;
 
 /// Parses a time into milliseconds since 1970, for clap.
@@ -49,8 +49,9 @@ fn seconds(at: Timestamp) -> impl Display {
     Timestamp::from_second(at.as_second()).unwrap_or(at)
 }
 
-/// Parses a number of seconds, milliseconds, microseconds or nanoseconds. The size of the number gives the unit, since each unit
-/// has a thousand times the range of the one before. A fraction is allowed. `None` if the text is not a number.
+/// Parses a number of seconds, milliseconds, microseconds or nanoseconds. The size of the number gives the unit, since
+/// each unit has a thousand times the range of the one before. A fraction is allowed. `None` if the text is not a
+/// number.
 fn number(text: &str) -> Option<Result<Timestamp, String>> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
@@ -80,8 +81,8 @@ fn number(text: &str) -> Option<Result<Timestamp, String>> {
     Some(Timestamp::from_nanosecond(nanoseconds).map_err(|_| too_large()))
 }
 
-/// Parses a duration before now: `-2h`, `2 hours ago`, `2h` or `P2D`. A duration without a sign means the past, since no record
-/// comes from the future.
+/// Parses a duration before now: `-2h`, `2 hours ago`, `2h` or `P2D`. A duration without a sign means the past, since
+/// no record comes from the future.
 fn ago(text: &str, now: Timestamp) -> Option<Timestamp> {
     let span: Span = text.parse().ok().filter(|_| !text.starts_with('+'))?;
     now.to_zoned(TimeZone::UTC).checked_sub(span.abs()).ok().map(|at| at.timestamp())

@@ -184,8 +184,8 @@ async fn alter(
     Ok(())
 }
 
-/// Splits one argument into settings. As in Kafka's tools, it may contain several, such as `retention.ms=7d,segment.bytes=1GiB`.
-/// A comma that no key follows is part of the value.
+/// Splits one argument into settings. As in Kafka's tools, it may contain several, such as
+/// `retention.ms=7d,segment.bytes=1GiB`. A comma that no key follows is part of the value.
 fn split_settings(key: &str, value: &str) -> Vec<(String, String)> {
     let mut pairs = vec![(key.to_owned(), String::new())];
     for (number, part) in value.split(',').enumerate() {
@@ -200,8 +200,8 @@ fn split_settings(key: &str, value: &str) -> Vec<(String, String)> {
     pairs
 }
 
-/// The settings with plain values for the request, such as milliseconds for `retention.ms=7d`. The cluster checks unknown keys,
-/// which stay unchanged.
+/// Converts values with units to Kafka's form, such as `retention.ms=7d` to milliseconds. Unknown keys are passed on
+/// unchanged, for the cluster to check.
 fn plain(configs: &[(String, String)]) -> Result<Vec<(String, String)>, CliError> {
     let one = |(key, value): &(String, String)| match topic_key(key.trim()) {
         None => Ok((key.clone(), value.clone())),

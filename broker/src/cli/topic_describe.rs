@@ -31,7 +31,7 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
     let ends = offsets::find(admin, &led, OffsetSpec::Latest).await?;
     let starts = offsets::find(admin, &led, OffsetSpec::Earliest).await?;
     for topic in &topics {
-        // The topic may have been deleted since.
+        // The topic may have been deleted since its metadata was fetched.
         let Some(configs) = failures.keep(configs.remove(&topic.name).unwrap_or(Ok(Vec::new()))) else { continue };
         let partition = |number: i32| TopicPartition::new(topic.name.as_str(), number);
         let mut document = topic_json(topic);

@@ -28,7 +28,7 @@ const MAX_ID: i32 = ProducerIds::MAX_BROKER;
 /// The longest cluster id, in bytes. It is sent in the handshake between brokers.
 const MAX_CLUSTER_ID: usize = 255;
 
-/// The contents of a cluster file, with the place of each broker in it.
+/// The parsed cluster file, with the file location of each broker's entry for error messages.
 #[derive(Debug)]
 pub(super) struct ClusterFile {
     name: String,
@@ -36,7 +36,7 @@ pub(super) struct ClusterFile {
     brokers: BTreeMap<BrokerId, (Member, String)>,
 }
 
-/// Reads a file.
+/// Reads and parses a cluster file.
 pub(super) fn read(path: &Path) -> Result<ClusterFile, StartError> {
     let failed = |source| StartError::ClusterFile { path: path.to_owned(), source };
     let text = super::text::read(path, |_| false).map_err(failed)?;
@@ -93,7 +93,8 @@ impl ClusterFile {
         Ok(())
     }
 
-    /// The members for broker `me`. `bind` and `rack` are its own settings, which must agree with the file.
+    /// Returns the cluster membership as broker `me` sees it. `bind` and `rack` are its own settings, which must agree
+    /// with the file.
     pub(super) fn members(
         self,
         me: BrokerId,
@@ -134,7 +135,7 @@ fn refused(file: Source<'_>, span: &Range<usize>, reason: String) -> StartError 
     StartError::ConfigSyntax { place: file.place(span), reason }
 }
 
-/// A table of the file.
+/// The fields of one TOML table in the cluster file.
 struct Fields<'a, 'i> {
     file: Source<'a>,
     span: Range<usize>,
@@ -187,7 +188,7 @@ impl<'a, 'i> Fields<'a, 'i> {
         elements.iter().map(table).collect()
     }
 
-    /// Refuses a key that does not exist. It is probably misspelled.
+    /// Rejects any key that is not in `names`, since it is probably misspelled.
     fn check_names(&self, names: &[&str]) -> Result<(), StartError> {
         match self.table.iter().find(|(key, _)| !names.contains(&&**key.get_ref())) {
             None => Ok(()),

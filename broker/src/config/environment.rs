@@ -26,8 +26,8 @@ pub fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
-/// Sets every key that has a variable. An unknown variable is reported and ignored, since the operator does not control
-/// the whole environment.
+/// Applies the configuration keys that are set by environment variables. An unknown variable is reported and ignored,
+/// since the operator does not control the whole environment.
 pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: &mut Values) {
     let flags = FLAGS.map(|(name, key)| (name.to_owned(), key));
     let keys: BTreeMap<String, &'static str> =
@@ -54,7 +54,7 @@ pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: 
     }
 }
 
-/// The variable of a key.
+/// Returns the name of the environment variable for a configuration key.
 fn variable(key: &str) -> String {
     format!("{PREFIX}{}", key.to_ascii_uppercase().replace(['.', '-'], "_"))
 }

@@ -1,5 +1,5 @@
-//! Reads keys from a file. It is TOML, or the properties file of a Kafka broker. `num.partitions = 3` and `partitions = 3` under
-//! `[num]` are the same in TOML.
+//! Reads keys from a file. It is TOML, or the properties file of a Kafka broker. `num.partitions = 3` and
+//! `partitions = 3` under `[num]` are the same in TOML.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,7 +11,7 @@ use super::place::Source;
 use super::{properties, text};
 use crate::error::StartError;
 
-/// Sets every key of the file.
+/// Reads a configuration file into `values`.
 pub(super) fn read(path: &Path, values: &mut Values) {
     let name = path.display().to_string();
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
@@ -72,7 +72,7 @@ fn read_properties(name: &str, text: &str, values: &mut Values) {
     values.is_kafkas(name);
 }
 
-/// Sets every key of a TOML text from the file `name`.
+/// Parses the TOML `text` of the file `name` into `values`.
 fn read_toml(name: &str, text: &str, values: &mut Values) {
     let file = Source { name, text };
     let (table, errors) = DeTable::parse_recoverable(text);
@@ -88,7 +88,7 @@ fn read_toml(name: &str, text: &str, values: &mut Values) {
     }
     let mut found = Vec::new();
     flatten("", table.get_ref(), &mut found);
-    // Sort by place, so that faults are reported in the order of the file.
+    // Sort by position, so that errors are reported in file order.
     found.sort_by_key(|(_, start, _)| *start);
     for (key, start, value) in found {
         let place = file.place(&(start..start));
@@ -113,8 +113,8 @@ fn flatten<'a, 'i>(prefix: &str, table: &'a DeTable<'i>, found: &mut Vec<(String
     }
 }
 
-/// The value as text, in the form that [`Values::set`] reads. An array becomes a list with commas. `None` for a type that no key
-/// has.
+/// The value as text, in the form that [`Values::set`] reads. An array becomes a list with commas. `None` for a type
+/// that no key has.
 fn plain(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),

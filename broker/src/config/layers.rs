@@ -18,7 +18,7 @@ pub(super) enum Origin {
     Flag,
 }
 
-/// A value and the place where it is set.
+/// A configuration value and where it was set: in a file, an environment variable or a flag.
 #[derive(Debug, Clone)]
 pub(super) struct Setting {
     pub(super) value: String,
@@ -31,7 +31,7 @@ pub(super) struct Values {
     pub(super) known: BTreeMap<&'static str, Setting>,
     /// Kafka's keys that Millrace does not have.
     pub(super) foreign: BTreeMap<String, Setting>,
-    /// The file with the configuration of a Kafka broker, if there is one.
+    /// The name of the configuration file, if it was written for a Kafka broker.
     pub(super) kafkas: Option<String>,
     pub(super) faults: Vec<StartError>,
     pub(super) notices: Vec<String>,
@@ -80,7 +80,7 @@ impl Values {
         }
     }
 
-    /// Kafka's `log.dirs`, which may have one entry here.
+    /// Applies Kafka's `log.dirs`. Millrace supports only one directory.
     fn set_directories(&mut self, value: &str, place: String, origin: Origin) {
         let directories: Vec<&str> = value.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
         match directories[..] {
@@ -155,7 +155,7 @@ impl Values {
     }
 }
 
-/// Returns the value, with `~` expanded if it is a path.
+/// Returns the key's value, with `~` expanded if it is a path.
 fn spelled(key: &str, value: &str) -> Result<String, String> {
     if PATHS.contains(&key) {
         path::expand(value).map_err(|reason| format!("`{key}`: {reason}"))

@@ -22,8 +22,8 @@ pub(super) fn bound(broker: &BrokerConfig) -> Result<Vec<ListenerAddress>, Start
 /// `listener.security.protocol.map` gives it another.
 const UNSUPPORTED: [&str; 3] = ["SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
-/// Refuses listeners with an unsupported protocol. A user who configures encryption or authentication must not get a listener
-/// without it.
+/// Refuses listeners with an unsupported protocol. A user who configures encryption or authentication must not get a
+/// listener without it.
 pub(super) fn check_protocols(broker: &BrokerConfig, listeners: &[ListenerAddress]) -> Result<(), StartError> {
     let text = broker.value("listener.security.protocol.map").unwrap_or_default();
     let mut mapped = BTreeMap::new();
@@ -41,7 +41,7 @@ pub(super) fn check_protocols(broker: &BrokerConfig, listeners: &[ListenerAddres
             }
         }
     }
-    // The map of a Kafka broker names all protocols. Only those of existing listeners matter.
+    // A Kafka broker's protocol map lists all protocols. Check only those that a configured listener uses.
     let protocol = |listener: &ListenerAddress| mapped.get(&listener.name).unwrap_or(&listener.name).clone();
     match listeners.iter().find(|listener| UNSUPPORTED.contains(&protocol(listener).as_str())) {
         None => Ok(()),
@@ -90,8 +90,8 @@ impl Advertised {
         Ok(Self(advertised))
     }
 
-    /// The endpoints of a broker whose listeners are bound to `bound`. A listener on every interface without an advertised
-    /// address gets `host_name`.
+    /// The endpoints of a broker whose listeners are bound to `bound`. A listener on every interface without an
+    /// advertised address gets `host_name`.
     #[must_use]
     pub fn endpoints(&self, bound: &[ListenerAddress], host_name: &str) -> Vec<Endpoint> {
         let mut endpoints: Vec<Endpoint> = Vec::new();

@@ -59,7 +59,7 @@ impl PeerAddress {
     }
 }
 
-/// The part of a partition that a broker stores.
+/// Whether a broker stores records or is only a witness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberRole {
     /// Stores records.
@@ -82,11 +82,11 @@ impl MemberRole {
 /// A broker of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The address for other brokers.
+    /// The address that other brokers connect to.
     pub peer: PeerAddress,
-    /// Its rack.
+    /// The broker's rack.
     pub rack: Option<String>,
-    /// Its role.
+    /// Whether the broker stores records or is only a witness.
     pub role: MemberRole,
 }
 
@@ -97,7 +97,7 @@ pub struct Members {
     pub cluster_id: String,
     /// Every broker, this one included.
     pub brokers: BTreeMap<BrokerId, Member>,
-    /// The address that this broker binds.
+    /// The address that this broker binds for connections from other brokers.
     pub bind: PeerAddress,
 }
 
@@ -119,7 +119,7 @@ impl Members {
     }
 }
 
-/// The members from `cluster.file`; `None` without that key.
+/// Loads the cluster members from `cluster.file`; `None` if that key is not set.
 pub(super) fn of(config: &BrokerConfig) -> Result<Option<Members>, StartError> {
     let bind = config
         .value("peer.listener")

@@ -1,8 +1,6 @@
-//! The start configuration of a broker. Flags override the environment, which overrides the file. The file is TOML, or
-//! the `server.properties` of a Kafka broker.
-//!
-//! One table in the metadata crate defines the keys, their types and their defaults. All errors are reported together,
-//! each with its place.
+//! A broker's startup configuration: flags override the environment, which overrides the file (TOML, or Kafka's
+//! `server.properties`). One table in the metadata crate defines the keys, their types and their defaults. All errors
+//! are reported together, each with the location of its setting.
 
 mod cluster_file;
 mod environment;
@@ -50,33 +48,33 @@ const fn default_arbiters(cores: usize) -> usize {
 pub struct Flags {
     /// `--config`: the file.
     pub config: Option<PathBuf>,
-    /// Keys that have a flag of their own, and those of `--set`: the flag, the key and the value.
+    /// Configuration keys set by their own flag or by `--set`, as (flag, key, value).
     pub values: Vec<(&'static str, String, String)>,
 }
 
-/// The configuration of a broker's process, checked.
+/// The validated configuration of a broker process.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Every key that is set.
+    /// All configuration keys that are set explicitly.
     pub broker: BrokerConfig,
     /// The addresses to bind.
     pub listeners: Vec<ListenerAddress>,
     /// The addresses advertised to clients.
     pub advertised: Advertised,
-    /// Address of the HTTP interface; `None` for none.
+    /// Address of the HTTP interface; `None` if it is disabled.
     pub admin: Option<SocketAddr>,
     /// The data directory.
     pub data_dir: PathBuf,
     /// Threads that serve connections and partitions.
     pub arbiters: usize,
-    /// The brokers of the cluster; `None` for a broker that is alone.
+    /// The brokers of the cluster; `None` for a standalone broker.
     pub members: Option<Members>,
-    /// Settings without an effect, each with its place and the reason.
+    /// Warnings about settings that have no effect. Each says where the setting was made and why it is ignored.
     pub notices: Vec<String>,
 }
 
 impl Config {
-    /// Loads the configuration from its three sources; `environment` is that of the process.
+    /// Loads the configuration from the file, the process's `environment` and the flags.
     ///
     /// # Errors
     /// Names every key, value and file that cannot be used.
@@ -117,7 +115,6 @@ impl Config {
     }
 }
 
-/// Returns the configured broker id.
 pub(crate) fn own_id(broker: &BrokerConfig) -> BrokerId {
     BrokerId(i32::try_from(broker.number("node.id")).unwrap_or(i32::MAX))
 }

@@ -1,4 +1,4 @@
-//! The place of a fault in a file. Every fault begins with it.
+//! Formats the file location with which each configuration error begins.
 
 use std::ops::Range;
 

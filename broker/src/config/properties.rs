@@ -1,5 +1,5 @@
-//! Reads Java properties files, such as Kafka's `server.properties`. A line is `key=value`, `key: value` or `key value`. Comments
-//! begin with `#` or `!`. A `\` at the end continues a line, and begins an escape elsewhere.
+//! Reads Java properties files, such as Kafka's `server.properties`. A line is `key=value`, `key: value` or
+//! `key value`. Comments begin with `#` or `!`. A `\` at the end continues a line, and begins an escape elsewhere.
 
 /// A key with its value, and the number of the line on which it begins.
 #[derive(Debug, PartialEq, Eq)]
@@ -9,13 +9,13 @@ pub(super) struct Property {
     pub(super) value: String,
 }
 
-/// The line of an invalid escape.
+/// An invalid escape sequence, with the number of its line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct BadEscape {
     pub(super) line: usize,
 }
 
-/// Parses a text. The properties are in the order of their lines.
+/// Parses a properties file, and returns the properties in file order.
 pub(super) fn parse(text: &str) -> Vec<Result<Property, BadEscape>> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = text.split('\n').zip(1..);

@@ -1,4 +1,4 @@
-//! A configuration with its faults, the settings without effect, and the source of each value.
+//! A configuration with its errors, the settings without effect, and the source of each value.
 
 use millrace_metadata::config::broker_keys;
 
@@ -9,29 +9,29 @@ use crate::error::StartError;
 /// The result of reading the configuration.
 #[derive(Debug)]
 pub struct Report {
-    /// The configuration; `None` when there are faults.
+    /// The configuration; `None` when there are errors.
     pub config: Option<Config>,
-    /// The faults that prevent a start, in the order of the sources.
+    /// The errors that prevent the broker from starting, in the order in which their sources are read.
     pub faults: Vec<StartError>,
-    /// Settings without an effect, each with its place and the reason.
+    /// Warnings about settings that have no effect. Each says where the setting was made and why it is ignored.
     pub notices: Vec<String>,
-    /// Every key with its value, in the order of the names; empty when there are faults.
+    /// Every key with its effective value, sorted by name; empty if there are errors.
     pub in_force: Vec<InForce>,
 }
 
-/// A value that a broker would start with.
+/// The effective value of one configuration key at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InForce {
     /// The key.
     pub key: &'static str,
-    /// Its value; `None` for Kafka's null.
+    /// The key's value; `None` for Kafka's null.
     pub value: Option<String>,
-    /// Where it is set; `None` for a default.
+    /// Where the key was set; `None` if it has its default.
     pub place: Option<String>,
 }
 
 impl Report {
-    /// Reads the three sources; `environment` is that of the process.
+    /// Reads the configuration from the file, the process's `environment` and the flags.
     #[must_use]
     pub fn new(flags: &Flags, environment: impl Iterator<Item = (String, String)>) -> Self {
         let mut values = Values::default();

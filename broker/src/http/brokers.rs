@@ -14,7 +14,7 @@ use super::error::{ApiError, ErrorBody};
 /// The cluster.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Cluster {
-    /// Its identity.
+    /// The cluster id.
     cluster_id: String,
     /// The broker that sent this response.
     broker_id: i32,
@@ -22,22 +22,22 @@ pub(crate) struct Cluster {
     metadata_epoch: u64,
     /// Number of topics.
     topics: usize,
-    /// Its brokers.
+    /// The brokers of the cluster.
     brokers: Vec<Broker>,
 }
 
 /// A broker, with its address for clients.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Broker {
-    /// Its number.
+    /// The broker id.
     id: i32,
-    /// Host name or address, where the broker is registered.
+    /// Host name or address, if the broker is registered.
     host: Option<String>,
-    /// TCP port, where the broker is registered.
+    /// TCP port, if the broker is registered.
     port: Option<i32>,
-    /// Its rack.
+    /// The broker's rack.
     rack: Option<String>,
-    /// Its session with the broker that sent this response; none for that broker itself.
+    /// The session between the listed broker and the responding broker; none for the responding broker itself.
     session: Option<Session>,
 }
 
@@ -48,19 +48,19 @@ pub(crate) struct Session {
     up: bool,
     /// The incarnation of the broker's process.
     incarnation: Option<u64>,
-    /// Its data directory.
+    /// The id of the broker's data directory.
     directory: Option<String>,
-    /// Connections that carry messages.
+    /// Number of connections to the broker that are ready to carry messages.
     connections: usize,
-    /// Messages that wait for a connection.
+    /// Number of messages queued for the broker.
     queued_messages: usize,
-    /// Their bytes.
+    /// Total size of the queued messages, in bytes.
     queued_bytes: usize,
-    /// Sessions since the start of this process.
+    /// Number of sessions with the broker since this process started.
     sessions: u64,
     /// Connections that were lost or reset.
     resets: u64,
-    /// Hellos that either broker has rejected.
+    /// Number of handshakes that either broker has rejected.
     refused: u64,
 }
 

@@ -15,7 +15,7 @@ use super::error::ApiError;
 
 /// The resource type "topic" in Kafka's protocol.
 const TOPIC: i8 = 2;
-/// The operations on a key in Kafka's protocol.
+/// The operation codes of Kafka's `IncrementalAlterConfigs`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
@@ -78,8 +78,8 @@ pub(super) async fn alter_topic(
     Ok(())
 }
 
-/// Converts a setting's value, which may have a unit such as `7d`, for Kafka's protocol. An invalid value is passed on, so that
-/// the broker rejects it.
+/// Converts a setting's value, which may have a unit such as `7d`, for Kafka's protocol. An invalid value is passed on,
+/// so that the broker rejects it.
 pub(super) fn plain(key: &str, value: String) -> StrBytes {
     let read = topic_key(key).and_then(|key| key.plain(&value).ok());
     StrBytes::from_string(read.unwrap_or(value))

@@ -37,13 +37,13 @@ impl ApiError {
         Self::new(StatusCode::BAD_REQUEST, "INVALID_REQUEST", error.to_string())
     }
 
-    /// The error for a request without a host.
+    /// The error for a request without a `Host` header.
     pub(super) fn no_host() -> Self {
         let message = "a request needs one Host field that names this machine: a loopback address or localhost";
         Self::bad(&message)
     }
 
-    /// The error for a request to another host.
+    /// The error for a request whose `Host` header does not name this machine.
     pub(super) fn foreign(host: &str) -> Self {
         let message = format!("`{host}` is not this machine; send a loopback address or localhost as Host");
         Self::new(StatusCode::FORBIDDEN, "FORBIDDEN_HOST", message)

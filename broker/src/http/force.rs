@@ -36,23 +36,24 @@ pub(crate) struct ForcedConfiguration {
     topic: String,
     /// The partition.
     partition: i32,
-    /// Its generation. Replicas with a lower one no longer vote, and replace their log by that of this configuration's leader.
+    /// The generation of the forced configuration. Replicas with a lower generation no longer vote, and replace their
+    /// log by that of this configuration's leader.
     generation: u32,
     /// The new voters.
     voters: Vec<i32>,
     /// The log start offset of the broker that sent this response.
     log_start_offset: i64,
-    /// Its high watermark.
+    /// The high watermark of the responding broker.
     high_watermark: i64,
-    /// Its log end offset. Records below it are kept. Acknowledged records from this offset on are lost, unless another voter has
-    /// them.
+    /// The log end offset of the responding broker. Records below it are kept. Acknowledged records from this offset on
+    /// are lost, unless another voter has them.
     log_end_offset: i64,
-    /// The leader epoch at that end.
+    /// The leader epoch at the log end offset.
     log_end_epoch: i32,
 }
 
-/// Gives up the lost voters of a partition: only the named ones vote from now on, and records that only the others have are lost.
-/// Refused while the partition has a leader, or had one in the last 10 s.
+/// Gives up the lost voters of a partition: only the named ones vote from now on, and records that only the others have
+/// are lost. Refused while the partition has a leader, or had one in the last 10 s.
 #[utoipa::path(context_path = "/api/v1", tag = "topics", request_body = ForcedVoters,
     params(("name", description = "The topic's name"), ("partition", description = "The partition's number")),
     responses((status = 200, body = ForcedConfiguration), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]

@@ -53,7 +53,7 @@ pub(crate) async fn list(state: Data<State>) -> Json<GroupList> {
     let (mut groups, mut unknown) = (BTreeMap::new(), Vec::new());
     for answer in join_all(asked).await {
         match answer {
-            // Both coordinators may list a group that moves between them.
+            // Deduplicate by id: while a group moves, both its old and its new coordinator may list it.
             Ok(listed) => groups.extend(listed.into_iter().map(|group| (group.id.clone(), group))),
             Err(lacking) => unknown.push(lacking),
         }

@@ -19,9 +19,9 @@ use super::offsets::{LATEST, Partitions, offsets};
 /// A group in a list.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct GroupSummary {
-    /// Its id.
+    /// The group id.
     pub(super) id: String,
-    /// Its state, such as `Stable`.
+    /// The group's state, such as `Stable`.
     pub(super) state: String,
     /// The protocol type of its members, `consumer` for consumers.
     pub(super) protocol_type: String,
@@ -30,14 +30,14 @@ pub(crate) struct GroupSummary {
 /// A group.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct GroupDescription {
-    /// The fields that a list also shows.
+    /// The fields that also appear in the list of groups.
     #[serde(flatten)]
     summary: GroupSummary,
     /// The assignor that its members have chosen.
     assignor: String,
-    /// Its members.
+    /// The group's members.
     members: Vec<Member>,
-    /// Its committed offsets.
+    /// The group's committed offsets.
     offsets: Vec<CommittedOffset>,
     /// The total lag in records; `null` while the lag of a partition is unknown.
     total_lag: Option<i64>,
@@ -84,7 +84,7 @@ pub(crate) async fn describe(state: Data<State>, id: Path<String>) -> Result<Jso
         ApiError::missing(ErrorCode::GroupIdNotFound, message)
     };
     if state.shared.node.directory.image().topic(CONSUMER_OFFSETS).is_none() {
-        // Before the first group there is no coordinator.
+        // No coordinator exists until the cluster's first group is created.
         return Err(missing());
     }
     let coordinator = coordinator(&state, &group_id).await?;

@@ -12,9 +12,9 @@ use super::error::{ApiError, ErrorBody};
 /// A data directory.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct LogDir {
-    /// Its path.
+    /// The directory's path.
     path: String,
-    /// Bytes of its disk; `null` while unknown.
+    /// Capacity of the directory's disk in bytes; `null` while unknown.
     total_bytes: Option<i64>,
     /// Bytes that can still be written; `null` while unknown.
     usable_bytes: Option<i64>,

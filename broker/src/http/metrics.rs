@@ -1,4 +1,4 @@
-//! `/metrics`: the counters, and values of other parts that are read at this moment.
+//! `/metrics`: renders the counters, and samples values such as queue lengths at scrape time.
 
 use std::fmt::Write;
 use std::sync::atomic::AtomicUsize;
@@ -22,17 +22,17 @@ use crate::metrics::{self as names, figure};
 use crate::peer::handoff::SOCKET_QUEUE_BOUND;
 use crate::server_state::{Counted, ServerState};
 
-/// The most topics whose sizes are shown, to bound the size of a scrape.
+/// The maximum number of topics whose sizes are shown, to bound the size of a scrape.
 const TOPICS_SHOWN: usize = 1_000;
 
-/// How long to wait until the arbiters have updated their figures.
+/// How long to wait until the arbiters have updated their statistics.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Prometheus metrics.
 #[utoipa::path(tag = "health", responses((status = 200, content_type = "text/plain", body = String)))]
 #[get("/metrics")]
 pub(crate) async fn render(state: Data<State>) -> HttpResponse {
-    // For an arbiter that does not answer in time, the figures of the previous scrape are shown.
+    // For an arbiter that does not answer in time, the values of the previous scrape are shown.
     let (pending, done) = countdown();
     for arbiter in 0..state.shared.placement.arbiters() {
         state.shared.inbox(arbiter).send(Parcel::Sample(pending.clone()));
@@ -45,7 +45,7 @@ pub(crate) async fn render(state: Data<State>) -> HttpResponse {
     sample_peers(&state.shared);
     sample_replication(&state.shared);
     let mut text = state.recorder.render();
-    // These lines are written here, since a registered gauge of a deleted topic would never disappear.
+    // Topic sizes bypass the metrics recorder, since a registered gauge would remain after its topic is deleted.
     topic_sizes(&state.shared, &mut text);
     HttpResponse::Ok().content_type("text/plain; version=0.0.4; charset=utf-8").body(text)
 }
@@ -86,7 +86,7 @@ fn sample(shared: &ServerState) {
     }
 }
 
-/// Sums of all arbiters: the assignment of connections to arbiters has no meaning for an operator.
+/// Publishes the requests in flight summed over all arbiters, since per-arbiter values mean nothing to an operator.
 fn sample_requests(shared: &ServerState) {
     let sum = |of: fn(&Counted) -> &AtomicUsize| {
         figure((0..shared.placement.arbiters()).map(|arbiter| of(shared.counted(arbiter)).load(Relaxed)).sum())
@@ -177,8 +177,8 @@ fn topic_sizes(shared: &ServerState, text: &mut String) {
         let partitions = 0..topic.partition_count();
         let sizes = partitions.filter_map(|number| directory.partition(&TopicPartition::new(topic.id, number)));
         let size: u64 = sizes.map(|view| view.log.size_bytes()).sum();
-        // The name of a topic needs no escaping: it has only letters, digits, '.', '_' and '-'. Writing to a string does not
-        // fail.
+        // The name of a topic needs no escaping: it has only letters, digits, '.', '_' and '-'. Writing to a string
+        // does not fail.
         let _ = writeln!(lines, "{}{{topic=\"{}\"}} {size}", names::TOPIC_LOG_BYTES, topic.name);
     }
     if lines.is_empty() {

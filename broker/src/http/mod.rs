@@ -1,8 +1,8 @@
 //! The HTTP admin interface: health, metrics, the cluster as JSON, and a web console that shows it.
 //!
-//! The interface has no authentication, so its address must be a loopback one ([`crate::config`] rejects any other). Handlers
-//! only translate: they send Kafka's requests to this broker ([`crate::own_client::local`]), and to other brokers for state that
-//! only those have ([`crate::own_client::remote`]). So any broker can answer for the whole cluster.
+//! The interface has no authentication, so its address must be a loopback one ([`crate::config`] rejects any other).
+//! Handlers only translate: they send Kafka's requests to this broker ([`crate::own_client::local`]), and to other
+//! brokers for state that only those have ([`crate::own_client::remote`]). So any broker can answer for the cluster.
 
 mod brokers;
 mod configs;
@@ -41,10 +41,10 @@ use crate::own_client::remote::RemoteClient;
 use crate::server_state::ServerState;
 use error::ApiError;
 
-/// The most bytes of a request's body.
+/// The maximum size of a request body, in bytes.
 const BODY_MAX: usize = 1 << 20;
 
-/// The most connections of the HTTP interface.
+/// The maximum number of connections of the HTTP interface.
 const CONNECTIONS_MAX: usize = 256;
 
 /// How long pending requests have to complete when the broker stops, in seconds.
@@ -63,7 +63,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// The state for the broker with `shared`.
+    /// Creates the handlers' state from the broker's shared state.
     pub(crate) fn new(shared: &Arc<ServerState>, recorder: PrometheusHandle) -> Self {
         let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
         Self { shared: Arc::clone(shared), client, others, recorder }
@@ -78,7 +78,7 @@ impl State {
     }
 }
 
-/// Starts the interface on a bound socket, with one thread of its own.
+/// Starts the HTTP admin server on a bound socket, with one thread of its own.
 ///
 /// # Errors
 /// When its threads cannot be started.
@@ -113,7 +113,7 @@ pub(crate) fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Sta
     Ok((listener, chosen))
 }
 
-/// Configures the routes, with the guard in front of them.
+/// Configures the routes, behind the check of the `Host` header.
 fn configure(config: &mut ServiceConfig) {
     let api = web::scope("/api/v1")
         .service(brokers::cluster)
@@ -144,6 +144,6 @@ fn configure(config: &mut ServiceConfig) {
         .service(console::style)
         .service(api)
         .default_service(web::to(fallback::not_served));
-    // A target that is no path, as in `OPTIONS *`, belongs to no scope.
+    // A request target that is not a path, as in `OPTIONS *`, matches no scope and needs this fallback.
     config.service(all).default_service(web::to(fallback::not_served));
 }

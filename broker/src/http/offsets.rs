@@ -16,12 +16,13 @@ pub(super) const LATEST: i64 = -1;
 /// The special timestamp of `ListOffsets` for the log start offset.
 pub(super) const EARLIEST: i64 = -2;
 
-/// Numbers of partitions by topic.
+/// Partition indexes, by topic name.
 pub(super) type Partitions = BTreeMap<String, Vec<i32>>;
 /// Offsets by topic and partition.
 pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 
-/// Returns the offsets at `timestamp`. Partitions without a leader, or whose leader does not answer in time, are left out.
+/// Returns the offsets at `timestamp`. Partitions without a leader, or whose leader does not answer in time, are left
+/// out.
 pub(super) async fn offsets(state: &State, wanted: &Partitions, timestamp: i64) -> Offsets {
     let asked = by_leader(state, wanted).into_iter().map(|(leader, partitions)| async move {
         let found = ask(state, leader, partitions, timestamp).await;

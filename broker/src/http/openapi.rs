@@ -42,7 +42,7 @@ use super::{brokers, console, force, group_list, groups, health, log_dirs, metri
 )]
 struct Document;
 
-/// This document.
+/// The OpenAPI document of this interface.
 #[utoipa::path(tag = "health", responses((status = 200, content_type = "application/json")))]
 #[get("/openapi.json")]
 pub(super) async fn document() -> Json<utoipa::openapi::OpenApi> {

@@ -15,9 +15,9 @@ use super::topics::metadata;
 /// A partition.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Partition {
-    /// Its number.
+    /// The partition index.
     partition: i32,
-    /// Its leader; -1 for none.
+    /// The leader's broker id; -1 for none.
     leader: i32,
     /// The leader's epoch; -1 while there is no leader.
     leader_epoch: i32,
@@ -31,25 +31,25 @@ pub(crate) struct Partition {
     log_start_offset: Option<i64>,
     /// The high watermark; `null` while there is no leader, or it does not answer.
     high_watermark: Option<i64>,
-    /// The replica on the broker that sent this response; `null` if it has none. After the loss of a majority, the operator
-    /// compares the surviving replicas by this.
+    /// The replica on the broker that sent this response; `null` if it has none. After the loss of a majority, the
+    /// operator compares the surviving replicas by this.
     replica: Option<LocalReplica>,
-    /// The ranges of corrupt records in this broker's replica that wait for their repair: the first offset of each, and the one
-    /// after its last.
+    /// The ranges of corrupt records in this broker's replica that wait for their repair: the first offset of each, and
+    /// the one after its last.
     damaged: Vec<[i64; 2]>,
 }
 
 /// The replica on the broker that sent this response.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct LocalReplica {
-    /// Its log start offset.
+    /// The replica's log start offset.
     log_start_offset: i64,
-    /// Its high watermark.
+    /// The replica's high watermark.
     high_watermark: i64,
-    /// Its log end offset.
+    /// The replica's log end offset.
     log_end_offset: i64,
-    /// The leader epoch of its last record; -1 if it has none. Of two replicas, the one with the higher epoch has more committed
-    /// records; with equal epochs, the one with the longer log.
+    /// The leader epoch of its last record; -1 if it has none. Of two replicas, the one with the higher epoch has more
+    /// committed records; with equal epochs, the one with the longer log.
     log_end_epoch: i32,
 }
 

@@ -1,5 +1,5 @@
-//! Tests of the routes, their document, and the guard. The handlers have no broker here: an existing route answers 500 or 200, a
-//! missing one 404.
+//! Tests of the routes, their OpenAPI document, and the `Host` check. The handlers have no broker here: an existing
+//! route answers 500 or 200, a missing one 404.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::*;
 
-/// Returns the operations of the document: method and path.
+/// Returns the operations of the OpenAPI document: method and path.
 fn documented() -> BTreeSet<(String, String)> {
     let document = serde_json::to_value(openapi::describe()).expect("the document is JSON");
     let paths = document["paths"].as_object().expect("paths").clone();

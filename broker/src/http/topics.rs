@@ -19,13 +19,13 @@ use super::State;
 use super::configs::{self, ConfigValue};
 use super::error::{ApiError, ErrorBody};
 
-/// The time-out of a change, in milliseconds.
+/// The timeout of requests that change topics, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
 
 /// A topic in a list.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct TopicSummary {
-    /// Its name.
+    /// The topic's name.
     name: String,
     /// Its topic id.
     id: Uuid,
@@ -40,7 +40,7 @@ pub(crate) struct TopicSummary {
 /// A topic that was only validated.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct CheckedTopic {
-    /// Its name.
+    /// The topic's name.
     name: String,
     /// Number of partitions it would have.
     partitions: usize,
@@ -51,7 +51,7 @@ pub(crate) struct CheckedTopic {
 /// A topic.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct TopicDescription {
-    /// The fields that a list also shows.
+    /// The fields that also appear in the list of topics.
     #[serde(flatten)]
     summary: TopicSummary,
     /// Every setting, with the value in effect.
@@ -62,7 +62,7 @@ pub(crate) struct TopicDescription {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewTopic {
-    /// Its name.
+    /// The topic's name.
     name: String,
     /// Number of partitions; by default the broker's `num.partitions`.
     partitions: Option<i32>,
@@ -98,7 +98,8 @@ pub(crate) struct ListOptions {
     responses((status = 200, body = [TopicSummary]), (status = "default", body = ErrorBody)))]
 #[get("/topics")]
 pub(crate) async fn list(state: Data<State>, options: Query<ListOptions>) -> Result<Json<Vec<TopicSummary>>, ApiError> {
-    // A list needs no leaders, and a Metadata request would encode and decode thousands of partitions.
+    // Read the metadata image directly: the list needs no leaders, and a Metadata request would encode and decode
+    // thousands of partitions.
     let image = state.shared.node.directory.image();
     let topics = image.topics().filter(|topic| options.internal || !topic.internal).map(|topic| TopicSummary {
         name: topic.name.to_string(),
@@ -196,7 +197,7 @@ pub(super) async fn metadata(state: &State, name: &str) -> Result<MetadataRespon
     Ok(topic)
 }
 
-/// Returns a topic name of the codec.
+/// Converts a string to the protocol codec's `TopicName`.
 pub(super) fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-/// Stands for unfinished work until it and all its clones are dropped.
+/// A guard for unfinished work. The work counts as done when the guard and all its clones are dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct Countdown(#[allow(dead_code, reason = "it is held, not read")] Arc<mpsc::Sender<()>>);
 

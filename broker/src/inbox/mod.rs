@@ -1,9 +1,9 @@
 //! The queues from other threads to one arbiter.
 //!
-//! *Parcels* come from other arbiters in batches: one lock and at most one wake-up for each turn of the sender. Calls are
-//! refused above a bound. Other parcels are always taken, since they result from work that was accepted before.
-//! *Completions* come from the storage threads over a bounded channel. A storage thread waits when it is full; an arbiter
-//! never waits, so the two cannot block each other.
+//! *Parcels* come from other arbiters in batches: one lock and at most one wake-up for each turn of the sender. Calls
+//! are refused above a bound. Other parcels are always taken, since they result from work that was accepted before.
+//! *Completions* come from the storage threads over a bounded channel. A storage thread waits when it is full; an
+//! arbiter never waits, so the two cannot block each other.
 
 pub(crate) mod countdown;
 pub(crate) mod parcel;
@@ -22,10 +22,10 @@ use parking_lot::Mutex;
 
 use self::parcel::{Completion, Parcel};
 
-/// The maximum number of calls among the waiting parcels.
+/// The inbox refuses further calls once this many are queued. Other parcels are not limited.
 pub(crate) const PARCEL_BOUND: usize = 65_536;
 
-/// Completions above which storage threads wait.
+/// The capacity of the completion queue. Storage threads block while it is full.
 pub(crate) const COMPLETION_BOUND: usize = 16_384;
 
 /// The capacity that an empty batch keeps. The loss of a broker makes a parcel for each of thousands of partitions.
@@ -34,7 +34,7 @@ const KEPT_CAPACITY: usize = 2_048;
 #[derive(Debug, Default)]
 struct Parcels {
     queue: Vec<Parcel>,
-    /// The number of calls that were offered since the queue was last taken.
+    /// The number of calls sent to this inbox, accepted or not, since the arbiter last drained it.
     calls: usize,
 }
 
@@ -61,13 +61,14 @@ impl Inbox {
         })
     }
 
-    /// Adds a parcel that is not a call.
+    /// Queues a parcel without checking the inbox's bound, so the parcel must not be a call.
     pub(crate) fn send(&self, parcel: Parcel) {
         self.parcels.lock().queue.push(parcel);
         self.wake();
     }
 
-    /// Adds the parcels of `batch` in order, and empties it. Returns the calls that exceed the bound.
+    /// Moves the parcels of `batch` into the inbox, in order. Returns the calls that were refused because the inbox is
+    /// full.
     pub(crate) fn send_batch(&self, batch: &mut Vec<Parcel>) -> Vec<Message> {
         let (mut parcels, mut refused) = (self.parcels.lock(), Vec::new());
         for parcel in batch.drain(..) {
@@ -84,14 +85,14 @@ impl Inbox {
         refused
     }
 
-    /// Takes a completion; waits while the arbiter is far behind. To be called on storage threads only.
+    /// Queues the completion of a storage job, and blocks while the queue is full. Call it only on storage threads.
     pub(crate) fn complete(&self, completion: Completion) {
-        // The receiver lives as long as the inbox.
+        // The send cannot fail, since the inbox itself owns the receiver.
         let _sent = self.completed.send(completion);
         self.wake();
     }
 
-    /// Takes all parcels that wait, in order, into `into`, which must be empty.
+    /// Moves all queued parcels, in order, to `into`, which must be empty.
     pub(crate) fn take_parcels(&self, into: &mut Vec<Parcel>) {
         debug_assert!(into.is_empty());
         into.shrink_to(KEPT_CAPACITY);
@@ -100,12 +101,12 @@ impl Inbox {
         std::mem::swap(&mut parcels.queue, into);
     }
 
-    /// The next completion that waits.
+    /// Returns the next queued storage completion.
     pub(crate) fn take_completion(&self) -> Option<Completion> {
         self.completions.try_recv().ok()
     }
 
-    /// Numbers of parcels and completions that wait.
+    /// Returns the numbers of queued parcels and queued completions.
     pub(crate) fn depth(&self) -> (usize, usize) {
         (self.parcels.lock().queue.len(), self.completions.len())
     }
@@ -129,7 +130,7 @@ impl Stream for WakeUps {
             return Poll::Ready(Some(()));
         }
         self.0.waker.register(cx.waker());
-        // Checks again, since a wake-up before the registration would be missed.
+        // Checks again, since a wake-up that came before the waker was registered would be missed.
         if self.0.woken.swap(false, Ordering::AcqRel) { Poll::Ready(Some(())) } else { Poll::Pending }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) enum Parcel {
     Message(Message),
     /// Serve a client.
     Accept(Box<Accepted>),
-    /// Serve a request of the process itself.
+    /// Serve a request that the broker sends to itself.
     Local(LocalRequest),
     /// Ask a replica to force a configuration.
     Force(ForceRequest),
@@ -34,7 +34,7 @@ pub(crate) enum Parcel {
     KillConnections,
     /// Pass all queued messages for other brokers to the sockets. Only the arbiter of the sessions has any.
     DrainSessions(Countdown),
-    /// Take the partitions and coordinators through a stage of the stop.
+    /// Run one shutdown stage on the arbiter's partitions and coordinators.
     Stop(Stage, Countdown),
 }
 
@@ -53,12 +53,12 @@ pub(crate) struct Accepted {
     pub(crate) hang_up: HangUp,
 }
 
-/// A frame for a connection core, and the receiver of its response.
+/// A request that the broker sends to itself, with the channel for the response.
 #[derive(Debug)]
 pub(crate) struct LocalRequest {
-    /// Header and body.
+    /// The encoded request header and body.
     pub(crate) frame: Bytes,
-    /// Dropped when the core closes the connection instead of answering.
+    /// The channel for the response. Dropped when the core closes the connection instead of answering.
     pub(crate) reply: oneshot::Sender<Bytes>,
 }
 
@@ -71,10 +71,11 @@ pub(crate) struct ForceRequest {
     pub(crate) reply: oneshot::Sender<Result<Forced, ForceRefusal>>,
 }
 
-/// The result of work on a storage thread. The contents are boxed, since the queue allocates all its slots at the start.
+/// The result of work on a storage thread. The contents are boxed, since the queue allocates all its slots at the
+/// start.
 #[derive(Debug)]
 pub(crate) enum Completion {
-    /// A job has a message for a core.
+    /// A storage job has finished, and its result is a message for a core.
     Message(Box<Message>),
     /// A write to the write-ahead log is durable, or has failed.
     WalWritten(Box<(WalWrite, Result<(), DiskError>)>),

@@ -3,14 +3,14 @@
 use millrace_replica::ConnectionId;
 use millrace_types::{TopicId, TopicPartition};
 
-/// The assignment for a number of arbiters.
+/// Maps each actor to one of a fixed number of arbiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Placement {
     arbiters: usize,
 }
 
 impl Placement {
-    /// For `arbiters` arbiters, 1 or more.
+    /// Creates the placement for the given number of arbiters, at least 1.
     pub(crate) fn new(arbiters: usize) -> Self {
         Self { arbiters: arbiters.max(1) }
     }
@@ -20,16 +20,17 @@ impl Placement {
         self.arbiters
     }
 
-    /// The arbiter of a partition: the partitions of a topic take turns, so that a topic's load is spread evenly.
+    /// The arbiter of a partition: the partitions of a topic are assigned round-robin, so that a topic's load is spread
+    /// evenly.
     pub(crate) fn partition(self, partition: &TopicPartition) -> usize {
         let (high, low) = partition.topic.0.as_u64_pair();
         let first = (high ^ low).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
         let at = first.wrapping_add(u64::from(partition.partition.unsigned_abs()));
-        // The remainder is below the number of arbiters, hence fits.
+        // The remainder is below the number of arbiters, so it fits in `usize`.
         usize::try_from(at % self.arbiters as u64).unwrap_or(0)
     }
 
-    /// The arbiter of a group coordinator: the one of the partition that keeps its state.
+    /// Returns the arbiter of a group coordinator, which is the arbiter of its `__consumer_offsets` partition.
     pub(crate) fn group(self, offsets_topic: TopicId, partition: i32) -> usize {
         self.partition(&TopicPartition::new(offsets_topic, partition))
     }
@@ -49,7 +50,7 @@ impl Placement {
         usize::try_from(id.0 % self.arbiters as u64).unwrap_or(0)
     }
 
-    /// The number of the `sequence`-th connection of an arbiter.
+    /// Returns the id of the `sequence`-th connection of an arbiter.
     pub(crate) fn connection_id(self, arbiter: usize, sequence: u64) -> ConnectionId {
         ConnectionId(sequence.wrapping_mul(self.arbiters as u64).wrapping_add(arbiter as u64))
     }

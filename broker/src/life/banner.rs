@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::config::Config;
 use crate::net::address::ListenerAddress;
 
-/// Returns the addresses of the broker, with the chosen ports, and example commands.
+/// Returns the startup banner: the broker's addresses with their actual ports, and example commands.
 pub(crate) fn text(
     config: &Config,
     identity: &Identity,
@@ -52,7 +52,7 @@ pub(crate) fn cluster_id(id: Uuid) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let bits = id.as_u128();
     let digit = |at: u32| {
-        // The last digit has two bits and four zeros.
+        // The last Base64 digit holds the remaining two bits, padded with four zero bits.
         let six = if at < 21 { bits >> (122 - 6 * at) } else { bits << 4 };
         char::from(ALPHABET[usize::try_from(six & 63).unwrap_or(0)])
     };

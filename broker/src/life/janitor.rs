@@ -1,5 +1,5 @@
-//! Periodic work: free disk space, the division of descriptors, metrics, summaries of omitted log lines, and the check whether a
-//! majority of the brokers is reachable.
+//! Periodic work: free disk space, the division of descriptors, metrics, summaries of omitted log lines, and the check
+//! whether a majority of the brokers is reachable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const SPACE_INTERVAL: Duration = Duration::from_secs(10);
 /// How often samples of histograms are sorted into their buckets. Until then each sample uses 16 bytes.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Starts the work.
+/// Starts the periodic background tasks.
 pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
     majority::start(shared);
     let room = Arc::clone(shared);
@@ -47,6 +47,6 @@ fn read_disk_space(shared: &Arc<ServerState>) {
         Err(error) => tracing::warn!(%error, "the free disk space cannot be read"),
     });
     if let Err(error) = shared.storage.run(job) {
-        tracing::debug!(%error, "the free disk space is read later");
+        tracing::debug!(%error, "postponed the free disk space check");
     }
 }

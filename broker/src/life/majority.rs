@@ -1,5 +1,5 @@
-//! Checks whether a majority of the brokers is reachable. Without one the metadata cannot change, and clients should use other
-//! brokers.
+//! Checks whether a majority of the brokers is reachable. Without one the metadata cannot change, and clients should
+//! use other brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,14 @@ use millrace_types::Instant;
 
 use crate::server_state::ServerState;
 
-/// How often to check.
+/// How often to check whether a majority of the brokers is reachable.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a majority may be unreachable before the first warning: brokers that start together are not reachable at once.
+/// How long a majority may be unreachable before the first warning: brokers that start together are not reachable at
+/// once.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The interval between two warnings.
+/// How often the warning about an unreachable majority is repeated.
 const REPEAT: Duration = Duration::from_secs(30);
 
 /// Logs at the start which brokers a cluster member waits for, and later each time it loses or regains a majority.

@@ -1,4 +1,4 @@
-//! The start of a broker, its periodic work, and its end.
+//! Broker startup, periodic background tasks, and shutdown.
 
 pub(crate) mod banner;
 pub(crate) mod janitor;

@@ -1,5 +1,6 @@
-//! Removes data of deletions and reassignments that the end of the process has interrupted ([`Orphans`]). The write-ahead log
-//! drops it before the broker serves; directories of deleted topics are removed while the broker serves.
+//! Removes the data left by topic deletions and reassignments that a process exit has interrupted ([`Orphans`]). The
+//! write-ahead log entries are dropped before the broker serves clients; directories of deleted topics are removed in
+//! the background.
 //!
 //! If the metadata cannot be replayed, the start fails before anything here runs.
 
@@ -38,12 +39,12 @@ pub(crate) fn find(disk: &dyn Disk, image: &Image, wal: &Wal, me: ReplicaKey) ->
     Ok(Orphans::find(image, &remembered, &found, me))
 }
 
-/// Durably drops the orphans from the write-ahead log. The data of retired replicas is removed before the broker serves, since
-/// their partitions may be assigned to it again.
+/// Durably drops the orphans from the write-ahead log. The data of retired replicas is removed before the broker
+/// serves, since their partitions may be assigned to it again.
 ///
 /// # Errors
-/// The write-ahead log cannot be written; then no directory may be removed. Or the data of a retired replica cannot be removed; a
-/// later replica would take it for its own.
+/// The write-ahead log cannot be written; then no directory may be removed. Or the data of a retired replica cannot be
+/// removed; a later replica would take it for its own.
 pub(crate) fn forget(
     orphans: &Orphans,
     disk: &dyn Disk,

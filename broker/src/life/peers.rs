@@ -20,13 +20,14 @@ use crate::peer::thread::{Parts, PeerThread};
 use crate::random;
 use crate::server_state::ServerState;
 
-/// Generation of the metadata log: no operation raises it.
+/// The generation of the metadata log. It is constant, since no operation increments it.
 const GENERATION: u32 = 0;
 
 /// The number of keepalives per session timeout.
 const KEEPALIVES: u32 = 4;
 
-/// The process starts of this broker and of others, copied from the write-ahead log before the storage threads own it.
+/// The recorded starts (incarnation and nonce) of this broker and its peers. They are copied from the write-ahead log
+/// before it moves to the storage threads.
 pub(crate) struct Identity {
     directory: DirectoryId,
     starts: Vec<Start>,
@@ -35,7 +36,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Reads them from `wal`, which must contain the current start.
+    /// Reads the broker's identity from `wal`, in which the current process start must already be recorded.
     pub(crate) fn of(data_dir: &DataDir, wal: &Wal) -> Self {
         let start = |boot: &ProcessStart| Start { incarnation: boot.incarnation, nonce: boot.nonce };
         let boots = wal.starts().earlier.iter().chain([&wal.starts().current]);
@@ -60,7 +61,7 @@ impl Identity {
 /// Binds the address that other brokers connect to.
 ///
 /// # Errors
-/// When it has no address, or all of them are taken.
+/// When the host resolves to no address, or all its addresses are in use.
 pub(crate) fn bind(members: &Members) -> Result<TcpListener, StartError> {
     let failed = |source| StartError::Bind { address: format!("{} (`peer.listener`)", members.bind), source };
     let addresses = resolve(&members.bind).map_err(failed)?;
@@ -71,7 +72,7 @@ fn resolve(address: &PeerAddress) -> std::io::Result<Vec<std::net::SocketAddr>> 
     address.listener().resolve()
 }
 
-/// The sessions with the other brokers; `None` for a broker that is alone.
+/// Builds everything needed to start the sessions with other brokers; `None` for a standalone broker.
 pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<SessionsParts> {
     let (queue, arrivals) = shared.peer_queues.as_ref()?;
     let members = shared.members.as_ref()?.load_full();
@@ -98,7 +99,7 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
     })
 }
 
-/// Starts the thread of the sockets; `None` for a broker that is alone.
+/// Starts the thread of the peer sockets; `None` for a standalone broker.
 ///
 /// # Errors
 /// When it cannot be started.

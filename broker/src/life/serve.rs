@@ -6,8 +6,8 @@
 //! -> register, open the logs, elect -> accept connections
 //! ```
 //!
-//! Clients that connect before the last step are not refused, since that would cost them a retry delay. The kernel accepts their
-//! connections, and the broker answers them after the last step.
+//! Clients that connect before the last step are not refused, since that would cost them a retry delay. The kernel
+//! accepts their connections, and the broker answers them after the last step.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -43,10 +43,12 @@ use crate::server_state::{Parts, ServerState};
 use crate::signals::Signals;
 use crate::{descriptors, http, metrics, random};
 
-/// How long the start of a single broker waits for the leaders of all its partitions. After that it serves those that have one.
+/// How long a standalone broker waits at startup for all its partitions to have leaders. After that it serves the
+/// partitions that have one.
 const LEADERS: Duration = Duration::from_secs(30);
 
-/// The same limit in a cluster, where other brokers may lead, and this broker can direct clients to them.
+/// How long a cluster member waits at startup for partition leaders. The wait is shorter, since other brokers may lead,
+/// and this broker can direct clients to them.
 const CLUSTER_LEADERS: Duration = Duration::from_secs(5);
 
 /// Runs a broker until a signal ends it.
@@ -67,7 +69,7 @@ async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
     let (running, banner) = tokio::select! {
         started = start(config, filter) => started?,
         signal = signals.wait() => {
-            // Nothing was acknowledged yet, and the next start recovers.
+            // It is safe to exit now: nothing was acknowledged yet, and the next start runs recovery.
             tracing::info!(%signal, "stopped during the start");
             return Ok(());
         }
@@ -195,14 +197,14 @@ fn open(data_dir: &DataDir) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>
     };
     let options = JournalOptions { create: data_dir.is_fresh(), ..JournalOptions::default() };
     let wal = Wal::open(data_dir.disk(), Path::new(WAL_DIR), options, boot)?;
-    // Within one boot of the machine, the page cache has all written data, even if the process was killed.
+    // Unless the machine has rebooted, no written data is lost: the page cache survives even a killed process.
     let clean = data_dir.was_clean() || wal.starts().same_boot();
     let remembered = wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect();
     Ok((wal, remembered))
 }
 
-/// Refuses to start a cluster member's data directory without a cluster file: the broker would wait for the others without
-/// connecting to them.
+/// Refuses to start a cluster member's data directory without a cluster file: the broker would wait for the others
+/// without connecting to them.
 fn refuse_without_members(config: &Config, store: &MetadataStore) -> Result<(), StartError> {
     let me = own_id(&config.broker);
     let mut deciders: Vec<BrokerId> = store.image().acceptors().iter().map(|acceptor| acceptor.broker).collect();

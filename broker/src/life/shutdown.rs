@@ -5,8 +5,8 @@
 //! -> close the sockets to other brokers -> stop replicas (flush) -> stop storage threads -> clean-shutdown marker -> stop arbiters
 //! ```
 //!
-//! Clients learn the new leaders before their connections are closed. Replicas continue to follow until the peer sockets are
-//! closed, since a leader on another broker would otherwise wait for a stopped replica.
+//! Clients learn the new leaders before their connections are closed. Replicas continue to follow until the peer
+//! sockets are closed, since a leader on another broker would otherwise wait for a stopped replica.
 //!
 //! Another Ctrl-C ends the process at once; the next start then recovers as after a crash.
 
@@ -25,15 +25,16 @@ use crate::peer::thread::PeerThread;
 use crate::repeated_log;
 use crate::server_state::ServerState;
 
-/// How long pending requests and connections have to complete.
+/// How long pending requests and connections have to complete at shutdown.
 const DRAIN: Duration = Duration::from_secs(2);
 
-/// How long the replicas have to hand over their leadership; the other brokers elect leaders for the remaining partitions.
+/// How long the replicas have to hand over their leadership; the other brokers elect leaders for the remaining
+/// partitions.
 const HAND_OVER: Duration = Duration::from_secs(5);
 
-/// How long this broker still answers clients after other brokers have taken over. A request on a closed connection costs common
-/// clients a pause of 0.1 to 5 seconds, while a redirected one costs none. Active producers and consumers send a request within
-/// this time.
+/// How long this broker still answers clients after other brokers have taken over. A request on a closed connection
+/// costs common clients a pause of 0.1 to 5 seconds, while a redirected one costs none. Active producers and consumers
+/// send a request within this time.
 const REDIRECT: Duration = Duration::from_secs(1);
 
 /// How often to check whether clients are still connected.
@@ -71,7 +72,8 @@ impl Running {
             if !everywhere(&self.shared, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
                 tracing::warn!("not all partitions were handed over to other leaders");
             }
-            // A client that stays connected after that time has sent no request.
+            // Give clients time to move to the new leaders. A client that is still connected after the timeout has sent
+            // no request.
             let _expired = tokio::time::timeout(REDIRECT, without_clients(&self.shared)).await;
         }
         for task in &self.accepting {
@@ -108,9 +110,9 @@ async fn without_clients(shared: &ServerState) {
     }
 }
 
-/// Sends the last messages of the replicas, such as the ends of leaderships, then closes the peer sockets.
+/// Sends the last messages of the replicas, such as leader resignations, then closes the peer sockets.
 async fn close_peers(shared: &ServerState, peers: PeerThread) {
-    // An arbiter that answers has already sent the messages of its replicas.
+    // `Sample` serves as a barrier: an arbiter that has handled it has already sent its replicas' messages.
     let sent = everywhere(shared, DRAIN_PEERS, Parcel::Sample).await;
     let drained = everywhere(shared, DRAIN_PEERS, Parcel::DrainSessions).await;
     let closed = actix_rt::task::spawn_blocking(move || peers.stop()).await.is_ok();

@@ -8,7 +8,7 @@ use super::filter;
 /// Replaces the filter of the log lines; returns false when that fails.
 pub(super) type Set = Box<dyn Fn(EnvFilter) -> bool + Send>;
 
-/// The filter of the log lines: `log.level`, and the changes by clients.
+/// The log filter: `log.level`, plus the level changes that clients make at run time.
 pub(crate) struct Filter {
     pub(super) level: String,
     pub(super) set: Set,
@@ -27,7 +27,7 @@ const WRITERS: [&str; 8] = [
 ];
 
 impl Filter {
-    /// Lets clients read and change the levels (KIP-412).
+    /// Lets clients read and change the log levels (KIP-412).
     pub(crate) fn serve(self, loggers: &Loggers) {
         let Self { level, set } = self;
         let levels = levels(&level);

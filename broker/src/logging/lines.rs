@@ -1,5 +1,5 @@
-//! A queue of log lines with a thread that writes them. If the disk is full or the reader is slow or gone, lines are lost, but a
-//! thread that logs never waits and never fails.
+//! A queue of log lines with a thread that writes them. If the disk is full or the reader is slow or gone, lines are
+//! lost, but a thread that logs never waits and never fails.
 
 use std::io;
 use std::sync::Arc;
@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 
-/// The most lines in the queue.
+/// The maximum number of lines in the queue.
 const LINES_MAX: usize = 8192;
 
-/// The most bytes in the queue.
+/// The maximum number of bytes in the queue.
 const BYTES_MAX: usize = 8 << 20;
 
 enum Order {
     Write(Vec<u8>),
-    /// Confirms that all earlier lines are written.
+    /// Asks the writer thread to reply once all earlier lines are written.
     Flush(Sender<()>),
 }
 
@@ -37,8 +37,8 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Starts the thread. `out` writes a line and counts its written bytes. `report` logs the number of lost lines, as soon as
-    /// lines can be written again.
+    /// Starts the writer thread. `out` writes a line and counts its written bytes. `report` logs the number of lost
+    /// lines, as soon as lines can be written again.
     ///
     /// # Errors
     /// The process can start no thread.
@@ -98,7 +98,7 @@ fn write(
             Order::Write(mut line) => {
                 let length = line.len();
                 if torn {
-                    // Only a part of an earlier line was written, for example to a full disk.
+                    // Start a new line, since the previous one was only partly written, for example to a full disk.
                     line.insert(0, b'\n');
                 }
                 let mut taken = 0;

@@ -26,7 +26,7 @@ pub(crate) use levels::Filter;
 /// The queue of log lines, once logging has started.
 static LINES: OnceLock<Arc<Lines>> = OnceLock::new();
 
-/// How long the process waits at its end until its last lines are written.
+/// How long the process waits at exit for its remaining log lines to be written.
 const LAST_LINES: Duration = Duration::from_secs(1);
 
 /// Starts logging according to `log.level` and `log.format`. The first line lists settings without effect.
@@ -40,7 +40,8 @@ pub(crate) fn start(broker: &BrokerConfig, notices: &[String]) -> Result<Filter,
         |line: &[u8], taken: &mut usize| crate::output::write(std::io::stderr().as_fd(), line, |count| *taken += count);
     let report = |lines| tracing::warn!(lines, "log lines were lost: standard error was slow or failed");
     let lines = Arc::new(Lines::start(out, report).map_err(StartError::Thread)?);
-    // A line that cannot be formatted is dropped. Reporting that on standard error could fail too, which would be a panic.
+    // A line that cannot be formatted is dropped. Reporting that on standard error could fail too, which would be a
+    // panic.
     let format = fmt().with_env_filter(filter).with_writer(Arc::clone(&lines)).log_internal_errors(false);
     let (set, started): (Set, _) = if broker.value("log.format").as_deref() == Some("json") {
         let format = format.json().with_filter_reloading();
@@ -85,18 +86,19 @@ pub(crate) fn finish() {
 /// The levels for `log.level`.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// The default levels of the HTTP server. It would log each of its threads, and every invalid request of a client as an error.
-/// `log.level` can override them.
+/// The default log levels of the HTTP server. Without them it would log each of its threads, and every invalid request
+/// of a client as an error. `log.level` can override them.
 const HTTP_SERVER: &str = "actix_server=warn,actix_http::h1::dispatcher=off";
 
-/// These crates were part of `millrace_node` in 0.1, so a filter for that covers them too, unless it names them.
+/// These crates were part of `millrace_node` in 0.1. They inherit its log level unless the filter names them
+/// explicitly.
 const ONCE_IN_NODE: [&str; 2] = ["millrace_cluster", "millrace_replica"];
 
 /// Returns the filter for `log.level`.
 fn filter(text: &str) -> Result<EnvFilter, String> {
     let directives: Vec<&str> = text.split(',').map(str::trim).filter(|directive| !directive.is_empty()).collect();
-    // `EnvFilter` treats a word that is no level as a target of which everything is logged, so a misspelled level would silence
-    // all other targets. This check skips directives with a span in brackets, since a comma may separate its fields.
+    // `EnvFilter` treats an unknown word as a target to log at every level, so a misspelled level would silence all
+    // other targets. This check skips directives with a span in brackets, since a comma may separate its fields.
     let slip = directives.iter().find_map(|directive| {
         let level = directive.rsplit_once('=').map_or(*directive, |(_, level)| level);
         (!LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level))).then_some(level)
@@ -114,13 +116,13 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     EnvFilter::try_new(text).map_err(|error| error.to_string())
 }
 
-/// Ends the process at a panic of any thread, after the panic was logged. A core that panicked may have broken its invariants,
-/// and the other actors would wait for its answers for ever.
+/// Ends the process at a panic of any thread, after the panic was logged. A core that panicked may have broken its
+/// invariants, and the other actors would wait for its answers for ever.
 pub(crate) fn abort_on_panic() {
     panic::set_hook(Box::new(|info| {
         tracing::error!(panic = %info, "a thread has panicked; the process ends");
         if let Some(lines) = LINES.get() {
-            // The message is written at any `log.level`, as by the standard library.
+            // Write the panic message regardless of `log.level`, as the standard library does.
             let thread = thread::current();
             let name = thread.name().unwrap_or("<unnamed>");
             let text = format!("thread '{name}' {info}\n{}\n", Backtrace::capture());

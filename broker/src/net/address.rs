@@ -20,13 +20,13 @@ pub struct ListenerAddress {
     pub port: u16,
 }
 
-/// The reason why a text is no listener address.
+/// Why a string is not a valid listener address.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum AddressError {
     /// There is no port.
     #[error("`{0}` has no port: write host:port or NAME://host:port")]
     NoPort(String),
-    /// The port is no number below 65536.
+    /// The port is not a number below 65536.
     #[error("`{0}` has a port that is no number from 0 to 65535")]
     BadPort(String),
     /// An IPv6 address has no brackets.

@@ -1,10 +1,10 @@
-//! Bounds the memory of large requests for the whole broker (`queued.max.request.bytes`): of incomplete ones, and of those
-//! without a response.
+//! Bounds the memory of large requests for the whole broker (`queued.max.request.bytes`): both partly received requests
+//! and unanswered ones.
 //!
-//! Each connection may begin a request of `socket.request.max.bytes`. Many clients that do so and then send nothing more could
-//! use all memory. When the bound is reached, the broker stops reading the connections with a large incomplete request. Only the
-//! one with the fewest missing bytes continues, so that requests complete and free memory. A connection that has sent nothing for
-//! [`SILENCE`], although it was read, is closed if others wait for its memory.
+//! Each connection may begin a request of `socket.request.max.bytes`. Many clients that do so and then send nothing
+//! more could use all memory. When the bound is reached, the broker stops reading the connections with a large
+//! incomplete request. Only the one with the fewest missing bytes continues, so that requests complete and free memory.
+//! A connection that has sent nothing for [`SILENCE`], although it was read, is closed if others wait for its memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,21 +16,22 @@ use parking_lot::Mutex;
 
 use super::hang_up::HangUps;
 
-/// A smaller request is not counted: it uses no more memory than each connection has anyway.
+/// Requests below this size do not count against the memory limit, since every connection has that much memory anyway.
 pub(crate) const SMALL: usize = 64 * 1024;
 
-/// How long a client may take to send [`SMALL`] bytes of a large request while others wait.
+/// How long a client may take to send [`SMALL`] bytes of a large request while other connections wait for memory.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// How often a waiting connection checks whether it may continue.
+/// How often a connection that waits for memory checks whether it may read again.
 pub(crate) const AGAIN: Duration = Duration::from_millis(20);
 
-/// An incomplete request.
+/// A partly received request.
 #[derive(Debug, Clone, Copy)]
 struct Begun {
     arrived: usize,
     missing: usize,
-    /// The last moment at which the request had grown by [`SMALL`], or had waited for memory, with its size at that time.
+    /// When the request last made progress, and its size then. Growing by [`SMALL`] bytes and waiting for memory both
+    /// count as progress.
     moved: (Instant, usize),
 }
 
@@ -43,25 +44,26 @@ impl Begun {
 #[derive(Debug, Default)]
 struct Requests {
     begun: BTreeMap<u64, Begun>,
-    /// The request that may continue although the bound is reached.
+    /// The one connection that may keep reading its request although the memory limit is reached.
     next: Option<u64>,
-    /// The last closed connection. No other one is closed until its memory is free.
+    /// The stalled connection that was closed last. No other connection is closed until its memory is freed.
     closed: Option<u64>,
 }
 
-/// The large requests of all connections.
+/// Tracks the memory that large requests use across all connections.
 #[derive(Debug)]
 pub(crate) struct Arriving {
     bound: usize,
     bytes: AtomicUsize,
-    /// Bytes of complete requests without a response, of connections that have [`SMALL`] bytes or more of them.
+    /// Total bytes of fully received, unanswered requests. Only connections with at least [`SMALL`] such bytes count.
     in_flight: AtomicUsize,
     requests: Mutex<Requests>,
     hang_ups: Arc<HangUps>,
 }
 
 impl Arriving {
-    /// The state without requests, for at most `bound` bytes in total. Silent clients are disconnected through `hang_ups`.
+    /// Creates a tracker that limits large requests to `bound` bytes in total. Stalled clients are disconnected through
+    /// `hang_ups`.
     pub(crate) fn new(bound: usize, hang_ups: Arc<HangUps>) -> Self {
         let (bytes, in_flight) = (AtomicUsize::new(0), AtomicUsize::new(0));
         Self { bound, bytes, in_flight, requests: Mutex::default(), hang_ups }
@@ -72,7 +74,7 @@ impl Arriving {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the bound.
+    /// Returns the memory limit for large requests, in bytes.
     pub(crate) const fn bound(&self) -> usize {
         self.bound
     }
@@ -87,7 +89,7 @@ impl Arriving {
         }
     }
 
-    /// Whether the bound is reached.
+    /// Whether large requests have reached their memory limit.
     fn is_full(&self) -> bool {
         self.bytes().saturating_add(self.in_flight.load(Ordering::Relaxed)) >= self.bound
     }
@@ -113,11 +115,12 @@ impl Arriving {
         requests.next = requests.next.filter(|next| *next != connection);
     }
 
-    /// Whether a connection may continue although the bound is reached. A silent client is disconnected if others wait.
+    /// Whether a connection may keep reading although the memory limit is reached. Disconnects a stalled client if
+    /// other connections wait for memory.
     fn may_continue(&self, connection: u64, now: Instant) -> bool {
         let requests = &mut *self.requests.lock();
         if let Some(begun) = requests.begun.get_mut(&connection) {
-            // This client is not silent: the broker does not read its connection.
+            // Do not count this time as a client stall: the broker itself has paused reading.
             begun.moved.0 = now;
         }
         let active = |begun: &Begun| !begun.is_silent(now);
@@ -142,17 +145,17 @@ impl Arriving {
     }
 }
 
-/// The received part of a connection's large request.
+/// Counts one connection's partly received large request against the memory limit.
 #[derive(Debug)]
 pub(crate) struct Arrival {
     all: Arc<Arriving>,
-    /// The connection's number among the hang-ups.
+    /// The number under which the connection is registered in `HangUps`.
     connection: u64,
     arrived: usize,
 }
 
 impl Arrival {
-    /// The state of a new connection.
+    /// Creates the memory accounting for a new connection.
     pub(crate) const fn new(all: Arc<Arriving>, connection: u64) -> Self {
         Self { all, connection, arrived: 0 }
     }
@@ -182,7 +185,7 @@ impl Arrival {
         }
     }
 
-    /// Records that no request is incomplete.
+    /// Records that the connection no longer has a partly received request.
     pub(crate) fn end(&mut self) {
         if std::mem::take(&mut self.arrived) > 0 {
             self.all.remove(self.connection);
@@ -238,7 +241,7 @@ mod tests {
             most = most.max(all.bytes());
         }
         assert_eq!((done, all.bytes()), (50, 0), "every request is complete");
-        // Each client may have its first bytes, and one continues above the bound.
+        // The peak may exceed the limit by `SMALL` bytes per client, plus the one request that is allowed to finish.
         assert!(most <= 10 * MIB + 5 * MIB + 50 * SMALL, "{most} bytes");
     }
 

@@ -1,10 +1,10 @@
 //! Splits the bytes of a socket into frames: a length prefix of four bytes, then as many bytes.
 //!
-//! Each connection reuses one buffer. A frame is a slice of it, and when the requests of earlier frames are done, their memory
-//! takes the next ones. The buffer grows with the received bytes, not with the announced length, so that a hostile client must
-//! really send the bytes for which it wants memory. There is one exception: a length up to [`TRUSTED_LENGTH`] is trusted from a
-//! client that has sent [`READ_ROOM`] bytes at once before. The buffer of a connection without a complete frame has
-//! [`FIRST_ROOM`] bytes.
+//! Each connection reuses one buffer. A frame is a slice of it, and when the requests of earlier frames are done, their
+//! memory takes the next ones. The buffer grows with the received bytes, not with the announced length, so that a
+//! hostile client must really send the bytes for which it wants memory. There is one exception: a length up to
+//! [`TRUSTED_LENGTH`] is trusted from a client that has sent [`READ_ROOM`] bytes at once before. The buffer of a
+//! connection without a complete frame has [`FIRST_ROOM`] bytes.
 
 use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
@@ -15,8 +15,8 @@ const FIRST_ROOM: usize = 4 * 1024;
 /// Bytes to read at a time when the length of the next frame is unknown.
 const READ_ROOM: usize = 64 * 1024;
 
-/// A frame up to this length gets its whole buffer at once. So the largest requests of common clients (1 MiB of records and their
-/// envelope) are read without a copy.
+/// A frame up to this length gets its whole buffer at once. So the largest requests of common clients (1 MiB of records
+/// and their envelope) are read without a copy.
 const TRUSTED_LENGTH: usize = 1024 * 1024 + 64 * 1024;
 
 /// The reason why a length prefix is invalid.
@@ -30,7 +30,7 @@ pub(crate) enum FrameError {
     TooLarge {
         /// The announced length.
         length: usize,
-        /// The limit.
+        /// The maximum allowed length.
         max: usize,
     },
 }
@@ -42,7 +42,7 @@ pub(crate) struct FrameReader {
     max: usize,
     /// Bytes of the longest frame so far, with its length prefix.
     longest: usize,
-    /// Whether every length is trusted.
+    /// Whether the whole buffer is allocated up front for any announced frame length.
     trusts: bool,
 }
 
@@ -75,8 +75,9 @@ impl FrameReader {
         self.max = max;
     }
 
-    /// Trusts every length up to the limit from now on, so that a frame gets its whole buffer at once. Its pages only use memory
-    /// as the bytes arrive. A growing buffer would copy long frames, and block the reading thread meanwhile.
+    /// Trusts every length prefix up to the maximum frame size from now on, so that a frame gets its whole buffer at
+    /// once. Its pages only use memory as the bytes arrive. A growing buffer would copy long frames, and block the
+    /// reading thread meanwhile.
     pub(crate) fn trust(&mut self) {
         self.trusts = true;
     }
@@ -115,7 +116,7 @@ impl FrameReader {
         Ok(&mut self.buffer)
     }
 
-    /// Makes room for `additional` bytes after the received ones, and copies only these.
+    /// Makes room for `additional` bytes after the received ones, copying only the received bytes.
     fn grow(&mut self, additional: usize) {
         if !self.buffer.try_reclaim(additional) {
             let mut grown = BytesMut::with_capacity(self.buffer.len() + additional);
@@ -238,7 +239,7 @@ mod tests {
             feed(&mut reader, &frame);
             places.push(reader.next().expect("valid").expect("whole").as_ptr() as usize);
         }
-        // The first frames still use the small buffer for a handshake.
+        // Skip the first frames, which still use the small initial buffer.
         let (low, high) = places[100..].iter().fold((usize::MAX, 0), |(low, high), at| (low.min(*at), high.max(*at)));
         assert!(high - low < READ_ROOM, "the frames are up to {} bytes apart", high - low);
     }

@@ -1,5 +1,5 @@
-//! Closes client connections from a thread that does not serve them, when their arbiters hang. Otherwise each client would wait
-//! for the time-out of its request before it contacts another broker.
+//! Closes client connections from a thread that does not serve them, when their arbiters hang. Otherwise each client
+//! would wait for the time-out of its request before it contacts another broker.
 //!
 //! A connection has a second descriptor only while it waits for its arbiter. Then the arbiter shares its own socket.
 
@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use socket2::SockRef;
 
-/// The means to close one connection.
+/// A socket handle through which another thread can close a connection.
 #[derive(Debug)]
 enum Handle {
-    /// A second descriptor.
+    /// A duplicate file descriptor, held until an arbiter takes over the connection.
     Waiting(TcpStream),
-    /// The arbiter's socket.
+    /// The socket itself, shared with the arbiter that serves the connection.
     Served(Arc<tokio::net::TcpStream>),
 }
 
@@ -31,17 +31,17 @@ impl Handle {
     }
 }
 
-/// A second handle for each connection, by number.
+/// Lets any thread close client connections. Holds a socket handle for each, keyed by connection number.
 #[derive(Debug, Default)]
 pub(crate) struct HangUps {
     streams: Mutex<BTreeMap<u64, Handle>>,
-    /// The number of [`Handle::Waiting`].
+    /// The number of connections that no arbiter has taken over yet ([`Handle::Waiting`]).
     waiting: AtomicUsize,
     last: AtomicU64,
 }
 
 impl HangUps {
-    /// Adds a connection, for the lifetime of the guard.
+    /// Registers a connection until the returned guard is dropped.
     ///
     /// # Errors
     /// When the process has no descriptor left.
@@ -86,7 +86,7 @@ impl HangUps {
     }
 }
 
-/// A connection that can be closed.
+/// A guard that keeps a connection registered, so that other threads can close it.
 #[derive(Debug)]
 pub(crate) struct HangUp {
     all: Arc<HangUps>,

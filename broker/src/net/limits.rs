@@ -19,7 +19,7 @@ struct Counts {
     by_address: HashMap<IpAddr, usize>,
 }
 
-/// The permit of one connection; dropping it frees its place.
+/// Counts one connection against the connection limits until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Permit {
     limits: Arc<Limits>,

@@ -1,8 +1,8 @@
 //! A client's socket on its arbiter: it receives frames, sends chunks, and has a task that waits for the kernel.
 //!
-//! The connection's actor reads and writes in its own turns, without blocking. The task only waits until the socket is ready, and
-//! wakes the actor. So a request that arrives while its arbiter is busy costs only one wake-up for reading, handling and
-//! answering together.
+//! The connection's actor reads and writes in its own turns, without blocking. The task only waits until the socket is
+//! ready, and wakes the actor. So a request that arrives while its arbiter is busy costs only one wake-up for reading,
+//! handling and answering together.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -20,13 +20,13 @@ use super::arriving::{AGAIN, Arrival};
 use super::frame::{FrameError, FrameReader};
 use crate::clock::Clock;
 
-/// Bytes that may wait to be sent; with more, the broker accepts no further request.
+/// The limit on a connection's unsent response bytes. Above it, the broker reads no further requests from the client.
 const WRITE_BOUND: usize = 4 << 20;
 
-/// The most bytes read in one turn, so that other actors of the arbiter can run.
+/// The maximum number of bytes read in one turn, so that other actors of the arbiter can run.
 const READ_PER_TURN: usize = 4 << 20;
 
-/// The most chunks in one write.
+/// The maximum number of chunks in one write.
 const CHUNKS_PER_WRITE: usize = 64;
 
 /// The result of a read.
@@ -36,7 +36,7 @@ pub(crate) enum Incoming {
     Frame(Bytes),
     /// No complete frame yet; the actor is woken when more bytes arrive.
     Nothing,
-    /// No complete frame yet, but this turn has read enough.
+    /// No complete frame yet, but this turn has used up its read budget.
     Enough,
     /// The client has closed the connection, or the socket has failed.
     Ended,
@@ -56,19 +56,19 @@ pub(crate) struct Socket {
     read_this_turn: Cell<usize>,
     out: RefCell<VecDeque<Bytes>>,
     out_bytes: Cell<usize>,
-    /// Whether all received bytes were read.
+    /// Whether the kernel's receive buffer was empty at the last read.
     starved: Cell<bool>,
     /// Whether the kernel's write buffer is full.
     blocked: Cell<bool>,
     broken: Cell<bool>,
     interest_changed: Notify,
-    /// Bytes received and sent since the last sweep.
+    /// Bytes received and sent since the last idle check (sweep).
     moved: Cell<u64>,
     sweep: Cell<bool>,
 }
 
 impl Socket {
-    /// A socket that rejects frames above `max_frame` bytes, and counts large ones by `arrival`.
+    /// Wraps `stream`. Frames above `max_frame` bytes are rejected, and `arrival` tracks the memory of large frames.
     pub(crate) fn new(stream: TcpStream, max_frame: usize, arrival: Arrival, clock: Clock) -> Rc<Self> {
         let stream = Arc::new(stream);
         arrival.share_socket(Arc::clone(&stream));
@@ -190,7 +190,8 @@ impl Socket {
         self.sweep.set(true);
     }
 
-    /// If a sweep was requested, returns the bytes received and sent since the previous one, and frees unused memory.
+    /// If an idle check (sweep) was requested, returns the bytes received and sent since the previous one, and frees
+    /// unused memory.
     pub(crate) fn take_sweep(&self) -> Option<u64> {
         if !self.sweep.replace(false) {
             return None;

@@ -1,4 +1,4 @@
-//! Encodes requests of the process itself as frames, and decodes their responses.
+//! Encodes the broker's own requests as frames, and decodes their responses.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
@@ -41,8 +41,8 @@ pub(crate) fn encode<R: Request>(request: &R, version: i16) -> Result<Bytes, Cod
     Ok(frame.freeze())
 }
 
-/// Decodes a response from a frame without its length prefix. The lengths are checked first, since the codec allocates memory for
-/// any length that it reads.
+/// Decodes a response from a frame without its length prefix. The lengths are checked first, since the codec allocates
+/// memory for any length that it reads.
 ///
 /// # Errors
 /// When the frame is malformed.
@@ -67,7 +67,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether a default response is decoded as it was encoded.
+    /// Whether a response with default values survives an encode-decode round trip.
     fn is_decoded<R: Request>(version: i16) -> bool
     where
         R::Response: Default + PartialEq,
@@ -98,7 +98,7 @@ mod tests {
         assert!(is_decoded::<DescribeClusterRequest>(2));
     }
 
-    /// Without the check, the codec would allocate memory for two billion groups.
+    /// Without the length check, the codec would allocate memory for two billion groups.
     #[test]
     fn a_length_beyond_the_end_of_a_response_is_an_error() {
         let frame = Bytes::from_static(b"\0\0\0\0\0\0\0\0\0\0\0\xff\xff\xff\xff\x07");

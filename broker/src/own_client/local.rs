@@ -1,7 +1,7 @@
-//! Sends requests of the process itself to its own cores, without a socket.
+//! Lets the broker send requests to its own cores, without a socket.
 //!
-//! The HTTP interface uses Kafka's requests and responses, so that each operation has one implementation. A request becomes a
-//! frame. An arbiter handles it with a new connection core, and the response comes back.
+//! The HTTP interface uses Kafka's requests and responses, so that each operation has one implementation. A request
+//! becomes a frame. An arbiter handles it with a new connection core, and the response comes back.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,13 +16,13 @@ use crate::inbox::parcel::{LocalRequest, Parcel};
 use crate::own_client::codec::{self, CodecError};
 use crate::server_state::ServerState;
 
-/// The most requests in progress at a time; further ones wait.
+/// The maximum number of requests in progress at a time; further ones wait.
 const CONCURRENT: usize = 64;
 
 /// How long to wait for a response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The reason for a missing response.
+/// Why an in-process request got no response.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub(crate) enum LocalError {
@@ -37,7 +37,7 @@ pub(crate) enum LocalError {
     Timeout,
 }
 
-/// Sends requests of the process itself.
+/// An in-process client through which the broker sends requests to itself.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalClient {
     shared: Arc<ServerState>,
@@ -46,7 +46,7 @@ pub(crate) struct LocalClient {
 }
 
 impl LocalClient {
-    /// A client of the broker with this shared state.
+    /// Creates an in-process client for this broker.
     pub(crate) fn new(shared: Arc<ServerState>) -> Self {
         Self { shared, permits: Arc::new(Semaphore::new(CONCURRENT)), next: Arc::default() }
     }
@@ -65,7 +65,7 @@ impl LocalClient {
             response.await.map_err(|_| LocalError::Refused)
         };
         let mut frame = tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| LocalError::Timeout)??;
-        // The frame begins with its length, as on a socket.
+        // Skip the length prefix, which the response has just as on a socket.
         frame.advance(frame.remaining().min(4));
         Ok(codec::decode::<R>(frame, version)?)
     }

@@ -1,4 +1,5 @@
-//! Requests of the process itself: to its own cores, as a client without a socket, and to the other brokers of the cluster.
+//! Clients for the broker's own requests: one in-process, to its own cores, and one to the other brokers of the
+//! cluster.
 
 mod codec;
 pub(crate) mod local;

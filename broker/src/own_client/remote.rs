@@ -1,8 +1,8 @@
 //! Sends requests to the other brokers of the cluster, as any client does.
 //!
-//! Only a broker itself knows the state of its partitions and groups, so a response about the whole cluster needs requests to the
-//! others. Each request uses a new connection to the address that the other broker advertises to clients. The time-out is short,
-//! since a hung broker accepts connections and never answers.
+//! Only a broker itself knows the state of its partitions and groups, so a response about the whole cluster needs
+//! requests to the others. Each request uses a new connection to the address that the other broker advertises to
+//! clients. The time-out is short, since a hung broker accepts connections and never answers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,16 +21,16 @@ use tokio::sync::Semaphore;
 use crate::own_client::codec::{self, CodecError};
 use crate::server_state::ServerState;
 
-/// The most requests in progress at a time; further ones wait, and the wait counts for their time-out.
+/// The maximum number of requests in progress at a time; further ones wait, and the wait counts for their time-out.
 const CONCURRENT: usize = 16;
 
 /// How long to wait for a response, including the time to connect.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The most bytes of a response.
+/// The maximum size of a response, in bytes.
 const RESPONSE_MAX: usize = 64 << 20;
 
-/// The reason for a missing response of another broker.
+/// Why a request to another broker got no response.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub(crate) enum RemoteError {
@@ -56,7 +56,7 @@ pub(crate) struct RemoteClient {
 }
 
 impl RemoteClient {
-    /// A client of the brokers in the metadata of `shared`.
+    /// Creates a client that finds the other brokers' addresses in the metadata of `shared`.
     pub(crate) fn new(shared: Arc<ServerState>) -> Self {
         Self { shared, permits: Semaphore::new(CONCURRENT) }
     }

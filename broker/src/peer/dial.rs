@@ -16,7 +16,7 @@ use super::names::Known;
 use super::thread::Io;
 use crate::net::frame::FrameReader;
 
-/// The timeout for connecting. The sessions wait equally long.
+/// The connect timeout. It equals the time that the sessions core waits for a connection attempt.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Connects to a broker, reports the result to the sessions, and serves the connection.
@@ -37,7 +37,7 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
             link.run(io, stream, FrameReader::new(MAX_FRAME)).await;
         }
         Err(error) => {
-            tracing::debug!(%broker, shard, %error, "a dial has failed");
+            tracing::debug!(%broker, shard, %error, "cannot connect to a peer");
             let refused = error.kind() == io::ErrorKind::ConnectionRefused;
             let event = PeerEvent::DialFailed { shard, attempt, refused };
             io.arrivals.push(SessionsEvent::Peer { broker, event });
@@ -45,7 +45,7 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
     }
 }
 
-/// Connects to the cached addresses of the name, and starts over if a look-up finds other ones.
+/// Connects to the cached addresses of a host name, and starts over if a DNS lookup returns different addresses.
 async fn reach(mut name: watch::Receiver<Known>) -> io::Result<TcpStream> {
     loop {
         let Known { addresses, failure } = name.borrow_and_update().clone();
@@ -59,8 +59,8 @@ async fn reach(mut name: watch::Receiver<Known>) -> io::Result<TcpStream> {
     }
 }
 
-/// Tries every address for its share of the time, since one may be silent; the result is "refused" only if
-/// all of them refuse, which shows that the process is gone.
+/// Tries each address for a share of the connect timeout, since some may never respond. Returns "connection refused"
+/// only if all addresses refuse, which shows that the peer's process is gone.
 async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let share = PATIENCE / u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
     let mut failure: Option<io::Error> = None;
@@ -79,8 +79,8 @@ async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     Err(failure.unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the host has no address")))
 }
 
-/// Whether the kernel has connected the socket to itself, which can happen when the target is an unused
-/// local port in the ephemeral range.
+/// Whether the kernel has connected the socket to itself, which can happen when the target is an unused local port in
+/// the ephemeral range.
 fn is_itself(stream: &TcpStream) -> bool {
     matches!((stream.local_addr(), stream.peer_addr()), (Ok(local), Ok(remote)) if local == remote)
 }
@@ -98,7 +98,7 @@ mod tests {
 
     type Asked = Rc<RefCell<Vec<oneshot::Sender<io::Result<Vec<SocketAddr>>>>>>;
 
-    /// Names whose look-ups the test answers.
+    /// Returns a cache of host names whose DNS lookups are answered by the test.
     fn names() -> (Names, Asked) {
         let asked = Asked::default();
         let questions = Rc::clone(&asked);

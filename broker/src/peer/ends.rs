@@ -1,7 +1,7 @@
 //! Lets any thread check whether another broker has closed its connections.
 //!
-//! When a process is killed, the kernel closes its connections within microseconds. A client then asks another broker for the leader,
-//! possibly before the sessions have handled the close. The answer would name the dead leader.
+//! When a process is killed, the kernel closes its connections within microseconds. A client then asks another broker
+//! for the leader, possibly before the sessions have handled the close. The answer would name the dead leader.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 /// Events that the kernel reports for a connection whose other end has closed, or is gone.
 const CLOSED: PollFlags = PollFlags::RDHUP.union(PollFlags::HUP).union(PollFlags::ERR);
 
-/// A second handle to each connection.
+/// A duplicate file descriptor for each peer connection, so that any thread can poll it for a close.
 #[derive(Debug, Default)]
 pub(crate) struct Ends {
     links: Mutex<BTreeMap<LinkId, (BrokerId, OwnedFd)>>,
@@ -32,13 +32,14 @@ impl Ends {
         Ok(())
     }
 
-    /// The connection has ended.
+    /// Stops watching a connection that has ended.
     pub(super) fn remove(&self, link: LinkId) {
-        // The descriptor is closed after the lock is given back.
+        // The descriptor is closed after the lock is released.
         let _second = self.links.lock().remove(&link);
     }
 
-    /// The brokers that have closed a connection since the last call, and whose sessions may not know it.
+    /// Returns the brokers that have closed a connection since the last call. The sessions actor may not know of these
+    /// closes yet.
     pub(crate) fn take_closed(&self) -> Vec<BrokerId> {
         let mut links = self.links.lock();
         let mut handles: Vec<PollFd<'_>> =

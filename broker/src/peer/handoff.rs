@@ -1,8 +1,8 @@
 //! The queues between the actor of the sessions and the thread of the peer sockets.
 //!
-//! Neither side waits for the other. The [`SocketQueue`] is short, since the sessions send at most a window and a frame per
-//! connection. Above its bound a connection is reset. [`Arrivals`] are bounded by a budget per connection, whose reader stops
-//! until the actor has handled the earlier frames.
+//! Neither side waits for the other. The [`SocketQueue`] is short, since the sessions send at most a window and a frame
+//! per connection. Above its bound a connection is reset. [`Arrivals`] are bounded by a budget per connection, whose
+//! reader stops until the actor has handled the earlier frames.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use tokio::sync::Notify;
 
 use crate::inbox::Inbox;
 
-/// While this many effects wait, a further write resets its connection.
+/// Once this many socket effects are queued, each further write is dropped and its connection is reset.
 pub(crate) const SOCKET_QUEUE_BOUND: usize = 65_536;
 
-/// Bytes of frames of one connection that the actor has not taken, above which nothing more is read from it.
+/// Reading from a connection pauses while more than this many of its bytes wait for the sessions actor.
 const READ_BOUND: usize = 4 << 20;
 
-/// The memory of a queued frame in addition to its bytes.
+/// The memory overhead charged for each queued frame, on top of its length.
 const FRAME_COST: usize = 256;
 
 /// Work for the thread of the peer sockets.
@@ -59,7 +59,7 @@ impl SocketQueue {
         self.changed.notify_one();
     }
 
-    /// Lets the thread end after the queued effects.
+    /// Tells the peer socket thread to exit after it has carried out the queued effects.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         self.changed.notify_one();
@@ -98,7 +98,7 @@ impl Budget {
         }
     }
 
-    /// Charges a frame.
+    /// Charges a frame to the connection's memory budget until the returned guard is dropped.
     pub(crate) fn charge(self: &Arc<Self>, length: usize) -> Charge {
         let bytes = length + FRAME_COST;
         self.used.fetch_add(bytes, Ordering::AcqRel);
@@ -122,11 +122,11 @@ impl Drop for Charge {
     }
 }
 
-/// An event for the sessions.
+/// An event from the peer socket thread for the sessions actor.
 #[derive(Debug)]
 pub(crate) struct Arrival {
     pub(crate) event: SessionsEvent,
-    /// The memory of its frame, if it has one.
+    /// The memory charged for the event's frame, if the event carries one.
     pub(crate) charge: Option<Charge>,
 }
 
@@ -136,15 +136,15 @@ impl From<SessionsEvent> for Arrival {
     }
 }
 
-/// The events that the actor has not taken yet.
+/// The events that the sessions actor has not taken yet.
 #[derive(Debug, Default)]
 struct Waiting {
     arrivals: VecDeque<Arrival>,
-    /// When the last bytes of a connection came, with the broker at its other end.
+    /// For each connection, the peer broker and the time at which bytes were last received.
     progress: BTreeMap<LinkId, (BrokerId, Instant)>,
 }
 
-/// Arrivals on their way to the actor.
+/// The queue of events from the peer socket thread to the sessions actor.
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     waiting: Mutex<Waiting>,
@@ -153,12 +153,12 @@ pub(crate) struct Arrivals {
 }
 
 impl Arrivals {
-    /// An empty queue to the arbiter whose inbox this is.
+    /// Creates an empty queue that wakes the arbiter that owns `inbox`.
     pub(crate) fn new(inbox: Arc<Inbox>) -> Arc<Self> {
         Arc::new(Self { waiting: Mutex::default(), inbox })
     }
 
-    /// Queues an arrival.
+    /// Queues an event for the sessions actor.
     pub(crate) fn push(&self, arrival: impl Into<Arrival>) {
         self.waiting.lock().arrivals.push_back(arrival.into());
         self.inbox.wake();
@@ -169,7 +169,8 @@ impl Arrivals {
         self.waiting.lock().progress.insert(connection, (broker, at));
     }
 
-    /// Returns all events in order. The times of the last bytes come first, since a later event may end their connection.
+    /// Takes all queued events, in order. The last-receive times of the connections come first, since a later event may
+    /// close a connection.
     pub(crate) fn take(&self) -> impl Iterator<Item = Arrival> {
         let Waiting { arrivals, progress } = std::mem::take(&mut *self.waiting.lock());
         let progress = progress.into_iter().map(|(connection, (broker, at))| {
@@ -178,7 +179,7 @@ impl Arrivals {
         progress.chain(arrivals)
     }
 
-    /// Number of arrivals that wait.
+    /// Returns the number of queued events.
     pub(crate) fn len(&self) -> usize {
         self.waiting.lock().arrivals.len()
     }

@@ -37,24 +37,24 @@ const UNSENT_BYTES: u32 = 256 << 10;
 /// The writer checks for a due keepalive after this many bytes, or after one longer frame.
 const KEEPALIVE_BYTES: usize = 256 << 10;
 
-/// Chunks handed to the kernel at once.
+/// The maximum number of buffers in one vectored write.
 const CHUNKS_PER_WRITE: usize = 64;
 
 /// How long the kernel tries to deliver unacknowledged bytes.
 const USER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The requested end of a connection.
+/// Whether and how a connection has been asked to close.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     /// The connection stays open.
     Open,
-    /// Close after the queued frames. The sessions have asked for it, and get no event.
+    /// Close after sending the queued frames. The sessions actor requested the close, so it is not notified.
     Drain,
     /// Reset at once, and notify the sessions.
     GiveUp,
 }
 
-/// One connection. The sessions write to it by number.
+/// One connection to another broker. The sessions actor addresses it by its `LinkId`.
 pub(super) struct Link {
     pub(super) id: LinkId,
     broker: BrokerId,
@@ -82,7 +82,7 @@ impl Link {
         })
     }
 
-    /// Writes a frame behind the earlier ones.
+    /// Queues a frame to be sent after the earlier ones.
     pub(super) fn write(&self, frame: Frame) {
         if self.end.get() == End::Open {
             self.out.borrow_mut().push_back(frame);
@@ -97,7 +97,7 @@ impl Link {
         self.changed.notify_one();
     }
 
-    /// Closes after the queued frames.
+    /// Closes the connection once the queued frames are sent.
     pub(super) fn close(&self) {
         self.finish(End::Drain);
     }
@@ -145,7 +145,7 @@ impl Link {
         }
     }
 
-    /// Moves frames into `chunks`, some at a time: between them a keepalive may leave.
+    /// Moves only a few queued frames into `chunks` at a time, so that a keepalive can be sent in between.
     fn next_chunks(&self, chunks: &mut VecDeque<Bytes>) {
         let (mut out, mut bytes) = (self.out.borrow_mut(), 0);
         while let Some(frame) = out.front().filter(|frame| bytes == 0 || bytes + frame.len() <= KEEPALIVE_BYTES) {
@@ -159,7 +159,7 @@ impl Link {
     }
 
     /// Delivers frames as they arrive, beginning with those buffered in `reader`. Only the first keepalive is
-    /// delivered. After that, the time of the last bytes shows that the broker is alive, even in the middle of a long
+    /// delivered. After that, the arrival of any bytes shows that the broker is alive, even in the middle of a long
     /// frame.
     async fn reading(&self, io: &Io, mut read: ReadHalf<'_>, mut reader: FrameReader) -> io::Result<()> {
         reader.limit(MAX_FRAME);
@@ -196,7 +196,8 @@ impl Link {
             let mut is_due = || beat.as_mut().is_some_and(|beat| beat.tick().now_or_never().is_some());
             if std::mem::take(&mut due) || is_due() {
                 tick += 1;
-                // The sessions have not queued the keepalive, so its bytes are not reported as written.
+                // The sessions actor did not queue this keepalive, so its bytes are not reported to the actor as
+                // written.
                 write.write_all(&keepalive_frame(tick)).await?;
             }
             self.next_chunks(&mut chunks);
@@ -229,8 +230,8 @@ async fn next_beat(beat: &mut Option<Interval>) {
     }
 }
 
-/// The times at which keepalives leave, the same ones for all connections: an idle broker wakes once for all of them. Missed
-/// ticks are skipped.
+/// Returns the keepalive timer. Its ticks are aligned across connections, so an idle broker wakes once for all of them.
+/// Missed ticks are skipped.
 fn beats(clock: Clock, every: Duration) -> Interval {
     let (now, period) = (clock.instant().as_micros(), u64::try_from(every.as_micros()).unwrap_or(u64::MAX).max(1));
     let mut timer = interval(every);
@@ -239,7 +240,7 @@ fn beats(clock: Clock, every: Duration) -> Interval {
     timer
 }
 
-/// Options of every socket to another broker.
+/// Sets the socket options of a connection to another broker.
 pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES)?;

@@ -13,14 +13,14 @@ use super::link::{next_frame, prepare, read_some};
 use super::thread::Io;
 use crate::net::frame::FrameReader;
 
-/// How long the first frame may take.
+/// How long a new connection has to send its first frame, the hello.
 const GREETING: Duration = Duration::from_secs(2);
 
 /// The maximum number of connections without a hello; further ones are closed.
 const GREETING_MAX: usize = 128;
 
-/// The maximum number of connections after their hello; further ones are closed. The sessions keep one for each shard of each
-/// broker, and close all others.
+/// The maximum number of connections that have sent their hello; further ones are closed. The sessions keep one for
+/// each shard of each broker, and close all others.
 const ACCEPTED_MAX: usize = 4_096;
 
 /// How long accepting pauses when the process has no descriptor left.
@@ -32,13 +32,13 @@ pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
         match listener.accept().await {
             Ok((stream, from)) => {
                 if io.is_mute() {
-                    // The other broker sees the connection close.
+                    // Dropping the socket closes the connection, which the other broker notices.
                     continue;
                 }
                 let full = io.greeting.get() >= GREETING_MAX || io.accepted.get() >= ACCEPTED_MAX;
                 if full {
                     io.meters.refused.increment(1);
-                    tracing::warn!(%from, "closed: too many connections of other brokers");
+                    tracing::warn!(%from, "closed a peer connection: too many are open");
                     continue;
                 }
                 io.greeting.set(io.greeting.get() + 1);
@@ -71,7 +71,7 @@ async fn greet(io: Rc<Io>, mut stream: TcpStream) {
     // Events for the sessions name the broker, so the sender is read from the hello here.
     let Ok(PeerFrame::Hello(hello)) = decode(frame.clone()) else {
         io.meters.refused.increment(1);
-        return tracing::warn!("closed: the first frame of a connection is no hello");
+        return tracing::warn!("closed a peer connection: its first frame is not a hello");
     };
     io.accepted.set(io.accepted.get() + 1);
     let link = io.open(hello.broker);

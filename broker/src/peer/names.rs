@@ -16,13 +16,13 @@ use tokio::task::spawn_local;
 
 use crate::config::PeerAddress;
 
-/// The future result of a look-up.
+/// A future that yields the result of a DNS lookup.
 type Answer = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>>>>;
 
-/// The results of the look-ups of a name.
+/// The cached DNS results for one host name.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Known {
-    /// The addresses that were found last.
+    /// The addresses from the last successful lookup.
     pub(super) addresses: Vec<SocketAddr>,
     /// The error of the last look-up, if it found no address.
     pub(super) failure: Option<String>,
@@ -34,26 +34,26 @@ struct Name {
     is_asked: Cell<bool>,
 }
 
-/// The names, each with its port.
+/// A cache of resolved peer addresses, keyed by host name and port.
 pub(super) struct Names {
     resolve: Box<dyn Fn(PeerAddress) -> Answer>,
     names: RefCell<BTreeMap<String, Rc<Name>>>,
 }
 
 impl Names {
-    /// Names that the operating system looks up.
+    /// Creates an empty cache of host names that uses the operating system's resolver.
     pub(super) fn of_system() -> Self {
         Self::new(|address| {
             Box::pin(async move { Ok(tokio::net::lookup_host((address.host(), address.port())).await?.collect()) })
         })
     }
 
-    /// Names that `resolve` looks up.
+    /// Creates an empty cache of host names that uses `resolve` for lookups.
     pub(super) fn new(resolve: impl Fn(PeerAddress) -> Answer + 'static) -> Self {
         Self { resolve: Box::new(resolve), names: RefCell::default() }
     }
 
-    /// Subscribes to the addresses of the name, and starts a look-up unless one is running.
+    /// Subscribes to the addresses of a host name, and starts a look-up unless one is running.
     pub(super) fn look_up(&self, address: &PeerAddress) -> watch::Receiver<Known> {
         let name = Rc::clone(self.names.borrow_mut().entry(address.to_string()).or_default());
         let known = name.known.subscribe();
@@ -87,7 +87,7 @@ impl Name {
 }
 
 impl Known {
-    /// Records a failure; returns whether waiting dials must be woken.
+    /// Records a failed lookup; returns whether waiting connection attempts must be woken.
     fn fail(&mut self, why: String) -> bool {
         self.failure = Some(why);
         self.addresses.is_empty()

@@ -33,25 +33,25 @@ const DRAIN: Duration = Duration::from_secs(1);
 /// How often to check whether all connections have ended.
 const POLL: Duration = Duration::from_millis(5);
 
-/// The parts from which the thread starts.
+/// Everything needed to start the peer socket thread.
 pub(crate) struct Parts {
     /// The socket that other brokers connect to.
     pub(crate) listener: TcpListener,
     /// The addresses of the other brokers.
     pub(crate) members: Arc<ArcSwap<Members>>,
-    /// The queue from the sessions.
+    /// Socket effects from the sessions actor.
     pub(crate) queue: Arc<SocketQueue>,
-    /// The queue to the sessions.
+    /// Events for the sessions actor.
     pub(crate) arrivals: Arc<Arrivals>,
     /// The metrics of the sockets.
     pub(crate) meters: PeerMeters,
-    /// Whether an arbiter hangs.
+    /// Tells the thread whether an arbiter hangs.
     pub(crate) pulse: Arc<Pulse>,
     /// The process's clocks.
     pub(crate) clock: Clock,
-    /// The connections, for other threads.
+    /// Lets other threads check whether a peer has closed its connections.
     pub(crate) ends: Arc<Ends>,
-    /// Leaders, as far as this broker knows them.
+    /// This broker's view of the partition leaders.
     pub(crate) directory: Arc<Directory>,
 }
 
@@ -74,7 +74,7 @@ pub(super) struct Io {
 }
 
 impl Io {
-    /// A new connection with `broker`; its number is never used again.
+    /// Registers a new connection with `broker`, under an id that is never reused.
     pub(super) fn open(&self, broker: BrokerId) -> Rc<Link> {
         self.last.set(self.last.get() + 1);
         let link = Link::new(self.last.get(), broker);
@@ -83,12 +83,13 @@ impl Io {
         link
     }
 
-    /// Called when the other broker has closed a connection. Requests for leaders wait until the sessions have handled that.
+    /// Called when the other broker has closed a connection. Client requests for partition leaders then wait until the
+    /// sessions actor has handled the close.
     pub(super) fn note_disconnect(&self, broker: BrokerId) {
         self.directory.note_disconnect(self.clock.instant(), broker);
     }
 
-    /// The connection has ended.
+    /// Removes a connection that has ended.
     pub(super) fn forget(&self, id: LinkId) {
         self.ends.remove(id);
         if self.links.borrow_mut().remove(&id).is_some() {
@@ -101,8 +102,8 @@ impl Io {
         self.pulse.is_silent()
     }
 
-    /// Resets all connections when an arbiter hangs. No new one is made until it continues, so that the other
-    /// brokers treat this one as dead.
+    /// Resets all connections when an arbiter hangs. No new connection is made until the arbiter resumes, so that the
+    /// other brokers treat this one as dead.
     async fn fall_silent(self: Rc<Self>) {
         loop {
             tokio::time::sleep(BEAT).await;
@@ -147,7 +148,7 @@ impl Io {
     }
 }
 
-/// The running thread.
+/// A handle to the running peer socket thread.
 #[derive(Debug)]
 pub(crate) struct PeerThread {
     queue: Arc<SocketQueue>,
@@ -158,10 +159,11 @@ impl PeerThread {
     /// Starts the thread.
     ///
     /// # Errors
-    /// When the process can start no thread, or the socket cannot be waited for.
+    /// When the process can start no thread, or the socket cannot be registered with the runtime.
     pub(crate) fn start(parts: Parts) -> io::Result<Self> {
         parts.listener.set_nonblocking(true)?;
-        // Only name look-ups block, and each name has one at a time.
+        // One blocking thread per broker is enough: only DNS lookups block, and each host name has one lookup at a
+        // time.
         let names = parts.members.load().brokers.len().max(1);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(names).build()?;
         let queue = Arc::clone(&parts.queue);
@@ -173,7 +175,7 @@ impl PeerThread {
     pub(crate) fn stop(self) {
         self.queue.stop();
         if self.thread.join().is_err() {
-            tracing::error!("the thread of the sockets to other brokers has ended by a panic");
+            tracing::error!("the peer socket thread panicked");
         }
     }
 }

@@ -9,19 +9,20 @@ use std::time::Duration;
 /// The unit of processor time in /proc: the kernel reports it in hundredths of a second, independent of its own clock.
 const TICK: Duration = Duration::from_millis(10);
 
-/// An upper bound for the position of the processor times in the line.
+/// Bytes to read from the thread's `stat` file in /proc: enough to include the CPU time fields.
 const LINE: usize = 512;
 
-/// The state of a thread, for other threads. The file stays open, so that a read needs no new descriptor and no disk.
+/// Lets other threads read a thread's scheduler state. Its /proc file stays open, so that a read needs no new
+/// descriptor and no disk.
 #[derive(Debug)]
 pub(super) struct ThreadState {
     stat: File,
-    /// Processor time at the last call, in ticks.
+    /// The thread's CPU time at the last call of `worked`, in ticks.
     ticks: AtomicU64,
 }
 
 impl ThreadState {
-    /// Opens the state of the calling thread.
+    /// Opens the calling thread's `stat` file in /proc.
     ///
     /// # Errors
     /// When /proc cannot be read.
@@ -29,8 +30,8 @@ impl ThreadState {
         Ok(Self { stat: File::open("/proc/thread-self/stat")?, ticks: AtomicU64::new(0) })
     }
 
-    /// Returns how much of the time `passed` the thread has worked or waited for a processor, as opposed to being blocked. All
-    /// processor time since the last call counts, even if that call was longer ago.
+    /// Returns how much of the time `passed` the thread has worked or waited for a processor, as opposed to being
+    /// blocked. All processor time since the last call counts, even if that call was longer ago.
     pub(super) fn worked(&self, passed: Duration) -> Duration {
         let mut line = [0; LINE];
         let read = self.stat.read_at(&mut line, 0).unwrap_or(0);

@@ -11,15 +11,15 @@ pub const CLUSTER: &str = "several";
 
 /// A topic with a replica on every broker.
 pub struct SharedTopic<'a> {
-    /// Its name.
+    /// The topic's name.
     pub name: &'a str,
     /// Number of partitions.
     pub partitions: usize,
-    /// Its configuration.
+    /// The topic's configuration.
     pub configs: &'a [(&'a str, &'a str)],
 }
 
-/// Brokers, numbered from 1.
+/// A test cluster of broker processes, with ids starting at 1.
 pub struct Cluster {
     root: TempDir,
     clients: Vec<String>,
@@ -37,7 +37,7 @@ impl Cluster {
     /// Starts two brokers with these topics on both, and a third one as their witness.
     pub fn with_witness(topics: &[SharedTopic<'_>], settings: &[&str]) -> Self {
         let cluster = Self::begin_by(3, "role = \"witness\"\n", settings, |_, _, address| address.to_owned());
-        // Partitions that are created before its registration have no witness.
+        // Wait for the witness broker to register, since partitions created earlier would get no witness.
         until("the witness is registered", || {
             let (_, brokers) = cluster.broker(1).json("GET", "/api/v1/brokers", "");
             brokers.as_array()?.iter().any(|broker| broker["id"] == 3 && broker["host"].is_string()).then_some(())
@@ -62,7 +62,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts brokers; `last` has additional lines in the cluster file for the last one.
+    /// Starts `count` brokers. `last` holds extra lines for the last broker's entry in the cluster file.
     fn begin_by(count: usize, last: &str, settings: &[&str], way: impl Fn(usize, usize, &str) -> String) -> Self {
         let root = tempfile::tempdir().expect("a directory");
         let clients: Vec<String> = (0..count).map(|_| lasting_address()).collect();
@@ -116,7 +116,7 @@ impl Cluster {
         self.root.path().join(id.to_string())
     }
 
-    /// Returns the address of a broker for other brokers.
+    /// Returns the address at which other brokers connect to broker `id`.
     pub fn peer(&self, id: usize) -> &str {
         &self.peers[id - 1]
     }

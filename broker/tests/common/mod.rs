@@ -23,7 +23,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, FetchRequest, MetadataReques
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 use millrace_protocol::{BatchBuilder, Codec, RecordIter};
 
-/// The time limit of every wait, for a busy machine.
+/// The timeout of every wait, long enough for a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A process that is killed when the value is dropped.
@@ -193,7 +193,7 @@ impl Starting {
         Self { process, lines, banner: Vec::new(), log }
     }
 
-    /// Returns the broker once it is ready, or this value again after `patience`.
+    /// Waits up to `patience` for the broker to become ready. Returns `Err(self)` on timeout.
     pub fn within(mut self, patience: Duration) -> Result<Broker, Self> {
         let begun = Instant::now();
         while !self.banner.iter().any(|line| line.starts_with("data in ")) {
@@ -211,14 +211,14 @@ impl Starting {
         Ok(Broker { process: self.process, address: listener, admin, banner: self.banner, log: self.log })
     }
 
-    /// Fails with the output of the broker.
+    /// Fails the test and prints the broker's output.
     pub fn give_up(mut self) -> ! {
         panic!("the broker is not ready: {:?}, said {:?}", self.process.0.try_wait(), self.banner)
     }
 }
 
-/// Returns a local address for a broker that is restarted on the same port. The port is below those that the kernel gives to
-/// clients: a client that connects to such a port without a listener may be connected to itself.
+/// Returns a local address for a broker that is restarted on the same port. The port is below the ephemeral range,
+/// since a client that connects to an unused ephemeral port may be connected to itself.
 pub fn lasting_address() -> String {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let free = |port: &u32| std::net::TcpListener::bind(format!("127.0.0.1:{port}")).is_ok();
@@ -233,10 +233,10 @@ fn parse(body: &str) -> serde_json::Value {
     serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {body}"))
 }
 
-/// Returns the command of the program, without arguments.
+/// Returns a command that runs the `millrace` binary, without arguments.
 pub fn program() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
-    // The variables of the tests must not configure the broker.
+    // Remove the tests' own `MILLRACE_` environment variables, so that the broker does not read them as configuration.
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MILLRACE_")) {
         command.env_remove(name);
     }
@@ -259,7 +259,7 @@ pub fn command_at(address: &str, directory: &Path, settings: &[&str]) -> Command
     command
 }
 
-/// Returns the same command, run by `env` with an option for signals, since the test itself may run under `nohup`.
+/// Wraps `command` in `env` with the signal-handling option `change`, since the test itself may run under `nohup`.
 pub fn with_signals(change: &str, command: &Command) -> Command {
     let mut changed = Command::new("env");
     changed.arg(change).arg(command.get_program()).args(command.get_args());
@@ -269,7 +269,7 @@ pub fn with_signals(change: &str, command: &Command) -> Command {
     changed
 }
 
-/// Sends a signal to a child process that was not waited for.
+/// Sends a signal to a child process that has not been reaped yet.
 pub fn signal(process: u32, signal: rustix::process::Signal) {
     let pid = rustix::process::Pid::from_raw(i32::try_from(process).expect("a pid")).expect("a pid");
     rustix::process::kill_process(pid, signal).expect("it runs");
@@ -420,7 +420,7 @@ impl Client {
 
 /// Returns a Produce request with one batch.
 pub fn produce_request(topic: &str, partition: i32, values: &[&str], acks: i16) -> ProduceRequest {
-    // Old records would be deleted at the first retention check.
+    // Use the current time, since the first retention check would delete records with old timestamps.
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
     let mut batch = BatchBuilder::new(i64::try_from(now.as_millis()).expect("fits"), Codec::None);
     for value in values {
@@ -481,7 +481,7 @@ pub fn frame<R: Request>(request: &R, version: i16, correlation: i32) -> Bytes {
     frame.freeze()
 }
 
-/// Returns a string of the codec.
+/// Converts a string to the protocol codec's `StrBytes`.
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
@@ -510,7 +510,7 @@ pub fn commit(client: &mut Client, group: &str, topic: &str, partition: i32, off
         let response = client.call(&request, 8);
         match response.topics[0].partitions[0].error_code {
             0 => Some(()),
-            // The coordinator is being found or loaded.
+            // The coordinator is not available yet, or is still loading: retry.
             14..=16 => None,
             code => panic!("error {code}"),
         }
@@ -524,7 +524,7 @@ fn peak_memory(pid: u32) -> u64 {
     line.split_whitespace().nth(1).expect("a number").parse::<u64>().expect("a number") * 1024
 }
 
-/// Returns the first request of a client. A client without a software name is rejected (KIP-511).
+/// Returns a valid `ApiVersions` request. A client without a software name is rejected (KIP-511).
 pub fn api_versions() -> kafka_protocol::messages::ApiVersionsRequest {
     kafka_protocol::messages::ApiVersionsRequest::default()
         .with_client_software_name(text("test"))

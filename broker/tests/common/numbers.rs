@@ -11,17 +11,17 @@ use millrace_client::{ProducerRecord, TopicPartition};
 
 use super::DEADLINE;
 
-/// The topic.
+/// The topic that the test producer writes to.
 pub const TOPIC: &str = "numbers";
-/// Its partitions.
+/// The number of partitions of the test topic.
 pub const PARTITIONS: i32 = 4;
 
-/// Returns a number from the environment.
+/// Returns the number in the environment variable `name`, or `default`.
 pub fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().expect("a number"))
 }
 
-/// A small generator (xorshift): the same seed draws the same numbers.
+/// A small random number generator (xorshift): the same seed draws the same numbers.
 pub struct Draw(u64);
 
 impl Draw {
@@ -39,7 +39,7 @@ impl Draw {
     }
 }
 
-/// The state of the producer.
+/// The producer's results so far: acknowledged records, and any fatal error.
 #[derive(Default)]
 struct Known {
     /// The number in every acknowledged record, by partition and offset.
@@ -84,12 +84,12 @@ pub fn produce(bootstrap: &str, progress: &Arc<Progress>) -> JoinHandle<u64> {
     let mut config = ProducerConfig::new(bootstrap);
     config.linger = Duration::from_millis(1);
     config.batch_size = 8 << 10;
-    // The unacknowledged records are bounded, so that each round affects new ones.
+    // Keep the producer's buffer small, so that the fault of each round hits new records.
     config.buffer_memory = 256 << 10;
     config.delivery_timeout = DEADLINE * 2;
     config.client.reconnect_backoff = Duration::from_millis(10);
     config.client.reconnect_backoff_max = Duration::from_millis(50);
-    // The client must give up a paused broker before the test's time limit.
+    // The client must give up on a paused broker before the test's time limit.
     config.client.request_timeout = Duration::from_secs(2);
     config.client.retry_backoff = Duration::from_millis(10);
     config.client.retry_backoff_max = Duration::from_millis(50);
@@ -176,8 +176,8 @@ pub fn consume(bootstrap: &str) -> BTreeMap<i32, Vec<(i64, u64)>> {
     })
 }
 
-/// Stops the producer and waits for all acknowledgements. Returns the acknowledged numbers by partition and offset, and the
-/// number of sent records.
+/// Stops the producer and waits for all acknowledgements. Returns the acknowledged numbers by partition and offset, and
+/// the number of sent records.
 pub fn finish(progress: &Progress, producer: JoinHandle<u64>) -> (BTreeMap<(i32, i64), u64>, u64) {
     progress.stop.store(true, Ordering::Release);
     let begun = Instant::now();

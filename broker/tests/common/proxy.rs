@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 /// Forwards connections to another address.
 pub struct Proxy {
-    /// Its own address.
+    /// The address that the proxy listens on.
     pub address: String,
     links: Arc<Mutex<Vec<TcpStream>>>,
     target: Arc<Mutex<Option<String>>>,
@@ -37,7 +37,7 @@ impl Proxy {
         Self { address, links, target }
     }
 
-    /// Sets the target.
+    /// Sets the address to which connections are forwarded.
     pub fn set_target(&self, target: &str) {
         *self.target.lock().expect("no panic") = Some(target.to_owned());
     }

@@ -43,7 +43,7 @@ impl BrokerConfig {
         if errors.is_empty() { Ok(config) } else { Err(BrokerConfigErrors(errors)) }
     }
 
-    /// The configuration of the valid values, and the errors of the others.
+    /// Builds a configuration from the valid values, and returns it with the errors for the invalid ones.
     pub fn gather<K, V>(values: impl IntoIterator<Item = (K, V)>) -> (Self, Vec<ConfigError>)
     where
         K: Into<String>,
@@ -79,7 +79,7 @@ impl BrokerConfig {
         Ok(value)
     }
 
-    /// Settings that are valid on their own, but not together.
+    /// Returns an error if settings that are valid on their own conflict with each other.
     fn contradictions(&self) -> Option<ConfigError> {
         const SHORTEST: &str = "group.min.session.timeout.ms";
         const LONGEST: &str = "group.max.session.timeout.ms";
@@ -95,19 +95,19 @@ impl BrokerConfig {
         self.values.get(name).map(String::as_str)
     }
 
-    /// The value in effect at the start: the one that is set, or the default; `None` for a null.
+    /// Returns the startup value of the key `name`: the configured value, or else the default. `None` for a null.
     #[must_use]
     pub fn value(&self, name: &str) -> Option<String> {
         self.layers().broker_value(name)
     }
 
-    /// The number in effect at the start; 0 for a null.
+    /// Returns the startup value of a numeric key; 0 for a null.
     #[must_use]
     pub fn number(&self, name: &str) -> i64 {
         self.layers().broker_number(name)
     }
 
-    /// The boolean value in effect at the start.
+    /// Returns the startup value of a boolean key.
     #[must_use]
     pub fn flag(&self, name: &str) -> bool {
         self.layers().broker_flag(name)

@@ -22,7 +22,7 @@ pub const CLIENT_METRICS_KEYS: &[Key] = &[
     key("metrics", Kind::List("", Valid::Any), "Prefixes of the metrics to push; '*' for all metrics, empty for none."),
 ];
 
-/// The client metrics key `name`.
+/// Looks up a client metrics configuration key by name.
 #[must_use]
 pub fn client_metrics_key(name: &str) -> Option<&'static Key> {
     CLIENT_METRICS_KEYS.iter().find(|key| key.name == name)

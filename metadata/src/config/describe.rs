@@ -26,13 +26,13 @@ pub struct Described {
 pub struct DescribedSynonym {
     /// The key or synonym.
     pub name: &'static str,
-    /// Its value, in its own unit; `None` for a secret.
+    /// The value, in the unit of the key or synonym that is set; `None` for a secret.
     pub value: Option<String>,
-    /// The layer.
+    /// The configuration layer that the value comes from.
     pub source: Source,
 }
 
-/// Every key of a topic with these `overrides`.
+/// Describes every configuration key of a topic with these `overrides`.
 #[must_use]
 pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Vec<Described> {
     let describe = |key: &'static Key| {
@@ -46,7 +46,7 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
     TOPIC_KEYS.iter().map(describe).collect()
 }
 
-/// Every key of a broker.
+/// Describes every configuration key of a broker.
 #[must_use]
 pub fn describe_broker(layers: &Layers<'_>) -> Vec<Described> {
     let describe = |key: &'static Key| {
@@ -63,7 +63,7 @@ pub fn describe_broker(layers: &Layers<'_>) -> Vec<Described> {
     broker_keys().map(describe).collect()
 }
 
-/// Every key of a client metrics subscription with these `overrides`.
+/// Describes every configuration key of a client metrics subscription with these `overrides`.
 #[must_use]
 pub fn describe_client_metrics(overrides: &BTreeMap<String, String>) -> Vec<Described> {
     let candidate = |key: &'static Key, value: String, source| Candidate { name: key.name, value, factor: 1, source };
@@ -75,8 +75,8 @@ pub fn describe_client_metrics(overrides: &BTreeMap<String, String>) -> Vec<Desc
     CLIENT_METRICS_KEYS.iter().map(describe).collect()
 }
 
-/// Every key of a group with these `overrides`. As in Kafka, the default has the name of the broker key from which it
-/// is taken.
+/// Describes every configuration key of a group with these `overrides`. As in Kafka, the default has the name of the
+/// broker key from which it is taken.
 #[must_use]
 pub fn describe_group(overrides: &BTreeMap<String, String>) -> Vec<Described> {
     let candidate = |name, value: String, source| Candidate { name, value, factor: 1, source };

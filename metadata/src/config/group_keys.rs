@@ -7,8 +7,8 @@ const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Group, doc)
 }
 
-/// A number of milliseconds with the default and the limits of Kafka's broker keys. `synonym` names the key with the
-/// default.
+/// Defines a group key in milliseconds. `bounds` holds the default, minimum and maximum from Kafka's broker keys.
+/// `synonym` names the broker key that supplies the default.
 const fn millis(name: &'static str, bounds: [i64; 3], synonym: &'static [Synonym], doc: &'static str) -> Key {
     key(name, Kind::Int(range(bounds[0], bounds[1], bounds[2])), doc).unit(Unit::Millis).synonyms(synonym)
 }
@@ -128,7 +128,7 @@ pub const GROUP_KEYS: &[Key] = &[
     ),
 ];
 
-/// The group key `name`.
+/// Looks up a group configuration key by name.
 #[must_use]
 pub fn group_key(name: &str) -> Option<&'static Key> {
     GROUP_KEYS.iter().find(|key| key.name == name)

@@ -41,7 +41,7 @@ fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// The valid value that equals the text except for upper and lower case; the text itself if there is none.
+/// Returns the valid value that matches `text` ignoring case, or `text` itself if none matches.
 fn spelled(text: &str, valid: Valid) -> String {
     let words = match valid {
         Valid::OneOf(words) | Valid::OneOfOrAfter(words) | Valid::OneOfOrDuration(words) => words,
@@ -186,7 +186,7 @@ impl Exact {
         Some(Self { value: scaled(self)?.checked_add(scaled(added)?)?, places })
     }
 
-    /// The quotient by `one`, if it is a whole number.
+    /// Divides this number by `one`, the size of the target unit. Returns `None` unless the result is a whole number.
     fn whole(self, one: u128) -> Option<String> {
         let divisor = one.checked_mul(10u128.checked_pow(self.places)?)?;
         self.value.is_multiple_of(divisor).then(|| (self.value / divisor).to_string())

@@ -1,4 +1,5 @@
-//! Kafka's broker keys that do not exist here, each with the reason. Files and requests get the same reason.
+//! Kafka's broker keys that Millrace does not have, each with an explanation. The same explanation is used for
+//! configuration files and for client requests.
 
 use super::broker_key;
 

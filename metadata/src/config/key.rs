@@ -3,23 +3,23 @@
 /// One configuration key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Key {
-    /// Its name.
+    /// The key's name.
     pub name: &'static str,
     /// Type, default and valid values.
     pub kind: Kind,
-    /// The unit of its number.
+    /// The unit of a numeric value.
     pub unit: Unit,
-    /// Where it can be set, and whether it can be changed at run time.
+    /// Where the key can be set, and whether it can be changed at run time.
     pub scope: Scope,
     /// Broker keys from which the value is taken if this key is not set, in order of precedence.
     pub synonyms: &'static [Synonym],
-    /// Its description, one or two sentences.
+    /// The key's description, one or two sentences.
     pub doc: &'static str,
     /// Whether its value is a secret, which no response may contain.
     pub sensitive: bool,
     /// Whether the process determines the value at its start. Such a value is never shown as a default.
     pub decided_at_start: bool,
-    /// Set for a key of Kafka whose other values ask for a feature that is not supported.
+    /// Set if the key accepts only one value, because Kafka's other values need an unsupported feature.
     pub only: Option<Only>,
 }
 
@@ -32,10 +32,10 @@ pub struct Only {
     pub reason: &'static str,
 }
 
-/// A key from which the value of another key is taken.
+/// A fallback key that supplies the value when another key is not set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Synonym {
-    /// Its name.
+    /// The name of the fallback key.
     pub key: &'static str,
     /// The factor that converts the synonym's unit into that of the key.
     pub factor: i64,
@@ -56,9 +56,9 @@ pub enum Kind {
     Long(Number),
     /// A number from 0 to 1, with its default.
     Ratio(&'static str),
-    /// A text.
+    /// A string, with its default and its valid values.
     Text(Option<&'static str>, Valid),
-    /// Texts separated by commas.
+    /// A comma-separated list, with its default and its valid elements.
     List(&'static str, Valid),
 }
 
@@ -73,20 +73,20 @@ pub struct Number {
     pub max: i64,
 }
 
-/// The valid texts.
+/// The values that a string or list key accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Valid {
-    /// Any text.
+    /// Any string.
     Any,
-    /// Any but the empty one.
+    /// Any non-empty string.
     NotEmpty,
-    /// One of these texts. For a list, each element is checked.
+    /// One of the listed strings. For a list, each element is checked.
     OneOf(&'static [&'static str]),
-    /// One of these, or `after:` and a number of milliseconds.
+    /// One of the listed strings, or `after:` and a number of milliseconds.
     OneOfOrAfter(&'static [&'static str]),
     /// `*`, or replicas in the form `partition:broker`.
     Replicas,
-    /// One of these, or `by_duration:` and an ISO 8601 duration.
+    /// One of the listed strings, or `by_duration:` and an ISO 8601 duration.
     OneOfOrDuration(&'static [&'static str]),
 }
 
@@ -177,7 +177,7 @@ impl Key {
         }
     }
 
-    /// Accepts only the default.
+    /// Restricts the key to `value`, its default. Other values are rejected with `reason`.
     pub(super) const fn only(mut self, value: &'static str, reason: &'static str) -> Self {
         self.only = Some(Only { value, reason });
         self

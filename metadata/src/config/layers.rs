@@ -17,7 +17,7 @@ pub struct DynamicConfigs {
     pub brokers: BTreeMap<BrokerId, BTreeMap<String, String>>,
 }
 
-/// The layer from which a value comes. The numbers are those of the wire (KIP-133, KIP-226).
+/// The layer from which a value comes. The discriminants are the wire protocol's values (KIP-133, KIP-226).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum Source {
@@ -42,15 +42,15 @@ pub enum Source {
 pub struct Candidate {
     /// The key or synonym that is set.
     pub name: &'static str,
-    /// Its value, in its own unit.
+    /// The value, in the unit of the key or synonym that is set.
     pub value: String,
     /// The factor that converts `value` into the unit of the requested key.
     pub factor: i64,
-    /// The layer.
+    /// The configuration layer that the value comes from.
     pub source: Source,
 }
 
-/// The layers of a broker, in order of precedence.
+/// The configuration layers of a broker, in order of precedence.
 #[derive(Debug, Clone, Copy)]
 pub struct Layers<'a> {
     /// Set for this broker at run time.
@@ -62,7 +62,7 @@ pub struct Layers<'a> {
 }
 
 impl<'a> Layers<'a> {
-    /// The layers of `broker`.
+    /// Returns the configuration layers that apply to `broker`.
     #[must_use]
     pub fn of(dynamic: &'a DynamicConfigs, broker: BrokerId, fixed: &'a BrokerConfig) -> Self {
         Self { broker: dynamic.brokers.get(&broker), default: &dynamic.default, fixed }
@@ -103,13 +103,13 @@ impl<'a> Layers<'a> {
         self.candidates(&names)
     }
 
-    /// All values found for a topic key in the layers below the topic, the one in effect first.
+    /// Returns the broker-level and default values for a topic key, highest precedence first.
     #[must_use]
     pub fn topic_candidates(&self, key: &Key) -> Vec<Candidate> {
         self.candidates(key.synonyms)
     }
 
-    /// The value of a topic key.
+    /// Returns the effective value of a topic key.
     #[must_use]
     pub fn topic_value(&self, overrides: &BTreeMap<String, String>, name: &str) -> Option<String> {
         if let Some(value) = overrides.get(name) {
@@ -120,20 +120,21 @@ impl<'a> Layers<'a> {
         first.map(|candidate| candidate.scaled()).or_else(|| key.default_text())
     }
 
-    /// The value of a broker key.
+    /// Returns the effective value of a broker key.
     #[must_use]
     pub fn broker_value(&self, name: &str) -> Option<String> {
         let key = broker_key(name)?;
         self.broker_candidates(key).into_iter().next().map(|candidate| candidate.scaled())
     }
 
-    /// The number of a topic key. Values were checked when they were set, so that the value is always a number.
+    /// Returns the effective value of a numeric topic key. It always parses, since values are validated when they are
+    /// set.
     #[must_use]
     pub fn topic_number(&self, overrides: &BTreeMap<String, String>, name: &str) -> i64 {
         self.topic_value(overrides, name).and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
-    /// The number of a broker key; 0 for a null.
+    /// Returns the effective value of a numeric broker key; 0 for a null.
     #[must_use]
     pub fn broker_number(&self, name: &str) -> i64 {
         self.broker_value(name).and_then(|text| text.parse().ok()).unwrap_or(0)

@@ -35,7 +35,7 @@ pub use markdown::markdown;
 pub use settings::{AckPolicy, Compression, Defaults, TimestampType, TopicSettings, UncleanRecovery, WitnessPlacement};
 pub use topic_keys::TOPIC_KEYS;
 
-/// The topic key `name`.
+/// Looks up a topic configuration key by name.
 #[must_use]
 pub fn topic_key(name: &str) -> Option<&'static Key> {
     TOPIC_KEYS.iter().find(|key| key.name == name)

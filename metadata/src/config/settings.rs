@@ -17,7 +17,7 @@ pub struct TopicSettings {
     pub gzip_level: i32,
     /// Level of Zstandard.
     pub zstd_level: i32,
-    /// Milliseconds for which the file of a deleted segment stays.
+    /// How long a deleted segment's file is kept before it is removed, in milliseconds.
     pub file_delete_delay_ms: i64,
     /// Records after which the log is flushed; with 1, records are acknowledged after the flush.
     pub flush_messages: i64,
@@ -35,7 +35,7 @@ pub struct TopicSettings {
     pub timestamp_type: TimestampType,
     /// Replicas that must have a record before acks=all is acknowledged.
     pub min_insync_replicas: i32,
-    /// Which other replicas must have it, too.
+    /// Which replicas, beyond `min.insync.replicas`, must have a record before acks=all is acknowledged.
     pub ack_policy: AckPolicy,
     /// How a partition gets a leader when too many replicas may have lost acknowledged records.
     pub unclean_recovery: UncleanRecovery,
@@ -58,7 +58,7 @@ pub struct TopicSettings {
 /// `compression.type` of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compression {
-    /// The codec of the producer.
+    /// Keep the codec that the producer used.
     Producer,
     /// No compression.
     Uncompressed,
@@ -77,7 +77,7 @@ pub enum Compression {
 pub enum AckPolicy {
     /// All in-sync replicas must have the record.
     InSync,
-    /// A majority, and as many as `min.insync.replicas`.
+    /// A majority of the replicas, and at least `min.insync.replicas`, must have the record.
     Quorum,
 }
 
@@ -86,9 +86,9 @@ pub enum AckPolicy {
 pub enum UncleanRecovery {
     /// All replicas must answer, and the one with the most records leads.
     Unanimous,
-    /// The same, but after this number of milliseconds without a leader a majority is enough.
+    /// Like `Unanimous`, but after this number of milliseconds without a leader a majority is enough.
     After(u32),
-    /// An operator decides.
+    /// The partition stays without a leader until an operator intervenes.
     Manual,
 }
 
@@ -106,7 +106,7 @@ pub enum TimestampType {
 pub enum WitnessPlacement {
     /// Only brokers with the role `witness`.
     Dedicated,
-    /// Also other brokers without a replica of the partition, if no broker with that role is free.
+    /// Prefer brokers with the role `witness`. If none is free, use any broker without a replica of the partition.
     Any,
 }
 
@@ -147,7 +147,7 @@ impl TopicSettings {
 }
 
 impl Compression {
-    /// Parses a valid value.
+    /// Parses a configuration value that has already been validated.
     pub(crate) fn parse(text: &str) -> Self {
         match text {
             "uncompressed" => Self::Uncompressed,
@@ -161,14 +161,14 @@ impl Compression {
 }
 
 impl AckPolicy {
-    /// Parses a valid value.
+    /// Parses a configuration value that has already been validated.
     fn parse(text: &str) -> Self {
         if text == "quorum" { Self::Quorum } else { Self::InSync }
     }
 }
 
 impl UncleanRecovery {
-    /// Parses a valid value.
+    /// Parses a configuration value that has already been validated.
     fn parse(text: &str) -> Self {
         match after(text) {
             Some(millis) => Self::After(millis),
@@ -179,20 +179,20 @@ impl UncleanRecovery {
 }
 
 impl WitnessPlacement {
-    /// Parses a valid value.
+    /// Parses a configuration value that has already been validated.
     fn parse(text: &str) -> Self {
         if text == "any" { Self::Any } else { Self::Dedicated }
     }
 }
 
 impl TimestampType {
-    /// Parses a valid value.
+    /// Parses a configuration value that has already been validated.
     fn parse(text: &str) -> Self {
         if text == "LogAppendTime" { Self::LogAppendTime } else { Self::CreateTime }
     }
 }
 
-/// The settings of a broker that the metadata needs, and those of a topic without configuration of its own.
+/// The broker settings that the metadata store needs, and the settings of a topic without overrides.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Defaults {
     /// Default number of partitions of a new topic.
@@ -213,9 +213,9 @@ pub struct Defaults {
     pub witness_placement: WitnessPlacement,
     /// Milliseconds for which a partition remembers an idle idempotent producer.
     pub producer_expiration_ms: i64,
-    /// The most client connections of the broker.
+    /// The maximum number of client connections of the broker.
     pub max_connections: i32,
-    /// The most client connections from one address.
+    /// The maximum number of client connections from one address.
     pub max_connections_per_ip: i32,
     /// The settings of a topic without configuration of its own.
     pub topic: TopicSettings,

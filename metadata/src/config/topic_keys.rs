@@ -22,14 +22,14 @@ pub(super) const CODECS: Valid = Valid::OneOf(&["uncompressed", "zstd", "lz4", "
 pub(super) const TIMESTAMP_TYPES: Valid = Valid::OneOf(&["CreateTime", "LogAppendTime"]);
 /// The cleanup policies.
 pub(super) const POLICIES: Valid = Valid::OneOf(&["delete", "compact"]);
-/// The smallest segment. It is not smaller than the initial allocation of a log.
+/// The minimum of `segment.bytes`. It is at least the space that a new log allocates initially.
 pub(super) const SEGMENT_BYTES_MIN: i64 = 4096;
 /// The smallest offset index, as in Kafka.
 pub(super) const INDEX_BYTES_MIN: i64 = 4;
 
 /// The acknowledgement policies.
 pub(super) const ACK_POLICIES: Valid = Valid::OneOf(&["isr", "quorum"]);
-/// The strategies for too many replicas that may have lost acknowledged records.
+/// The strategies for electing a leader when too many replicas may have lost acknowledged records.
 pub(super) const UNCLEAN_RECOVERIES: Valid = Valid::OneOfOrAfter(&["unanimous", "manual"]);
 
 /// The level of gzip; -1 for the default of the library.

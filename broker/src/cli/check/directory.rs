@@ -109,7 +109,7 @@ fn partitions(data_dir: &DataDir) -> Result<BTreeSet<TopicPartition>, DiskError>
 
 fn log(data_dir: &DataDir, wal: &Wal, partition: TopicPartition, config: &LogConfig, report: &mut Report) {
     let clean = data_dir.was_clean() || wal.starts().same_boot();
-    // No record of a partition without an entry in the write-ahead log was acknowledged. A start treats it the same way.
+    // A partition without an entry in the write-ahead log has no acknowledged records. Broker startup assumes the same.
     let unknown = Known { clean: true, ..Known::default() };
     let known = wal.partition(partition).map_or(unknown, |state| Known::from_state(state, clean));
     let dir = partition_dir(partition);

@@ -34,7 +34,7 @@ pub struct CheckArgs {
 /// Checks the directory and prints the findings.
 ///
 /// # Errors
-/// The directory is not in order. The exit code gives the kind of problem.
+/// The check found a problem, or could not run. The exit code gives the kind of problem.
 pub(super) fn run(args: &CheckArgs) -> CliResult {
     let root = args.directory.iter().map(|dir| ("DIRECTORY", "log.dir".to_owned(), dir.display().to_string()));
     let flags = Flags { config: None, values: root.collect() };

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use millrace_storage::{Finding, JournalError, JournalReport, LogCheck, Severity};
 use serde_json::{Value, json};
 
-/// The effect of unreadable files on the next start.
+/// The report's text for the outcome of the next broker start when a file is unreadable.
 pub(super) const REFUSES: &str = "refuses to start";
 
 /// The findings in a data directory.
@@ -39,7 +39,7 @@ impl Report {
         self.findings.extend(check.findings);
     }
 
-    /// Adds the finding if opening the journal `name` in `dir` truncates its last record.
+    /// Adds a finding if recovery of the journal `name` in `dir` would truncate its last record.
     pub(super) fn add_journal(&mut self, dir: &str, name: &str, report: &JournalReport) {
         let Some(position) = report.truncated_at else { return };
         self.findings.push(Finding {

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::escape::unescape;
 
-/// The parts of a format. Their letters are those of kcat, except `%v` and `%D`.
+/// Help text for the placeholders of `--format`. They match those of kcat, except `%v` and `%D`.
 const PARTS: &str = "%t topic, %p partition, %o offset, %k key, %v or %s value, %K and %S their lengths (-1 for null), \
                      %T timestamp in milliseconds, %D timestamp as a date, %h headers, %% a percent sign";
 
@@ -105,8 +105,8 @@ fn headers(headers: &[Header], null: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Adds bytes to a JSON document: UTF-8 as text in the field `name`, others as Base64 in the field `name` with the suffix
-/// `_base64`.
+/// Adds bytes to a JSON document: UTF-8 as text in the field `name`, others as Base64 in the field `name` with the
+/// suffix `_base64`.
 fn put(document: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     let (name, value) = match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
         None => (name.to_owned(), Value::Null),

@@ -24,8 +24,8 @@ pub struct ConsumeArgs {
     /// Begin at the first record; with --group, only in partitions without a committed offset.
     #[arg(short = 'b', long, conflicts_with = "offset")]
     from_beginning: bool,
-    /// Begin at an offset, `beginning`, `end`, the last N records of each partition (`-N`), or a time: `@` and a date such as
-    /// 2026-01-31T14:00:00Z, a time ago such as -2h, or seconds or milliseconds since 1970.
+    /// Begin at an offset, `beginning`, `end`, the last N records of each partition (`-N`), or a time: `@` and a date
+    /// such as 2026-01-31T14:00:00Z, a time ago such as -2h, or seconds or milliseconds since 1970.
     #[arg(short, long, allow_hyphen_values = true, conflicts_with = "group")]
     offset: Option<Start>,
     /// Read these partitions only.

@@ -12,11 +12,11 @@ use super::start::some;
 /// How long a partition may lack a leader before the command reports it. An election takes less.
 const NOTICE: Duration = Duration::from_secs(1);
 
-/// The partitions that the command reads. Times count from its start.
+/// The partitions that the command reads. All times are relative to the start of the command.
 pub(super) struct Partitions {
     topic: Arc<str>,
     selected: BTreeSet<i32>,
-    /// Whether the command itself has to assign new partitions.
+    /// Whether the command must assign itself the partitions that are added to the topic while it runs.
     grows: bool,
     leaderless: BTreeMap<i32, Leaderless>,
 }
@@ -29,14 +29,14 @@ struct Leaderless {
     is_reported: bool,
 }
 
-/// The differences that new metadata has brought.
+/// The partition changes found by a metadata refresh.
 #[derive(Default)]
 pub(super) struct Changes {
     /// Partitions that were added to the topic.
     pub(super) added: Vec<TopicPartition>,
-    /// Postponed partitions that have a leader now.
+    /// Partitions that had been leaderless since the command started, and now have a leader.
     pub(super) led: Vec<TopicPartition>,
-    /// Partitions whose missing leader has to be reported now.
+    /// Partitions that have now been leaderless for long enough to warn the user.
     pub(super) overdue: Vec<i32>,
 }
 
@@ -85,7 +85,7 @@ impl Partitions {
         changes
     }
 
-    /// Names these partitions without a leader, and their replicas.
+    /// Builds a message that lists the given leaderless partitions and their replicas.
     pub(super) fn explain(&self, numbers: &[i32]) -> String {
         let text = |number: &i32| {
             let replicas = Arc::clone(&self.leaderless.get(number)?.replicas);

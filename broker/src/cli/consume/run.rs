@@ -42,7 +42,8 @@ const POLLS: u64 = 64;
 /// The maximum age of the metadata. Each refresh may find new partitions.
 const METADATA_AGE: Duration = Duration::from_secs(2);
 
-/// How long `--exit-at-end` waits for the first leader of a partition without `--timeout`: as long as for an unreachable cluster.
+/// How long `--exit-at-end` waits for a partition's first leader if `--timeout` is not given. It equals the wait for an
+/// unreachable cluster.
 const LEADER_WAIT: Duration = Duration::from_millis(2500);
 
 const NOT_COMMITTED: &str =
@@ -140,7 +141,7 @@ impl<'a> Run<'a> {
             return self.begin_in_group(partitions).await;
         }
         let start = match self.args.offset {
-            // The consumer begins where `offset_reset` says.
+            // No seek is needed: the consumer's `offset_reset` policy selects the start offset.
             None if !self.args.exit_at_end => return self.assign(&partitions),
             None => Start::Beginning,
             Some(start) => start,
@@ -194,7 +195,7 @@ impl<'a> Run<'a> {
         }
         if !added.is_empty() {
             self.assign(&added)?;
-            // All their records were written after the start of the command.
+            // Read new partitions from the beginning, since all their records were written after the command started.
             added.iter().try_for_each(|partition| self.consumer.seek_to(partition, OffsetSpec::Earliest))?;
         }
         self.begin(led, false).await?;
@@ -288,7 +289,7 @@ impl<'a> Run<'a> {
             );
         }
         let Some(unread) = &mut self.unread else { return Ok(()) };
-        // The last offsets of a partition need not be records.
+        // Compare positions with end offsets, since a partition's last offsets may hold no record that a poll returns.
         let positions = self.consumer.positions();
         let position = |number: i32| positions.get(&TopicPartition::new(self.args.topic.as_str(), number)).copied();
         unread.retain(|number, end| position(*number).is_none_or(|position| position < *end));
@@ -358,8 +359,8 @@ fn config(args: &ConsumeArgs) -> ConsumerConfig {
     config.group_id.clone_from(&args.group);
     config.assignors = vec![Assignor::Range, Assignor::CooperativeSticky];
     config.allow_auto_create_topics = false;
-    // This also applies when retention has deleted the current position: a user who asked for old records wants the
-    // remaining ones.
+    // The offset reset policy also applies when retention has deleted the current position: a user who asked for old
+    // records wants the remaining ones.
     let early = args.from_beginning || args.exit_at_end || args.offset.is_some_and(|start| start != Start::End);
     config.offset_reset = if early { OffsetReset::Earliest } else { OffsetReset::Latest };
     config.isolation = if args.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };

@@ -11,7 +11,7 @@ use crate::cli::time;
 /// Offsets by partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// Where to begin.
+/// The position at which the consumer starts reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
     /// At this offset.
@@ -22,7 +22,7 @@ pub(super) enum Start {
     End,
     /// At the last N records of each partition.
     Last(i64),
-    /// At the first record of this time, in milliseconds since 1970, or later.
+    /// At the first record whose timestamp is at or after this time, in milliseconds since 1970.
     Time(i64),
 }
 
@@ -111,7 +111,8 @@ fn last(count: i64, firsts: &Offsets, ends: &Offsets) -> Offsets {
     ends.iter().map(|(p, end)| (p.clone(), end.saturating_sub(count).max(first(p)))).collect()
 }
 
-/// Limits `offset` to the range of each partition. Prints a warning if it is below a log's start or beyond its end.
+/// Clamps `offset` to the offset range of each partition. Prints a warning if it is below a log's start or beyond its
+/// end.
 fn at(offset: i64, firsts: &Offsets, ends: &Offsets, are_all: bool) -> Result<Offsets, CliError> {
     let first = |partition| firsts.get(partition).copied().unwrap_or(0);
     let outside: Vec<String> = ends

@@ -9,7 +9,7 @@ use crate::cli::time;
 
 type Fields = Map<String, Value>;
 
-/// Completes `record` from a line. The partition and the timestamp that `record` already has take precedence.
+/// Fills in `record` from a line of JSON. The partition and the timestamp that `record` already has take precedence.
 ///
 /// # Errors
 /// The line is not a JSON object, or a field is unknown or invalid.
@@ -26,7 +26,7 @@ pub(super) fn read(line: &[u8], mut record: ProducerRecord) -> Result<ProducerRe
         Some(_) => return Err("`headers` is not an array".to_owned()),
     };
     record.headers.splice(..0, headers);
-    // These fields tell where the record was read.
+    // Ignore these fields: they only say where the record was consumed from.
     fields.remove("topic");
     fields.remove("offset");
     refuse_rest(&fields).map(|()| record)

@@ -1,4 +1,5 @@
-//! Reads lines from standard input. A separate thread does so, since a read from a terminal or a pipe cannot be cancelled.
+//! Reads lines from standard input. A separate thread does so, since a read from a terminal or a pipe cannot be
+//! cancelled.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -10,7 +11,7 @@ use rustix::fs::{FileType, fstat};
 use rustix::io::Errno;
 use tokio::sync::mpsc;
 
-/// The largest read, in bytes.
+/// The maximum size of one read from standard input, in bytes.
 const READ: usize = 256 << 10;
 
 /// The largest number of blocks of lines that wait to be sent.
@@ -25,7 +26,7 @@ const LINE_MAX: usize = 99 << 20;
 /// The lines of standard input.
 pub(super) struct Input {
     blocks: mpsc::Receiver<io::Result<Bytes>>,
-    /// The thread stops when this pipe is closed.
+    /// The reader thread stops when this pipe is closed.
     wanted: Option<io::PipeWriter>,
 }
 
@@ -51,7 +52,7 @@ impl Input {
         self.blocks.recv().await
     }
 
-    /// Ends the input after the lines that are already written.
+    /// Stops reading once the lines already buffered in standard input have been read.
     pub(super) fn stop(&mut self) {
         self.wanted = None;
     }
@@ -101,7 +102,7 @@ fn read(input: BorrowedFd<'_>, stop: &io::PipeReader, blocks: &mpsc::Sender<io::
     Ok(())
 }
 
-/// Waits for input or the stop. Returns whether the input was stopped.
+/// Waits until input is available or a stop is requested. Returns true for a stop.
 fn is_stopped(input: BorrowedFd<'_>, stop: &io::PipeReader) -> io::Result<bool> {
     let mut ends = [PollFd::new(stop, PollFlags::IN), PollFd::from_borrowed_fd(input, PollFlags::IN)];
     match poll(&mut ends, None) {
@@ -128,7 +129,7 @@ mod tests {
         let (reader, mut writer) = io::pipe().expect("a pipe");
         writer.write_all(text).expect("room");
         let (stop, wanted) = io::pipe().expect("a pipe");
-        // With `stopped`, the writer stays open; else it has ended.
+        // With `stopped`, keep the input pipe open; otherwise close it to end the input.
         let (open, wanted) = if stopped {
             drop(wanted);
             (Some(writer), None)

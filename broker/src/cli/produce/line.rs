@@ -8,7 +8,7 @@ use millrace_client::{Header, ProducerRecord};
 use super::{ProduceArgs, document};
 use crate::cli::escape::unescape;
 
-/// How lines become records.
+/// The options for converting input lines to records.
 pub(super) struct Form {
     topic: Arc<str>,
     partition: Option<i32>,
@@ -17,7 +17,7 @@ pub(super) struct Form {
     is_json: bool,
     /// The separator between key and value, if lines have keys.
     separator: Option<Vec<u8>>,
-    /// The key or value that is sent as null.
+    /// A key or value that equals this text is sent as null.
     null: Option<Vec<u8>>,
     empty_lines: bool,
 }
@@ -74,7 +74,7 @@ impl Form {
     }
 }
 
-/// The beginning of a line, for a message.
+/// Returns the beginning of a line, to quote in an error message.
 fn shortened(line: &[u8]) -> String {
     const SHOWN: usize = 80;
     let more = if line.len() > SHOWN { "..." } else { "" };

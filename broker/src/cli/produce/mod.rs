@@ -47,14 +47,15 @@ pub struct ProduceArgs {
     /// Send a key or value that is this text as null [default: none, or an empty one for the flag alone].
     #[arg(short = 'Z', long, value_name = "TEXT", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     null: Option<String>,
-    /// Timestamp for every record: a date such as 2026-01-31T14:00:00Z, a time ago such as -2h, or seconds or milliseconds since
-    /// 1970 [default: the time of sending].
+    /// Timestamp for every record: a date such as 2026-01-31T14:00:00Z, a time ago such as -2h, or seconds or
+    /// milliseconds since 1970 [default: the time of sending].
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = super::time::parse)]
     timestamp: Option<i64>,
-    /// Read each line as a record in the form that `consume --json` prints: key, value, headers, timestamp and partition.
+    /// Read each line as a record in the form that `consume --json` prints: key, value, headers, timestamp and
+    /// partition.
     #[arg(long, conflicts_with_all = ["key_separator", "null", "empty_lines"])]
     json_input: bool,
-    /// none, gzip, snappy, lz4 or zstd.
+    /// Compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short, long, default_value = "none", value_parser = Codec::from_str)]
     codec: Codec,
     /// How many replicas must have a record before it is acknowledged.

@@ -1,5 +1,5 @@
-//! One run of `millrace produce`. It sends the lines in order and waits for their acknowledgements. At any time it knows which
-//! lines are acknowledged.
+//! One run of `millrace produce`. It sends the lines in order and waits for their acknowledgements. At any time it
+//! knows which lines are acknowledged.
 
 use std::collections::VecDeque;
 use std::io::IsTerminal;
@@ -19,11 +19,11 @@ use crate::cli::progress::Progress;
 /// The largest number of unacknowledged records.
 const UNACKNOWLEDGED_MAX: usize = 100_000;
 
-/// The largest size of unacknowledged records; a single record may be larger. Small enough for a slow cluster to acknowledge them
-/// within `--timeout`.
+/// The maximum total size of unacknowledged records; a single record may be larger. Small enough for a slow cluster to
+/// acknowledge them within `--timeout`.
 const UNACKNOWLEDGED_BYTES_MAX: usize = 8 << 20;
 
-/// The largest text of acknowledgements that waits for a slow reader, in bytes.
+/// The maximum bytes of printed acknowledgements that are buffered while standard output is slow.
 const TEXT_MAX: usize = 1 << 20;
 
 /// An unacknowledged record.
@@ -39,7 +39,7 @@ struct Fault {
     error: CliError,
 }
 
-/// The state of a run.
+/// The state of one `millrace produce` invocation.
 pub(super) struct Run {
     form: Form,
     producer: Producer,
@@ -85,7 +85,7 @@ impl Run {
         })
     }
 
-    /// Ends the input after the lines that are already written.
+    /// Stops reading once the lines already buffered in standard input have been read.
     pub(super) fn stop(&mut self) {
         self.input.stop();
     }
@@ -110,7 +110,7 @@ impl Run {
         self.progress.finish();
         match self.fault.take() {
             None => Ok(()),
-            // An unreachable cluster is no fault of the line.
+            // Omit the line number: an unreachable cluster has nothing to do with the input line.
             Some(Fault { error, .. }) if self.sent == 0 && error.code != 1 => Err(error),
             Some(Fault { line, error }) => {
                 Err(CliError::with_code(error.code, format!("line {line}: {error}\n  {}", self.summary())))
@@ -128,7 +128,7 @@ impl Run {
         }
     }
 
-    /// Keeps the first fault, since it may have caused the later ones.
+    /// Keeps the first error, since it may have caused the later ones.
     fn fail(&mut self, line: u64, error: CliError) {
         if self.fault.as_ref().is_none_or(|fault| line < fault.line) {
             self.fault = Some(Fault { line, error });

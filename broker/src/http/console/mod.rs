@@ -3,8 +3,8 @@
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use actix_web::{HttpResponse, get};
 
-/// The page may only load its own files and send requests to this interface. No other page may show it in a frame, where clicks
-/// could be stolen.
+/// The page may only load its own files and send requests to this interface. No other page may show it in a frame,
+/// where clicks could be stolen.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
@@ -13,7 +13,7 @@ fn part(content_type: &'static str, text: &'static str) -> HttpResponse {
         .insert_header((CONTENT_TYPE, content_type))
         .insert_header((CONTENT_SECURITY_POLICY, POLICY))
         .insert_header((X_CONTENT_TYPE_OPTIONS, "nosniff"))
-        // The next version of the binary may have a different page.
+        // Browsers must revalidate the page, since a broker upgrade may change it.
         .insert_header((CACHE_CONTROL, "no-cache"))
         .body(text)
 }
