@@ -1,4 +1,4 @@
-//! Asks for votes, and counts them (rules R13, R16).
+//! Requests votes and counts the responses (rules R13, R16).
 
 use millrace_types::{Instant, LeaderEpoch};
 
@@ -19,7 +19,7 @@ impl Raft {
     /// Sends a vote request to a voter that was not reachable when the others were asked.
     pub(crate) fn ask_voter(&self, key: ReplicaKey, out: &mut Vec<Effect>) {
         let Some(votes) = self.role.votes() else { return };
-        // A candidate asks no voter before its own vote is durable.
+        // A candidate sends no vote requests until its own vote is durable.
         let may_ask = votes.is_granted_by(self.state.key()) && !votes.is_granted_by(key);
         if may_ask && self.state.configuration().voter(key).is_some() {
             let pre = matches!(self.role, Role::Prospective(_));
@@ -27,7 +27,7 @@ impl Raft {
         }
     }
 
-    /// The candidate's vote for itself is durable.
+    /// Called when the candidate's vote for itself has become durable.
     pub(crate) fn own_vote_durable(&mut self, now: Instant, epoch: LeaderEpoch, out: &mut Vec<Effect>) {
         if let Role::Candidate(candidate) = &mut self.role
             && epoch == self.state.epoch()
@@ -67,7 +67,7 @@ impl Raft {
         self.count_votes(now, out);
     }
 
-    /// Advances the election when there are enough votes, and gives it up when too many voters have denied.
+    /// Advances the election once there are enough votes, or abandons it once too many voters have denied their vote.
     pub(crate) fn count_votes(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let Some(outcome) = self.role.votes().map(|votes| votes.outcome(now, &self.state)) else { return };
         let (is_prospective, leader) = match &self.role {

@@ -7,7 +7,7 @@ use crate::identity::ReplicaKey;
 use crate::quorum;
 
 /// Epochs reserved for each generation: generation g begins with epoch g times this. When an operator forces a
-/// generation, the last epochs of the lost voters are unknown. No generation has this many elections.
+/// generation, the last epochs of the lost voters are unknown. The range is large enough that no generation uses it up.
 pub(crate) const EPOCHS_PER_GENERATION: LeaderEpoch = 1 << 20;
 
 /// The role of a voter: with or without records.
@@ -31,18 +31,18 @@ pub struct Voter {
 /// Version of a configuration; the greater is the newer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ConfigurationId {
-    /// Raised only when an operator forces a configuration.
+    /// The generation number. It increases only when an operator forces a configuration.
     pub generation: u32,
     /// Epoch of the leader that created the configuration, or reissued it after its election.
     pub epoch: LeaderEpoch,
-    /// Grows with each change.
+    /// Increases with each membership change.
     pub version: u32,
 }
 
 /// The members of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Configuration {
-    /// Its version.
+    /// The version of this configuration.
     pub id: ConfigurationId,
     /// The voters, the preferred leader first.
     pub voters: Vec<Voter>,
@@ -50,14 +50,14 @@ pub struct Configuration {
     pub learners: Vec<ReplicaKey>,
 }
 
-/// A change of the members by one replica.
+/// A membership change that adds or removes a single replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// A replica begins to fetch.
+    /// Adds a learner, which fetches from the leader but does not vote.
     AddLearner(ReplicaKey),
     /// A learner is removed.
     RemoveLearner(ReplicaKey),
-    /// A learner that has caught up, or a witness, gets a vote.
+    /// Promotes a caught-up learner to voter, or adds a witness.
     AddVoter(Voter),
     /// A voter loses its vote and leaves the partition.
     RemoveVoter(ReplicaKey),
@@ -118,7 +118,8 @@ impl Configuration {
         self.members().any(|member| member == key)
     }
 
-    /// The configuration after `change`, in the same epoch; `None` when the change does not apply to this one.
+    /// Returns the configuration that results from `change`, in the same epoch, or `None` if the change is not
+    /// applicable.
     #[must_use]
     pub fn after(&self, change: Change) -> Option<Self> {
         let mut next = self.clone();
@@ -139,7 +140,7 @@ impl Configuration {
         has_data.then_some(next)
     }
 
-    /// Whether the replica may get a vote: a data voter has to be a learner first, and a partition has at most one
+    /// Whether the replica may become a voter: a data voter has to be a learner first, and a partition has at most one
     /// witness.
     fn may_vote(&self, voter: Voter) -> bool {
         match voter.role {

@@ -10,11 +10,11 @@ use crate::position::EpochStart;
 /// A record for the write-ahead log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
-    /// The epoch that the replica is in, and its vote there.
+    /// The replica's current epoch and its vote in that epoch.
     Vote {
         /// The epoch.
         epoch: LeaderEpoch,
-        /// The candidate that has the vote.
+        /// The candidate that this replica voted for.
         voted_for: Option<ReplicaKey>,
     },
     /// An epoch begins at an offset.
@@ -35,9 +35,10 @@ pub enum Record {
     },
     /// The configuration.
     Configuration(Configuration),
-    /// Whether records may be acknowledged that were never flushed.
+    /// The volatile flag: whether this replica may acknowledge records before they are flushed.
     Volatile(bool),
-    /// Whether acknowledged records may be lost and have not been fetched again (rule R11).
+    /// The recovering flag: whether this replica may have lost acknowledged records and has yet to refetch them (rule
+    /// R11).
     Recovering(bool),
     /// The log end offset of a witness, which has no log to read it from.
     WitnessEnd(Offset),
@@ -49,7 +50,7 @@ pub enum Effect {
     /// Append the records to the write-ahead log, after all earlier ones. [`crate::Event::WriteDone`] reports that they
     /// are durable.
     Write {
-        /// Number of the write; it grows.
+        /// Identifies the write. Later writes have higher tokens.
         token: u64,
         /// The records.
         records: Vec<Record>,
@@ -61,8 +62,8 @@ pub enum Effect {
         /// The message.
         message: Message,
     },
-    /// Send a fetch response with records from its position up to its `upto`. With fewer, call
-    /// [`FetchResponse::limit`].
+    /// Send a fetch response with the records from its `position` to its `upto`. A host that sends fewer records must
+    /// call [`FetchResponse::limit`].
     Serve {
         /// The receiver.
         to: ReplicaKey,
@@ -72,30 +73,30 @@ pub enum Effect {
     /// Append the records of the fetch response that is being delivered, at once. The next event is
     /// [`crate::Event::Appended`] or [`crate::Event::AppendRefused`].
     Append {
-        /// The log end offset before.
+        /// The log end offset before the append.
         from: Offset,
-        /// The log end offset after.
+        /// The log end offset after the append.
         upto: Offset,
     },
-    /// Truncate the log and drop later epochs, durably. [`crate::Event::TruncationDone`] reports it; nothing is
-    /// appended before.
+    /// Truncate the log and drop later epochs, durably. [`crate::Event::TruncationDone`] reports completion. Nothing is
+    /// appended until then.
     Truncate {
-        /// The next log end offset.
+        /// The log end offset after the truncation.
         to: Offset,
-        /// The last epoch that stays.
+        /// The last epoch to keep.
         epoch: LeaderEpoch,
     },
-    /// Empty the log, durably. [`crate::Event::TruncationDone`] reports it.
+    /// Empty the log, durably. [`crate::Event::TruncationDone`] reports completion.
     Reset {
-        /// The next log start offset.
+        /// The new log start offset.
         start: Offset,
         /// The epoch of the last deleted record.
         below: Option<EpochStart>,
     },
     /// Delete records below this offset, as the leader has. [`crate::Event::LogStart`] reports that this is durable; a
-    /// follower does not fetch before.
+    /// follower does not fetch until then.
     RaiseLogStart {
-        /// The next log start offset.
+        /// The new log start offset.
         start: Offset,
     },
     /// The high watermark moved.
@@ -104,18 +105,18 @@ pub enum Effect {
     Leadership {
         /// The epoch.
         epoch: LeaderEpoch,
-        /// Its leader, where known.
+        /// The leader of that epoch, if known.
         leader: Option<ReplicaKey>,
     },
     /// The leader's in-sync replicas changed.
     InSync(Vec<ReplicaKey>),
-    /// The configuration is in force.
+    /// This configuration has taken effect.
     Configured(Configuration),
-    /// The members cannot be changed like this now. The host may ask again.
+    /// The membership change is not possible right now. The host may retry.
     ChangeRefused(Change),
-    /// Leadership is not handed over.
+    /// The leadership transfer was refused or abandoned.
     TransferRefused {
-        /// The replica that was to lead.
+        /// The intended new leader.
         to: ReplicaKey,
     },
     /// The replica has fetched all records that it may have lost, or leads because no voter has a longer log. Its votes

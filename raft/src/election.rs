@@ -34,7 +34,7 @@ impl Raft {
         }
     }
 
-    /// Whether the candidate may have this replica's vote, or pre-vote.
+    /// Checks whether this replica may grant its vote or pre-vote to the candidate.
     fn check_candidate(&self, candidate: ReplicaKey, request: &VoteRequest) -> Result<(), Denial> {
         if request.epoch < self.state.epoch() {
             return Err(Denial::Epoch);
@@ -87,7 +87,7 @@ impl Raft {
         matches!(self.role.kind(), RoleKind::Follower | RoleKind::Leader)
     }
 
-    /// Enters the epoch of a candidate, with or without a vote for it, in one write.
+    /// Moves to the candidate's epoch. The epoch and the vote, if granted, are persisted in a single write.
     fn enter_candidates_epoch(
         &mut self,
         now: Instant,
@@ -142,7 +142,7 @@ impl Raft {
         self.state.is_recovering()
     }
 
-    /// Asks for votes itself, since this replica is the better candidate: its log is longer, or it is the preferred
+    /// Starts its own election, since this replica is the better candidate: its log is longer, or it is the preferred
     /// leader of a new partition.
     fn campaign_instead(&mut self, now: Instant, other: ReplicaKey, out: &mut Vec<Effect>) {
         match self.role {

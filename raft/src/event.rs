@@ -7,16 +7,16 @@ use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::Envelope;
 use crate::settings::Settings;
 
-/// Everything that can happen to a replica's consensus.
+/// An input to the Raft state machine of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// The log is open and the replica may take part. Delivered once, before any other event has an effect.
+    /// The log is open and the replica may join the consensus. Delivered once; earlier events produce no effects.
     Start,
     /// A message arrived. For a fetch response the host has filled in the spans of its records.
     Receive(Envelope),
     /// The records written under `token`, and all before them, are durable.
     WriteDone {
-        /// Token of the effect.
+        /// The token of the `Write` effect.
         token: u64,
     },
     /// The log ends at `end`: the leader's host has appended, or an [`crate::Effect::Append`] is carried out.
@@ -26,39 +26,40 @@ pub enum Event {
     },
     /// An [`crate::Effect::Append`] failed because the disk is full. The log is unchanged.
     AppendRefused,
-    /// Everything below `upto` is flushed. After a truncation is done, never reported for a flush that began before it.
+    /// All records below `upto` are flushed. Once a truncation is done, the host must not report a flush that began
+    /// before it.
     Flushed {
-        /// The offset.
+        /// The flushed offset.
         upto: Offset,
     },
     /// A truncation or reset of the log is durable.
     TruncationDone {
-        /// The log end offset: the one asked for, or a lower one where a batch begins.
+        /// The new log end offset: the requested offset, rounded down to a batch boundary.
         end: Offset,
     },
     /// Retention or DeleteRecords has raised the log start offset, at most to the high watermark.
     LogStart {
-        /// The offset.
+        /// The new log start offset.
         start: Offset,
     },
-    /// Frames of this replica's broker arrive again, or for the first time.
+    /// The broker of the given replica has become reachable, for the first time or after an outage.
     SessionUp(ReplicaInstance),
-    /// No more frames of the broker arrive.
+    /// A broker has become unreachable: its frames have stopped arriving.
     SessionDown {
         /// The broker.
         broker: BrokerId,
         /// When the last frame arrived.
         last_frame: Instant,
     },
-    /// The time of [`crate::Raft::deadline`] has come.
+    /// The deadline returned by [`crate::Raft::deadline`] has been reached.
     Timer,
-    /// Send the fetch again: its session is new, or the response is overdue.
+    /// Resend the fetch request, because the session with the leader is new or the response is overdue.
     Refetch,
     /// Another broker reports the leader. This is only a hint.
     Hint {
         /// The leader.
         leader: ReplicaKey,
-        /// Its epoch.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
     },
     /// Hand leadership over.
@@ -66,8 +67,8 @@ pub enum Event {
         /// The next leader, an in-sync data voter.
         to: ReplicaKey,
     },
-    /// Change the members by one replica. Only the leader does that, and only while [`crate::Raft::change_blocked`]
-    /// returns `None`.
+    /// Add or remove one member. Only the leader does that, and only while [`crate::Raft::change_blocked`] returns
+    /// `None`.
     Change(Change),
     /// An operator forces a configuration of a greater generation, since a majority is lost for good.
     Force(Configuration),
@@ -76,7 +77,7 @@ pub enum Event {
     /// Whether another replica should lead: the disk hangs or is full, the log is corrupt, or the broker is about to
     /// stop.
     Unfit(bool),
-    /// A write or flush failed. The replica takes no part until the process restarts.
+    /// A write or flush failed. The replica drops out of the consensus until the process restarts.
     Poisoned,
     /// The process is about to stop: hand leadership over at once.
     Resign,

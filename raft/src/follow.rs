@@ -67,7 +67,7 @@ impl Raft {
         }
     }
 
-    /// The host has appended: the records of a response, or those of a leader's clients.
+    /// Called after the host has appended records, either from a fetch response or, on a leader, from producers.
     pub(crate) fn appended(&mut self, end: Offset, out: &mut Vec<Effect>) {
         if let Some(response) = self.state.log.end_append() {
             return self.take_response(end, response, out);
@@ -85,7 +85,8 @@ impl Raft {
         }
     }
 
-    /// Applies the epochs and offsets of a response whose records are appended. The log ends at `end`.
+    /// Applies the epochs and offsets of a fetch response once its records are appended. `end` is the new log end
+    /// offset.
     fn take_response(&mut self, end: Offset, response: FetchResponse, out: &mut Vec<Effect>) {
         let FetchBody::Records { markers, .. } = &response.body else { return };
         self.state.extend_log(end, markers, out);
@@ -115,8 +116,8 @@ impl State {
         self.is_witness() && !known.is_witness(self.key())
     }
 
-    /// The log ends at `end`, and `markers` are the leader's epochs that begin there. New markers are written to the
-    /// write-ahead log. A witness has no log, so it writes its end offset there too.
+    /// Advances the log end offset to `end`. `markers` are the leader's epochs that begin there. New markers are
+    /// written to the write-ahead log. A witness has no log, so it writes its end offset there too.
     fn extend_log(&mut self, end: Offset, markers: &[EpochStart], out: &mut Vec<Effect>) {
         let witness_end = Some(end).filter(|end| self.is_witness() && *end > self.log.end());
         let begun = self.log.extend(end, markers);
@@ -149,7 +150,8 @@ impl State {
         self.writes.then(Continuation::Truncate);
     }
 
-    /// The WAL record of a truncation or reset is durable: the host carries it out. A witness has no log to truncate.
+    /// Asks the host to truncate or reset the log, now that the WAL record for it is durable. A witness has no log to
+    /// truncate.
     pub(crate) fn truncation_written(&mut self, out: &mut Vec<Effect>) {
         if self.is_witness() {
             self.log.truncated(self.log.end());

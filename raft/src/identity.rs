@@ -20,7 +20,7 @@ pub struct ReplicaKey {
 pub struct ReplicaInstance {
     /// The replica.
     pub key: ReplicaKey,
-    /// Number of the directory's process start; it grows with each.
+    /// Increases each time a broker process starts on this data directory.
     pub incarnation: Incarnation,
 }
 

@@ -13,10 +13,10 @@ fn holds(formula: bool, name: &'static str) -> Result<(), Violation> {
 }
 
 impl Raft {
-    /// Checks the state. This costs about as much as a step.
+    /// Checks all invariants. This costs about as much as one call of `step`.
     ///
     /// # Errors
-    /// The first formula that does not hold.
+    /// Returns the first invariant that is violated.
     pub fn check(&self) -> Result<(), Violation> {
         let (log, epochs) = (&self.state.log, self.state.log.epochs());
         holds(log.start() <= log.high_watermark(), "log start <= high watermark")?;

@@ -2,9 +2,9 @@
 //! is Raft, replicated by fetches.
 //!
 //! [`Raft`] is a deterministic state machine with one input, [`Raft::step`]: an event comes in, effects go out. It has
-//! no clock, thread, file, socket or random source, and no records: of the log it knows where it begins and ends, how
-//! much of it is flushed, and where its epochs begin. The rules R1 to R21, with the failure that each prevents, are in
-//! `docs/internals/replication.md`.
+//! no clock, thread, file, socket or random source, and it never sees records. It only knows where the log begins and
+//! ends, how much of it is flushed, and where its epochs begin. The rules R1 to R21, with the failure that each
+//! prevents, are in `docs/internals/replication.md`.
 //!
 //! # The host's duties
 //!
@@ -52,8 +52,8 @@
 //!
 //! # What is inside
 //!
-//! [`Event`] and [`Effect`] are the interface, [`Message`] is what replicas exchange. `raft.rs` calls the part that an
-//! event concerns:
+//! [`Event`] and [`Effect`] are the interface, [`Message`] is what replicas exchange. `raft.rs` dispatches each event
+//! to one of these modules:
 //!
 //! | part | holds |
 //! | --- | --- |
@@ -65,8 +65,8 @@
 //! | `role/` | the state of each role; a leader's part is the largest |
 //! | `state/` | the state that all roles share |
 //!
-//! State changes only in the file of its type. [`Raft::check`] lists the invariants that hold after every step; debug
-//! builds call it.
+//! Each state type is modified only in the file that defines it. [`Raft::check`] lists the invariants that hold after
+//! every step; debug builds call it.
 
 #![forbid(unsafe_code)]
 

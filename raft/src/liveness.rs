@@ -63,7 +63,7 @@ impl Raft {
         }
     }
 
-    /// The session with a broker has ended, whose last frame arrived at `last_frame`.
+    /// Handles the end of the session with `broker`. `last_frame` is when its last frame arrived.
     pub(crate) fn session_down(&mut self, now: Instant, broker: BrokerId, last_frame: Instant) {
         if !self.state.sessions.down(broker, last_frame.min(now)) {
             return;
@@ -85,7 +85,7 @@ impl Raft {
         }
     }
 
-    /// Another broker reports the leader of `epoch`.
+    /// Handles another broker's hint that `leader` leads `epoch`.
     pub(crate) fn hint(&mut self, leader: ReplicaKey, epoch: LeaderEpoch, out: &mut Vec<Effect>) {
         if !self.state.takes_part() || leader == self.state.key() || epoch < self.state.epoch() {
             return;

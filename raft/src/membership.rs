@@ -18,7 +18,8 @@ impl Raft {
         }
     }
 
-    /// An operator gives up a lost majority. A greater generation overrules every configuration of a lower one.
+    /// Adopts a configuration that an operator has forced after the loss of a majority. A greater generation overrules
+    /// every configuration of a lower one.
     pub(crate) fn force(&mut self, configuration: Configuration, out: &mut Vec<Effect>) {
         if configuration.id.generation > self.state.configuration().id.generation {
             self.adopt(configuration, out);
@@ -32,7 +33,7 @@ impl Raft {
         }
     }
 
-    /// A configuration is in force when it is durable (rule R3).
+    /// A configuration takes effect only once it is durable (rule R3).
     #[mutation(ConfigureBeforeWrite => {
         self.state.writes.write(vec![Record::Configuration(configuration.clone())], out);
         self.configured(configuration, out);
@@ -42,7 +43,7 @@ impl Raft {
         self.state.writes.then(Continuation::Configure(configuration));
     }
 
-    /// The configuration is durable.
+    /// Puts a configuration into effect once it has become durable.
     pub(crate) fn configured(&mut self, configuration: Configuration, out: &mut Vec<Effect>) {
         let Some(before) = self.state.members.install(configuration) else { return };
         let next = self.state.configuration();

@@ -1,4 +1,5 @@
-//! The messages between the replicas of a partition. Hosts carry the records themselves beside them.
+//! The messages between the replicas of a partition. They contain no record batches: the host sends those alongside the
+//! message.
 //!
 //! A host carries the messages of many partitions between two brokers in one frame. The frame names sender, receiver
 //! and the sender's incarnation once.
@@ -42,14 +43,14 @@ pub enum Message {
     Ack(Ack),
     /// Asks for committed records that are corrupt in the sender's log. Only hosts send and handle it.
     Repair(RepairRequest),
-    /// Answers a [`RepairRequest`] with the records beside it, or without any where the replica does not have them.
+    /// Answers a [`RepairRequest`]. The records are sent alongside the message, if the replica has them.
     RepairResponse(RepairResponse),
 }
 
-/// Asks for committed records, as they are stored.
+/// Requests a byte-for-byte copy of committed records, to repair a corrupt log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RepairRequest {
-    /// The sender's number of the request.
+    /// Chosen by the sender to match the response to this request.
     pub token: u64,
     /// Base offset of the first batch.
     pub from: Offset,
@@ -60,7 +61,7 @@ pub struct RepairRequest {
 /// Answers a [`RepairRequest`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RepairResponse {
-    /// Number of the request.
+    /// The token of the request.
     pub token: u64,
     /// Base offset of the first batch, as in the request.
     pub from: Offset,
@@ -69,12 +70,12 @@ pub struct RepairResponse {
 /// Asks for a vote (Raft 5.2, KIP-996).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoteRequest {
-    /// Epoch of the candidate; in a pre-vote the epoch before its candidacy.
+    /// The candidate's epoch. A pre-vote carries the current epoch, not yet incremented.
     pub epoch: LeaderEpoch,
-    /// Whether this is a pre-vote, which binds nobody.
+    /// Whether this is a pre-vote, which is not binding.
     pub pre: bool,
-    /// The leader that named the candidate its successor. Followers of that leader grant the pre-vote while its session
-    /// lasts.
+    /// The leader that named the candidate its successor. Followers of that leader grant the pre-vote even though they
+    /// can still reach it.
     pub transfer: Option<ReplicaKey>,
     /// End of the candidate's log.
     pub position: Position,
@@ -85,7 +86,7 @@ pub struct VoteRequest {
 /// Why a vote is denied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Denial {
-    /// The request's epoch is over.
+    /// The request's epoch is stale.
     Epoch,
     /// The voter has given its vote in this epoch to another candidate.
     Voted,
@@ -129,7 +130,7 @@ pub struct BeginEpoch {
 pub struct Fenced {
     /// The present epoch.
     pub epoch: LeaderEpoch,
-    /// Its leader, where known.
+    /// The leader of that epoch, if known.
     pub leader: Option<ReplicaKey>,
 }
 
@@ -182,18 +183,19 @@ pub struct FetchResponse {
     pub epoch: LeaderEpoch,
     /// Leader of that epoch, where known.
     pub leader: Option<ReplicaKey>,
-    /// Position in the request. A response to another position is stale.
+    /// The log position from the request. The follower drops the response as stale if its position has changed since.
     pub position: Position,
-    /// Incarnation of the follower in the request. A later start of the follower drops the response.
+    /// The follower's incarnation when it sent the request. A follower that has restarted since drops the response.
     pub incarnation: Incarnation,
     /// The leader's high watermark.
     pub high_watermark: Offset,
     /// The leader's log start offset.
     pub log_start: Offset,
-    /// The offset up to which a majority holds the log, once that reaches the start of the leader's epoch (rule R12).
+    /// The offset replicated on a majority. `None` until a majority has reached the start of the leader's epoch (rule
+    /// R12).
     pub commit: Option<Offset>,
-    /// Whether all voters elected the leader because too few were clean, and this incarnation of the follower was one
-    /// of them (rule R13).
+    /// Whether this incarnation of the follower voted in a unanimous election of the leader. Such an election is held
+    /// when too many voters may have lost records (rule R13).
     pub unanimous: bool,
     /// The leader's configuration, if the follower's is older.
     pub configuration: Option<Configuration>,
@@ -213,7 +215,7 @@ pub enum FetchBody {
         upto: Offset,
         /// Epochs that begin within the response, those without records included.
         markers: Vec<EpochStart>,
-        /// The records that arrived. The follower's host fills this in.
+        /// The offset ranges and epochs of the received records. The follower's host fills this in.
         spans: Vec<Span>,
     },
     /// The logs differ. The follower truncates its log to `end`, or to where its own greatest epoch up to `epoch` ends,
@@ -229,7 +231,7 @@ pub enum FetchBody {
     Reset {
         /// The leader's log start offset.
         start: Offset,
-        /// The newest epoch that begins below it.
+        /// The newest epoch that begins below `start`.
         below: Option<EpochStart>,
     },
 }
@@ -253,7 +255,7 @@ impl FetchResponse {
         }
     }
 
-    /// Keeps the configuration, and nothing about the log.
+    /// Strips all log information from the response, but keeps the configuration.
     pub(crate) fn with_members_alone(self) -> Self {
         let body = FetchBody::Records { upto: self.position.offset, markers: Vec::new(), spans: Vec::new() };
         Self { body, ..self.without_log() }
@@ -266,8 +268,8 @@ impl FetchResponse {
         Self { high_watermark: 0, log_start: 0, commit: None, unanimous: false, ..self }
     }
 
-    /// Lowers the end of the records served to `end`. The leader's host calls it when it has read fewer records than it
-    /// might; the rest is left for the next fetch.
+    /// Lowers the end of the records served to `end`. The leader's host calls it when it has read fewer records than
+    /// `upto` allows; the rest is left for the next fetch.
     pub fn limit(&mut self, end: Offset) {
         if let FetchBody::Records { upto, markers, .. } = &mut self.body {
             *upto = (*upto).min(end);

@@ -1,16 +1,16 @@
-//! The ways to break a rule of replication on purpose. They prove that a test would notice.
+//! Mutations: deliberate violations of the replication rules, used to prove that the tests catch them.
 //!
 //! `#[mutation(NAME => value)]` above a function marks the function as a rule, and gives the result that breaks it.
 
-/// A broken rule. The numbers are those of `docs/internals/replication.md`.
+/// A deliberately broken rule. The rule numbers refer to `docs/internals/replication.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// R1: a replica's position carries the epoch it is in, not that of its log.
+    /// R1: a replica's log position uses its current epoch instead of the last epoch in its log.
     AdoptEpochBeforeLog,
     /// R1: votes are granted to candidates with shorter logs.
     VoteForAnyPosition,
-    /// R2: in votes an epoch counts from its first record on, not from its marker.
+    /// R2: log comparisons in elections ignore epochs that have a start marker but no records yet.
     VoteWithoutMarkers,
     /// R3: a vote is sent before it is durable.
     VoteBeforeWrite,
@@ -24,7 +24,7 @@ pub enum Mutation {
     CountMarkerBeforeWrite,
     /// R4: records are acknowledged before they are flushed.
     CountBeforeFlush,
-    /// R5: a follower takes a response to an earlier position.
+    /// R5: a follower accepts a stale fetch response, meant for an earlier log position.
     TakeStaleAnswer,
     /// R6: the leader looks for divergence before it looks for deleted records.
     DivergeBeforeReset,
@@ -38,7 +38,7 @@ pub enum Mutation {
     AppendBeforeTruncation,
     /// R8: records are written before the markers up to their epoch are durable. This is a duty of hosts.
     AppendBeforeMarkers,
-    /// R8: a start does not record the truncation that its recovery has made.
+    /// R8: a truncation made by log recovery at startup is not written to the write-ahead log.
     ForgetRecoveryTruncation,
     /// R9: the high watermark does not wait for the majority.
     PassMajority,
@@ -46,7 +46,7 @@ pub enum Mutation {
     PassCopies,
     /// R9: the high watermark does not wait for the in-sync replicas.
     PassInSync,
-    /// R10: a leader takes records with acks=all while too few replicas are in sync.
+    /// R10: a leader accepts records with acks=all while too few replicas are in sync.
     AdmitBelowMinimum,
     /// R10: a new leader counts itself alone as in sync.
     NoProvisional,
@@ -64,23 +64,23 @@ pub enum Mutation {
     CleanVoteWhileRecovering,
     /// R11: the leader counts acknowledgements of a recovering replica.
     CountRecovering,
-    /// R11: a start does not record that the replica is recovering.
+    /// R11: the recovering flag is not persisted at startup.
     ForgetRecovering,
-    /// R12: a replica has recovered when it has reached the leader's high watermark.
+    /// R12: a replica counts as recovered as soon as it reaches the leader's high watermark.
     RecoverToHighWatermark,
     /// R12: acknowledgements of an earlier incarnation still count.
     CountOldIncarnation,
-    /// R13: a majority elects a leader although too few of its voters are clean.
+    /// R13: a majority elects a leader although too many of its voters may have lost acknowledged records.
     UncleanMajority,
     /// R13: voters are still recovering after a unanimous election.
     UnanimousRecoversNone,
     /// R13: a unanimous election needs the witness, too.
     UnanimousAsksWitness,
-    /// R13: all voters elect a leader although only the operator may decide that.
+    /// R13: a unanimous election takes place although the topic requires a manual unclean recovery.
     AskNoOperator,
-    /// R13: a unanimous election also ends the recovery of later starts of its voters.
+    /// R13: a unanimous election also ends the recovery of voters that have restarted since they voted.
     UnanimousRecoversLater,
-    /// R13: a leader stays although too many voters are recovering for its epoch to be committed.
+    /// R13: a leader does not resign although too many voters are recovering for its epoch to be committed.
     StayUncommittable,
     /// R14: the witness learns of records before the in-sync replicas hold them.
     WitnessAtOnce,
@@ -108,9 +108,9 @@ pub enum Mutation {
     ChangeWhileRecovering,
     /// R15: a replica asks for votes although it is not a voter in its own configuration.
     CampaignOutside,
-    /// R15: acknowledgements count that a replica gave before it became a member.
+    /// R15: the leader counts acknowledgements that a replica sent before it became a member.
     CountBeforeJoining,
-    /// R15: a new leader counts a learner that may not know that it is one.
+    /// R15: a new leader counts the acknowledgements of a learner that may not know yet that it is a learner.
     TrustLearners,
     /// R15: a learner becomes a voter before it has caught up.
     PromoteBehind,
@@ -130,11 +130,11 @@ pub enum Mutation {
     HurryFirstElection,
     /// R16: a candidate does not ask for pre-votes.
     NoPreVote,
-    /// R17: a leader that cannot reach a majority stays.
+    /// R17: a leader that cannot reach a majority does not resign.
     NoCheckQuorum,
-    /// R17: a leader stays although there is a later epoch.
+    /// R17: a leader does not step down when it sees a later epoch.
     IgnoreLaterEpoch,
-    /// R17: a replica that does not lead, or takes no part, leaves fetches unanswered.
+    /// R17: a replica that does not lead, or is inactive, leaves fetches unanswered.
     IgnoreFetch,
     /// R17: a follower stays with a leader that answers "not leader".
     DoubtRefusal,
@@ -142,21 +142,21 @@ pub enum Mutation {
     AnnounceOnce,
     /// R17: a leader whose epoch is over gets no answer to its announcement.
     IgnoreBegin,
-    /// R18: a leader hands over before its successor holds everything.
+    /// R18: a leader hands over before its successor has caught up.
     TransferEarly,
-    /// R18: a leader that hands over still takes records.
+    /// R18: a leader still accepts records during a leadership transfer.
     AppendWhileHandingOver,
     /// R18: a leader hands over to a replica that has asked not to lead.
     TransferToUnfit,
     /// R19: a leader reports its latest offset before the start of its epoch is committed.
     ReportLatestEarly,
-    /// R20: a replica takes messages for another directory of its broker.
+    /// R20: a replica accepts messages addressed to another data directory of its broker.
     IgnoreDirectory,
     /// R21: a follower fetches before its raised log start is durable.
     FetchBeforeStart,
-    /// R21: a deletion is answered before a majority of the voters has deleted.
+    /// R21: DeleteRecords is answered before a majority of the voters has deleted the records.
     DeletedByFew,
-    /// R21: a deletion is answered before every in-sync replica has deleted.
+    /// R21: DeleteRecords is answered before every in-sync replica has deleted the records.
     DeletedBeforeInSync,
     /// R21: a leader does not delete the records that its followers have deleted.
     LeadUndeleted,
@@ -250,7 +250,7 @@ impl Mutation {
 
 millrace_types::mutation_switch!(Mutation);
 
-/// Broken rules that take more than a line.
+/// Implementations of the mutations that need more than one line of code.
 #[cfg(any(test, feature = "mutations"))]
 mod broken_rules {
     use crate::effect::Effect;

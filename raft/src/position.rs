@@ -7,8 +7,8 @@ use millrace_types::{LeaderEpoch, Offset};
 
 /// The end of a log: its last epoch and its log end offset, compared in this order (rule R1).
 ///
-/// An epoch counts from its marker on, also before its first record. So of two logs with equal epoch the one with the
-/// greater offset is the longer, and every record of an earlier epoch that either holds below the marker is the same.
+/// An epoch is part of the log as soon as its start marker is, even without records. So if two logs have the same last
+/// epoch, the one with the greater offset is longer, and they agree on all records below that marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position {
     /// Epoch of the last entry of the epoch cache; 0 without one.
@@ -22,7 +22,7 @@ pub struct Position {
 pub struct EpochStart {
     /// The epoch, 1 or greater.
     pub epoch: LeaderEpoch,
-    /// Offset of the epoch's first record, or the one it would get.
+    /// The offset of the epoch's first record, which may not have been appended yet.
     pub start: Offset,
 }
 

@@ -2,7 +2,7 @@
 
 use millrace_types::Offset;
 
-/// The smallest number of `voters` of which any two sets share a member.
+/// The size of a majority of `voters` voters. Any two majorities overlap.
 pub(crate) const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }

@@ -1,4 +1,4 @@
-//! The core: it dispatches each event to its handler, and returns effects.
+//! The Raft state machine: dispatches each event to its handler and returns effects.
 
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch, Offset};
@@ -11,7 +11,7 @@ use crate::settings::Settings;
 use crate::state::{Continuation, Restored, State};
 use crate::tally::End;
 
-/// The consensus of one replica of one partition.
+/// The Raft state machine of one replica of a partition.
 #[derive(Debug, Clone)]
 pub struct Raft {
     pub(crate) state: State,
@@ -28,7 +28,7 @@ struct Published {
 }
 
 impl Raft {
-    /// The consensus of `me`. `seed` spreads delays and decides nothing else.
+    /// Creates the Raft state machine of replica `me`. `seed` is only used to randomize delays.
     #[must_use]
     pub fn new(me: ReplicaInstance, restored: Restored, settings: Settings, seed: u64) -> Self {
         let (state, role) = (State::restored(me, restored, settings, seed), Role::default());
@@ -104,14 +104,15 @@ impl Raft {
         }
     }
 
-    /// Does the work that is due in the current state. Runs after every event.
+    /// Performs any work that has become due, such as timeouts and role changes. Runs after every event.
     fn settle(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !self.state.may_lead() {
             self.resign(now, End::Disk, None, out);
         }
         if self.state.takes_part() {
             self.state.follow_flush_mode(out);
-            // The next role may have something to do, too. No chain of transitions is longer than the number of roles.
+            // Repeat after a role change, since the new role may have work to do too. No chain of transitions is longer
+            // than the number of roles.
             for _ in 0..6 {
                 let before = self.role.kind();
                 self.settle_role(now, out);
@@ -170,7 +171,8 @@ impl Raft {
         self.role = next;
     }
 
-    /// Records in the write-ahead log that the recovery is over. Until then the next start recovers again.
+    /// Records in the write-ahead log that the recovery is over. A replica that restarts before this write is durable
+    /// recovers again.
     fn write_recovered(&mut self, out: &mut Vec<Effect>) {
         let holds_log = match &self.role {
             Role::Follower(_) => true,
@@ -202,7 +204,7 @@ impl Raft {
         }
     }
 
-    /// A broken rule may well break the invariants, too.
+    /// Asserts the invariants, unless a test has enabled a mutation, which may well violate them.
     #[mutation(_)]
     fn assert_invariants(&self) {
         if cfg!(debug_assertions) {

@@ -17,7 +17,7 @@ impl Raft {
         if !self.observe_incarnation(from) || !self.state.takes_part() {
             return;
         }
-        // A vote request enters its epoch together with the vote, in one write.
+        // For a vote request, the vote handler advances the epoch, so that epoch and vote are persisted in one write.
         let is_vote = matches!(&message, Message::Vote(request) if !request.pre);
         let epoch = message.epoch();
         if !is_vote && self.is_ended_by(epoch) {
@@ -108,7 +108,7 @@ impl State {
 }
 
 impl Message {
-    /// The epoch that the message proves to exist.
+    /// The leader epoch that the message carries.
     const fn epoch(&self) -> LeaderEpoch {
         match self {
             Self::Vote(request) => request.epoch,

@@ -2,26 +2,26 @@
 
 use std::time::Duration;
 
-/// The copies that the high watermark waits for, beside the majority that every record needs.
+/// Selects the replicas that the high watermark waits for, in addition to the majority that every record needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AckPolicy {
-    /// Those of all in-sync replicas (`ack.policy=isr`), as in Kafka.
+    /// Wait for all in-sync replicas (`ack.policy=isr`), as in Kafka.
     InSync,
-    /// As many as `min.insync.replicas` says (`ack.policy=quorum`).
+    /// Wait for `min.insync.replicas` replicas (`ack.policy=quorum`).
     Quorum,
 }
 
 /// When an appended record counts as durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FlushMode {
-    /// When it is flushed (`flush.messages=1`).
+    /// A record is durable once it is flushed (`flush.messages=1`).
     Durable,
-    /// When it is in the page cache. A crash of the machine may lose it: see rule R11.
+    /// A record counts as durable once it is in the page cache. A crash of the machine may lose it: see rule R11.
     PageCache,
 }
 
-/// How a leader is elected when too many voters may have lost acknowledged records
-/// (`unclean.recovery.strategy`, KIP-966).
+/// How a leader is elected when too many voters may have lost acknowledged records (`unclean.recovery.strategy`,
+/// KIP-966).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UncleanRecovery {
     /// All voters that hold data must answer; the one with the greatest position leads.
@@ -29,7 +29,7 @@ pub enum UncleanRecovery {
     /// As `Unanimous`, but a majority that has waited this long for the others elects without them. Records that only
     /// the others hold are given up.
     After(Duration),
-    /// The operator decides.
+    /// No leader is elected until an operator intervenes.
     Manual,
 }
 
@@ -38,20 +38,20 @@ pub enum UncleanRecovery {
 pub struct Settings {
     /// See [`AckPolicy`].
     pub ack_policy: AckPolicy,
-    /// `min.insync.replicas`, 1 or more. With fewer data voters, all of them.
+    /// `min.insync.replicas`, at least 1. The effective value is capped at the number of data voters.
     pub min_in_sync: usize,
     /// See [`FlushMode`].
     pub flush: FlushMode,
     /// See [`UncleanRecovery`].
     pub unclean_recovery: UncleanRecovery,
-    /// Silence after which the host reports a session as down. The leader's quorum check and its announcements are
-    /// timed by it.
+    /// How long a peer may be silent before the host reports its session as down. Also the interval of the leader's
+    /// quorum check and announcements.
     pub session_timeout: Duration,
-    /// How long a candidate waits for votes. Its pause after a lost election grows from this.
+    /// How long a candidate waits for votes. Also the base of the backoff after a lost election.
     pub election_timeout: Duration,
     /// Added to the wait before an election for each live voter that precedes this one in the configuration.
     pub rank_delay: Duration,
-    /// Upper bound of the random part of that wait.
+    /// The maximum random delay added to the wait before an election.
     pub jitter: Duration,
     /// How long a new leader counts live voters as in sync before they have acknowledged its epoch.
     pub provisional: Duration,

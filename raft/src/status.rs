@@ -10,12 +10,12 @@ use crate::raft::Raft;
 use crate::role::{ChangeBlocked, Role, RoleKind, fetch_request};
 use crate::tally::Tally;
 
-/// Why a leader takes no records.
+/// The reason why a replica refuses an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
     /// The replica does not lead.
     NotLeader,
-    /// The leader hands leadership over.
+    /// A leadership transfer is in progress.
     Transferring,
     /// Too few replicas are in sync for `acks=all`.
     NotEnoughReplicas,
@@ -46,14 +46,15 @@ pub struct Status {
     pub in_sync: Vec<ReplicaKey>,
     /// Whether acknowledged records may be lost.
     pub recovering: bool,
-    /// For a leader: whether all voters elected it since too few were clean, so that records may be lost for good.
+    /// For a leader: whether it needed a unanimous election because too many voters were recovering. If so, records may
+    /// be permanently lost.
     pub unanimous: bool,
     /// Whether the log or the configuration is changing.
     pub is_busy: bool,
 }
 
 impl Raft {
-    /// The state.
+    /// Returns a snapshot of the replica's Raft state.
     #[must_use]
     pub fn status(&self) -> Status {
         let leader = self.role.as_leader();
@@ -74,7 +75,7 @@ impl Raft {
         }
     }
 
-    /// This replica and its process start.
+    /// The key and incarnation of this replica.
     #[must_use]
     pub const fn me(&self) -> ReplicaInstance {
         self.state.me()
@@ -86,7 +87,7 @@ impl Raft {
         self.state.epoch()
     }
 
-    /// The candidate that has the replica's vote in that epoch.
+    /// The candidate that this replica voted for in the current epoch.
     #[must_use]
     pub const fn voted_for(&self) -> Option<ReplicaKey> {
         self.state.election.voted_for()
@@ -122,7 +123,7 @@ impl Raft {
         self.state.log.may_be_volatile()
     }
 
-    /// Whether the replica takes part in the consensus: the writes of its start are durable, and none has failed since.
+    /// Whether the replica takes part in the consensus: its startup writes are durable, and none has failed since.
     #[must_use]
     pub const fn is_taking_part(&self) -> bool {
         self.state.takes_part()
@@ -144,7 +145,7 @@ impl Raft {
         !is_named && !self.state.members.is_changing()
     }
 
-    /// Whether frames of the replica arrive, or it is this one.
+    /// Whether the replica `key` is reachable. The local replica always is.
     #[must_use]
     pub fn is_reachable(&self, key: ReplicaKey) -> bool {
         self.state.is_reachable(key)
@@ -171,7 +172,7 @@ impl Raft {
         }
     }
 
-    /// The in-sync replicas of a leader, provisional ones included. Other replicas know none.
+    /// The in-sync replicas of a leader, provisional ones included. Empty unless this replica leads.
     #[must_use]
     pub fn in_sync(&self) -> Vec<ReplicaKey> {
         self.role.as_leader().map_or_else(Vec::new, |leader| leader.in_sync().members().collect())
@@ -183,7 +184,7 @@ impl Raft {
         self.role.as_leader().map_or_else(Vec::new, |leader| leader.in_sync().full().collect())
     }
 
-    /// The in-sync replicas that could lead in this leader's place, the best first. Other replicas know none.
+    /// The in-sync replicas that could take over as leader, the best first. Empty unless this replica leads.
     #[must_use]
     pub fn successors(&self) -> Vec<ReplicaKey> {
         self.role.as_leader().map_or_else(Vec::new, |leader| leader.successors(&self.state))
@@ -192,7 +193,7 @@ impl Raft {
     /// Whether the host may append records, and in which epoch.
     ///
     /// # Errors
-    /// Why not. `NotEnoughReplicas` matters only to a produce with acks=all.
+    /// Returns the reason for refusing the append. `NotEnoughReplicas` matters only to a produce with acks=all.
     pub fn admission(&self) -> Result<LeaderEpoch, Refusal> {
         let leader = self.role.as_leader().filter(|_| self.state.takes_part()).ok_or(Refusal::NotLeader)?;
         if !leader.takes_records() {
@@ -212,15 +213,15 @@ impl Raft {
         leader.knows_latest(&self.state).then(|| self.high_watermark())
     }
 
-    /// For a leader: the log start offset that all in-sync replicas and a majority of the voters hold durably. A
-    /// deletion up to there is done.
+    /// For a leader: the log start offset that all in-sync replicas and a majority of the voters hold durably.
+    /// DeleteRecords requests up to this offset can be answered.
     #[must_use]
     pub fn deleted_everywhere(&self) -> Option<Offset> {
         Some(self.role.as_leader()?.deleted_everywhere(&self.state))
     }
 
-    /// For a leader: everything below is durable at all other data voters that have reported in this epoch; `None` if
-    /// none has.
+    /// For a leader: all records below this offset are durable at all other data voters that have reported in this
+    /// epoch; `None` if none has.
     #[must_use]
     pub fn held_by_all(&self) -> Option<Offset> {
         self.role.as_leader()?.held_by_others(&self.state)
@@ -235,7 +236,7 @@ impl Raft {
         }
     }
 
-    /// Whether the leader would give the learner a vote: it is reachable and holds all committed records.
+    /// Whether the learner can be promoted to voter: it is reachable and holds all committed records.
     #[must_use]
     pub fn has_caught_up(&self, learner: ReplicaKey) -> bool {
         let voter = Voter { key: learner, role: VoterRole::Data };

@@ -9,7 +9,7 @@ use crate::identity::ReplicaKey;
 pub enum Begin {
     /// The partition never had a leader, as far as the replica knows.
     First,
-    /// The leader has named it its successor.
+    /// The previous leader has named this replica as its successor.
     HandedOver,
     /// No leader is reachable.
     NoLeader,
@@ -59,24 +59,24 @@ impl End {
     }
 }
 
-/// Counts, which only grow, and the latest reasons.
+/// Monotonic counters of Raft events, and the reasons for the latest election and the latest loss of leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Tally {
-    /// Epochs that the replica began as a candidate.
+    /// The number of elections that this replica has started.
     pub elections_begun: u64,
-    /// Epochs that it led.
+    /// The number of elections that this replica has won.
     pub elections_won: u64,
-    /// Epochs that it led after a unanimous election, since too few voters were clean (rule R13).
+    /// The number of unanimous elections won, which are held when too many voters may have lost records (rule R13).
     pub unclean_recoveries: u64,
     /// How often replicas left the in-sync replicas while this one led.
     pub in_sync_shrinks: u64,
     /// How often replicas joined the in-sync replicas.
     pub in_sync_expansions: u64,
-    /// Epochs in which its leadership has ended.
+    /// The number of times that this replica has stopped being the leader.
     pub leaderships_ended: u64,
-    /// Why it asked for votes the last time.
+    /// Why this replica started its latest election.
     pub began: Option<Begin>,
-    /// Why its last leadership ended.
+    /// Why this replica last stopped being the leader.
     pub ended: Option<End>,
     /// At the last unanimous election: the high watermark that this leader knew, and the end of its log. The records
     /// between them were kept; acknowledged records after the end may be lost.
@@ -92,7 +92,7 @@ impl Tally {
         self.elections_begun += 1;
     }
 
-    /// The replica leads. `recovered` is given after a unanimous election.
+    /// Counts a won election. `recovered` is set if the election was unanimous.
     pub(crate) fn elected(&mut self, recovered: Option<(Offset, Offset)>) {
         self.elections_won += 1;
         self.unclean_recoveries += u64::from(recovered.is_some());
@@ -104,7 +104,7 @@ impl Tally {
         self.ended = Some(why);
     }
 
-    /// Counts changes of the in-sync replicas, but not those with which a leadership begins and ends.
+    /// Counts shrinks and expansions of the in-sync set, except those caused by gaining or losing leadership.
     pub(crate) fn in_sync_changed(&mut self, before: &[ReplicaKey], next: &[ReplicaKey]) {
         if !before.is_empty() && !next.is_empty() {
             self.in_sync_shrinks += u64::from(before.iter().any(|key| !next.contains(key)));

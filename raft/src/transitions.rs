@@ -14,7 +14,7 @@ use crate::state::Continuation;
 use crate::tally::{Begin, End};
 
 impl Raft {
-    /// Neither leads nor follows. The replica waits for `leader` to become reachable, or for its time to ask for votes.
+    /// Switches to the unattached role. The replica waits until `leader` is reachable or its election delay expires.
     pub(crate) fn become_unattached(&mut self, leader: Option<ReplicaKey>) {
         self.transition(Role::Unattached(Unattached::waiting_for(leader)));
     }
@@ -108,14 +108,14 @@ impl Raft {
         self.settle_role(now, out);
     }
 
-    /// Ends its leadership and announces that (KIP-595 EndQuorumEpoch), with the replicas that should lead next. Does
-    /// nothing unless it leads.
+    /// Resigns as leader, and sends `EndEpoch` (KIP-595 EndQuorumEpoch) with the preferred successors. Does nothing
+    /// unless this replica leads.
     pub(crate) fn resign(&mut self, now: Instant, why: End, successor: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         let (Role::Leader(leader), state) = (&self.role, &mut self.state) else { return };
         let successors = leader.next_leaders(successor, state);
         for to in state.configuration().members().filter(|key| *key != state.key()) {
             let end = EndEpoch { epoch: state.epoch(), successors: successors.clone() };
-            // This is sent also when the disk has failed, since it depends on no durable state.
+            // `EndEpoch` is sent even after a disk failure, since it depends on no durable state.
             out.push(Effect::Send { to, message: Message::EndEpoch(end) });
         }
         state.tally.leadership_ended(why);

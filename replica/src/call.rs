@@ -8,7 +8,7 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
-/// A core that calls others and gets their answers.
+/// The component that makes a call and receives the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Caller {
     /// The core of a client connection.
@@ -24,7 +24,7 @@ pub enum Caller {
 pub struct ReplyTo {
     /// The calling core.
     pub caller: Caller,
-    /// The caller's own number for the call.
+    /// Chosen by the caller to match the answer to its call.
     pub token: u64,
 }
 
@@ -46,13 +46,13 @@ pub enum PartitionOp {
     Produce {
         /// Batches whose checksum and format the connection has checked.
         batches: ValidBatches,
-        /// The replicas that must have them.
+        /// Selects the replicas that must have the batches before the produce is acknowledged.
         acks: Acks,
-        /// When the answer is `REQUEST_TIMED_OUT`.
+        /// The time at which the produce fails with `REQUEST_TIMED_OUT`.
         deadline: Instant,
     },
-    /// Answer once, with [`PartitionAnswer::Advanced`], when the high watermark is above `beyond`, or the leader changes. The
-    /// registration stays until then, or until it is cancelled.
+    /// Answer once, with [`PartitionAnswer::Advanced`], when the high watermark is above `beyond`, or the leader
+    /// changes. The registration stays until then, or until it is cancelled.
     Watch {
         /// The high watermark that the caller has seen.
         beyond: Offset,
@@ -61,7 +61,7 @@ pub enum PartitionOp {
     DeleteRecords {
         /// The first offset to keep.
         before: Offset,
-        /// When to give up.
+        /// The time at which the request times out.
         deadline: Instant,
     },
     /// Statistics about the replica: sizes, producers.
@@ -80,14 +80,14 @@ pub enum PartitionAnswer {
         /// The partition's log start offset.
         log_start: Offset,
     },
-    /// The batches were refused. None of them is in the log, unless the code says so.
+    /// The batches were refused. None of them is in the log, unless the error code says otherwise.
     Refused {
         /// The reason.
         error: AppendError,
         /// The partition's log start offset.
         log_start: Offset,
     },
-    /// The high watermark passed the watched one, or the leader changed.
+    /// The high watermark has passed the watched offset, or the leader has changed.
     Advanced,
     /// The log start offset after a `DeleteRecords`.
     Deleted {

@@ -1,4 +1,4 @@
-//! The settings of the consensus of a topic's partition, and the seed of a replica's random delays.
+//! Derives a partition's Raft settings, and the seed for a replica's random delays.
 
 use millrace_mutation::mutation;
 use millrace_raft::{FlushMode, ReplicaInstance, Settings};
@@ -7,7 +7,7 @@ use millrace_types::{Random, TopicPartition};
 
 use crate::settings::Replication;
 
-/// The settings of the consensus of a topic's partition.
+/// Builds a partition's Raft settings from the settings of its topic.
 pub(crate) fn settings(log: &LogConfig, replication: Replication, timing: &Settings) -> Settings {
     let flush = flush_mode(log);
     let Replication { min_in_sync, ack_policy, unclean_recovery, lag_max } = replication;
@@ -20,9 +20,8 @@ fn flush_mode(log: &LogConfig) -> FlushMode {
     if log.flush_messages <= 1 { FlushMode::Durable } else { FlushMode::PageCache }
 }
 
-/// The seed of a replica's random delays. They must be related neither to those of its peers nor to those of its other
-/// partitions. If the delays of two candidates are one sequence, the candidates can come to the same place in it, and
-/// then split the votes for ever.
+/// The seed for a replica's random delays. The delays must be independent of those of its peers and of other
+/// partitions. Two candidates that draw from the same sequence could fall into lockstep and split the vote forever.
 #[mutation(DrawAlike => u64::from(me.key.broker.0.cast_unsigned()).wrapping_mul(0x9e37_79b9_7f4a_7c15))]
 pub(crate) fn seed(partition: TopicPartition, me: ReplicaInstance) -> u64 {
     let (high, low) = partition.topic.0.as_u64_pair();
@@ -41,7 +40,7 @@ mod tests {
     use super::*;
     use crate::mutation::{Mutation, assert_noticed};
 
-    /// Draws random numbers as the first replicas of the first partitions of a topic do. None may come twice.
+    /// Draws random numbers with the seeds of several replicas and partitions of one topic. No number may repeat.
     fn no_two_replicas_draw_alike() {
         let draws = |partition: i32, broker: i32| {
             let partition = TopicPartition::new(TopicId(Uuid::from_u128(0x7 << 64 | 0x70)), partition);

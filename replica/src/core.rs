@@ -1,7 +1,7 @@
 //! The interface of a core, and the duties of its host.
 //!
 //! A core is a deterministic state machine: it owns its state, has no clock, thread, socket, file handle or random
-//! source, and answers one call. The actors of the broker and the simulator are its two hosts. Both carry out
+//! source, and has a single entry point. The actors of the broker and the simulator are its two hosts. Both carry out
 //! effects with the code in `node/src/host/`.
 //!
 //! # The host's duties, in order
@@ -22,9 +22,9 @@ use millrace_types::Now;
 
 /// A deterministic state machine, hosted by an actor or by the simulator.
 pub trait Core {
-    /// Everything that can happen to the core.
+    /// The inputs of the state machine.
     type Event;
-    /// Everything the core can ask its host for.
+    /// The actions that the state machine can request from its host.
     type Effect;
 
     /// Takes one event at the time `now` and pushes the effects that follow onto `out`.

@@ -16,10 +16,10 @@ use crate::settings::Replication;
 /// The intended voters of a partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TargetVoters {
-    /// The voters, under the directories that their brokers have registered. Empty while these are not known.
+    /// The voters, with the directory ids that their brokers have registered. Empty until those ids are known.
     pub voters: Vec<Voter>,
-    /// While replicas are being moved: the metadata epoch that has set the target. The leader reports when the voters are
-    /// these.
+    /// During a reassignment: the metadata epoch that set this target. The leader reports when the voters match the
+    /// target.
     pub epoch: Option<u64>,
 }
 
@@ -29,12 +29,12 @@ impl From<Vec<Voter>> for TargetVoters {
     }
 }
 
-/// Everything that can happen to a replica.
+/// An input to the replica's state machine.
 #[derive(Debug)]
 pub enum ReplicaEvent {
     /// The process has opened the log. The replica takes part in the consensus; a single voter elects itself.
     Start,
-    /// A call of another core.
+    /// A request from a connection, a group coordinator or the metadata store.
     Call {
         /// The receiver of the answer.
         from: ReplyTo,
@@ -43,14 +43,14 @@ pub enum ReplicaEvent {
     },
     /// The caller withdraws a `Watch`.
     Cancel {
-        /// The registration.
+        /// Identifies the watch to cancel.
         from: ReplyTo,
     },
     /// A flush is done: everything below `upto` is durable, or the flush failed.
     Flushed {
-        /// The log end offset when the work was taken.
+        /// The log end offset when the flush began.
         upto: Offset,
-        /// The leader epoch when the work was taken.
+        /// The leader epoch when the flush began.
         epoch: LeaderEpoch,
         /// A failure poisons the log (consensus rules, 2.2).
         result: Result<(), DiskError>,
@@ -64,16 +64,16 @@ pub enum ReplicaEvent {
     },
     /// A storage thread has truncated the log, or has failed to.
     Truncated(TruncationDone),
-    /// A cold range was read into memory.
+    /// A storage thread has read the records for a fetch response into the page cache.
     Warmed {
-        /// The number of the response that waits for it.
+        /// Identifies the fetch response that waits for these records.
         token: u64,
     },
-    /// Space allocated ahead is ready.
+    /// A storage thread has finished preallocating space for the log.
     Prepared(Prepared),
     /// A check or repair job is done.
     UpkeepDone(UpkeepResult),
-    /// The time that the latest `Timer` effect has asked for has come.
+    /// The timer set by the latest `Timer` effect has fired.
     Timer,
     /// The topic's settings changed.
     Configure {
@@ -86,12 +86,12 @@ pub enum ReplicaEvent {
     Peer {
         /// The message, its sender and its receiver.
         envelope: Box<Envelope>,
-        /// The record batches of a response, else nothing.
+        /// The record batches of a fetch or repair response. Empty for other messages.
         records: Bytes,
     },
-    /// Frames of this replica's broker arrive again, or for the first time.
+    /// The broker of the given replica has become reachable, for the first time or after an outage.
     SessionUp(ReplicaInstance),
-    /// No more frames of the broker arrive.
+    /// A broker has become unreachable: its frames have stopped arriving.
     SessionDown {
         /// The broker.
         broker: BrokerId,
@@ -104,7 +104,7 @@ pub enum ReplicaEvent {
     Hint {
         /// The leader.
         leader: ReplicaKey,
-        /// Its epoch.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
     },
     /// Hand leadership over.
@@ -114,15 +114,15 @@ pub enum ReplicaEvent {
     },
     /// The intended voters changed.
     Target(TargetVoters),
-    /// Whether the broker is meant to have no replica of the partition any more. Then the replica stops for good as soon as
+    /// Whether the partition has been reassigned away from this broker. If so, the replica stops for good as soon as
     /// the newest configuration that it knows does not name it, and [`super::Replica::is_retired`] returns true.
     Retire(bool),
-    /// Change the members by one step.
+    /// Apply a single membership change.
     Change(Change),
-    /// The operator gives up a lost majority: these brokers, which have votes and records, vote alone from now on. Answered
-    /// by [`ReplicaEffect::Forced`].
+    /// The operator forces a configuration after the loss of a majority: the given data voters become the only voters.
+    /// Answered by [`ReplicaEffect::Forced`].
     Force {
-        /// The host's number for the request.
+        /// Chosen by the host to match the result to this request.
         token: u64,
         /// The next voters. The broker of this replica must be among them.
         voters: Vec<BrokerId>,
@@ -133,8 +133,8 @@ pub enum ReplicaEvent {
     /// The broker is about to stop: the replica goes on as a follower, and lets other replicas lead.
     /// [`super::Replica::has_handed_over`] returns true when that is done.
     Leave,
-    /// Stop in order: hand leadership over, answer the waiting requests, flush, write the files that make the next start
-    /// quick, then push [`ReplicaEffect::Stopped`].
+    /// Shut down cleanly: hand leadership over, answer the waiting requests, flush, write the files that make the next
+    /// start quick, then push [`ReplicaEffect::Stopped`].
     Stop,
 }
 
@@ -145,40 +145,40 @@ pub enum ReplicaEffect {
     /// [`ReplicaEvent::WriteDone`]. A host whose queue is full keeps them until there is room: a reported failure would
     /// poison the log.
     Write {
-        /// The replica's number for the write.
+        /// Identifies the write in its `WriteDone` event.
         token: u64,
         /// The records.
         records: Vec<wal::Record>,
     },
-    /// Make appended data durable; completes as [`ReplicaEvent::Flushed`]. A replica has at most one flush under way. With a
-    /// full queue the host keeps it, as a `Write`.
+    /// Make appended data durable; completes as [`ReplicaEvent::Flushed`]. A replica has at most one flush under way. A
+    /// host whose queue is full holds the flush until there is room, as it does for a `Write`.
     Flush(FlushWork),
-    /// Run a job on a storage thread, and deliver the event that it returns. A replica has only a few jobs in progress. A
-    /// host whose queue is full keeps them until there is room.
+    /// Run a job on a storage thread, and deliver the event that it returns. A replica has only a few jobs in progress.
+    /// A host whose queue is full keeps them until there is room.
     Job(DiskJob<ReplicaEvent>),
     /// Do a job on a storage thread, such as the removal of files. No event reports its end.
     Run(StorageJob),
-    /// An answer.
+    /// Send the answer to a call.
     Answer {
         /// The caller.
         to: ReplyTo,
         /// The answer.
         answer: PartitionAnswer,
     },
-    /// Send a message to another replica of the partition. It may be lost, delayed or doubled.
+    /// Send a message to another replica of the partition. It may be lost, delayed or duplicated.
     Send {
         /// The receiver.
         to: ReplicaKey,
         /// The message.
         message: Message,
-        /// The record batches of a response, else nothing.
+        /// The record batches of a fetch or repair response. Empty for other messages.
         records: Bytes,
-        /// Whether this is a response to a follower that is far behind: the leader has more records for it, and no producer
-        /// waits for this follower.
+        /// Whether this is a response to a follower that is far behind: the leader has more records for it, and no
+        /// producer waits for this follower.
         catch_up: bool,
     },
-    /// The voters are the target, and a majority of them knows it: the host informs the metadata store. The replica
-    /// repeats this until it gets another target.
+    /// The voters now match the reassignment target, and a majority of them knows it: the host informs the metadata
+    /// store. The replica repeats this until it gets another target.
     TargetReached {
         /// The metadata epoch that has set the target.
         epoch: u64,
@@ -187,7 +187,7 @@ pub enum ReplicaEffect {
     },
     /// The outcome of [`ReplicaEvent::Force`]: the configuration is durable and in force here, or nothing was done.
     Forced {
-        /// The number that came with the request.
+        /// The token of the `Force` event.
         token: u64,
         /// The forced configuration, or the reason of the refusal.
         result: Result<Forced, ForceRefusal>,
@@ -202,20 +202,21 @@ pub enum ReplicaEffect {
 /// over by then.
 pub const FORCE_PATIENCE: Duration = Duration::from_secs(10);
 
-/// A forced configuration, and the log of the replica that was asked.
+/// The result of forcing a configuration, with the log offsets of the replica that handled the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Forced {
-    /// Its generation: every configuration of a lower one is void.
+    /// The generation of the forced configuration. It supersedes all configurations of lower generations.
     pub generation: u32,
     /// The voters from now on.
     pub voters: Vec<BrokerId>,
     /// The first offset of this replica's log.
     pub log_start: Offset,
-    /// Everything committed so far, as far as this replica knows.
+    /// The high watermark as this replica knows it.
     pub high_watermark: Offset,
-    /// The end of this replica's log. Records acknowledged from there on are lost, unless another of the voters has them.
+    /// The end of this replica's log. Records acknowledged from there on are lost, unless another of the voters has
+    /// them.
     pub log_end: Offset,
-    /// The leader epoch at that end.
+    /// The leader epoch at `log_end`.
     pub log_epoch: LeaderEpoch,
 }
 
@@ -223,7 +224,7 @@ pub struct Forced {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ForceRefusal {
-    /// There is no replica with records here that could take part.
+    /// This broker has no running data replica of the partition.
     #[error("this broker has no replica of the partition that takes part; ask a broker that has one")]
     NotHere,
     /// The partition has a leader.
@@ -232,16 +233,16 @@ pub enum ForceRefusal {
     /// The partition had a leader a moment ago.
     #[error("the partition has had no leader for {} ms only: an election may still help; ask again after {} s", .0.as_millis(), FORCE_PATIENCE.as_secs())]
     Recent(Duration),
-    /// A named broker has no vote.
+    /// A broker listed in the request is not a voter.
     #[error("broker {0} has no replica with a vote and records")]
     Unknown(BrokerId),
     /// The broker that got the request is not among the named voters.
     #[error("the voters do not name broker {0}, which got this request: send it to one of the named voters")]
     NotNamed(BrokerId),
-    /// A reachable broker is not named.
+    /// A reachable broker is missing from the requested voters.
     #[error("broker {0} is reachable and holds records: name it too, or stop it if its replica is to be given up")]
     LeftOut(BrokerId),
-    /// Another forced configuration is becoming durable.
+    /// Another forced configuration is still being persisted.
     #[error("a configuration is being forced already")]
     UnderWay,
 }

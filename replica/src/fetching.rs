@@ -1,5 +1,5 @@
-//! A follower's side of a fetch: the records of a response on their way into the log (duties 4 and 9 of a host of
-//! `millrace_raft`), and when the follower has to fetch again.
+//! The follower's side of a fetch: appends the records of a response to the log, and decides when to fetch again. See
+//! host duties 4 and 9 in `millrace_raft`.
 
 use bytes::Bytes;
 use millrace_protocol::BatchHeader;
@@ -11,14 +11,14 @@ use crate::lifecycle::Phase;
 use crate::log::{LogFailed, LogWriter};
 use crate::state::State;
 
-/// The fetch response that is being received, and the next fetch.
+/// The follower's fetch state: the response being processed, and when to fetch again.
 #[derive(Debug)]
 pub(crate) struct Fetching {
     /// The records of the response.
     records: Option<Bytes>,
-    /// Whether the follower fetches again when the epochs that are being written are durable.
+    /// Whether to fetch again as soon as the pending epoch writes are durable.
     refetch_after_write: bool,
-    /// When a follower that could not append fetches again.
+    /// When the follower retries its fetch after a failed append.
     refetch_at: Instant,
 }
 
@@ -29,12 +29,12 @@ impl Default for Fetching {
 }
 
 impl Fetching {
-    /// Takes the records of a response before the consensus gets it, and fills in their spans. Returns false if the response
-    /// counts as lost.
+    /// Keeps the records of a fetch response and fills in their spans, before Raft sees the response. Returns false if
+    /// the response must be dropped.
     ///
-    /// No record of an epoch is appended before that epoch and all earlier ones are durable in the write-ahead log (rule R8).
-    /// Otherwise a start could find the records and not know of an epoch without records before them. As a leader it would have
-    /// followers drop that epoch, and they would then vote for logs that end earlier (rule R1).
+    /// No record of an epoch is appended before that epoch and all earlier ones are durable in the write-ahead log
+    /// (rule R8). Otherwise a restarted replica could find the records but miss an empty epoch that precedes them. As a
+    /// leader it would have followers drop that epoch, and they would then vote for logs that end earlier (rule R1).
     pub(crate) fn take_records(&mut self, response: &mut FetchResponse, records: Bytes, state: &State) -> bool {
         let FetchBody::Records { markers, spans, .. } = &mut response.body else { return true };
         if !records.is_empty() && state.lifecycle.phase() != Phase::Running {
@@ -52,12 +52,13 @@ impl Fetching {
         true
     }
 
-    /// The consensus has taken the response.
+    /// Called after Raft has processed the fetch response.
     pub(crate) fn received(&mut self) {
         self.records = None;
     }
 
-    /// Appends the records of the response, up to `upto`. Returns the event for the consensus, and whether the log has failed.
+    /// Appends the records of the response, up to `upto`. Returns the event for the consensus, and whether the log has
+    /// failed.
     pub(crate) fn append(
         &mut self,
         now: Now,
@@ -80,14 +81,14 @@ impl Fetching {
         (if end > before { Event::Appended { end } } else { Event::AppendRefused }, outcome)
     }
 
-    /// Records of the consensus are durable. Returns whether the follower fetches again since it has waited for them.
+    /// Called when a Raft write is durable. Returns true if the follower was waiting for it and should now fetch again.
     pub(crate) fn write_done(&mut self, log: &LogWriter) -> bool {
         let is_over = self.refetch_after_write && !log.is_writing_epochs();
         self.refetch_after_write &= !is_over;
         is_over
     }
 
-    /// Returns whether the follower's pause is over, so that it fetches again.
+    /// Returns whether the follower's backoff has expired and it should fetch again.
     pub(crate) fn take_due(&mut self, now: Now) -> bool {
         let is_due = self.refetch_at <= now.instant;
         if is_due {
@@ -101,8 +102,7 @@ impl Fetching {
     }
 }
 
-/// The records below `upto` by epoch, as far as whole batches follow each other. Their checksums are compared when they are
-/// appended.
+/// Groups the contiguous, complete batches below `upto` into spans by epoch. Checksums are verified later, on append.
 fn spans_of(records: &Bytes, upto: Offset, log: &LogWriter) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     let (start, end) = (log.log().log_start(), log.log().log_end());
@@ -120,7 +120,7 @@ fn spans_of(records: &Bytes, upto: Offset, log: &LogWriter) -> Vec<Span> {
     spans
 }
 
-/// The complete batches at the start of some records.
+/// Iterates over the complete record batches at the start of a buffer.
 struct Batches(Bytes);
 
 impl Iterator for Batches {

@@ -1,8 +1,8 @@
 //! Whether this replica should lead. It lets another replica lead if its log is corrupt, its disk is full or hangs, or
 //! its broker is about to stop.
 //!
-//! An unfit replica keeps the records that it has acknowledged, so it votes and acknowledges as before. The consensus knows
-//! that it is unfit, and a leader hands over to an in-sync replica.
+//! An unfit replica keeps the records that it has acknowledged, so it votes and acknowledges as before. The consensus
+//! knows that it is unfit, and a leader hands over to an in-sync replica.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ const HAND_OVER: Duration = Duration::from_secs(1);
 /// replica can.
 const LAST_RESORT: Duration = Duration::from_secs(5);
 
-/// Whether the replica lets other replicas lead, and since when.
+/// Tracks whether this replica should leave leadership to other replicas, and since when.
 #[derive(Debug, Default)]
 pub(crate) struct Fitness {
-    /// Whether the consensus knows that another replica should lead.
+    /// Whether Raft has been told that this replica is unfit to lead.
     is_unfit: bool,
     /// Whether another replica should lead since this one is impaired: its log is corrupt, or its disk is full.
     yields: bool,
@@ -31,13 +31,13 @@ pub(crate) struct Fitness {
     leaves: bool,
     /// Whether a part of the process hangs, as the host reports.
     process_hangs: bool,
-    /// Since when an impaired replica leads, or knows of no leader. The flag is whether it leads.
+    /// The time since which this impaired replica has been the leader (`true`) or has known no leader (`false`).
     alone_since: Option<(bool, Instant)>,
     /// When an impaired leader tries again to hand over.
     hand_over_at: Option<Instant>,
 }
 
-/// The steps by which a replica lets other replicas lead.
+/// The actions that the replica must take to leave leadership to another replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Yielding {
     /// Whether the replica is unfit, if that has changed and the consensus has to be informed.
@@ -57,7 +57,8 @@ impl Fitness {
         self.leaves = true;
     }
 
-    /// Whether the replica was asked to let other replicas lead, and does not lead, or has no successor.
+    /// Whether the handover before a shutdown is finished: the replica was asked to leave, and either does not lead or
+    /// has no successor.
     pub(crate) fn has_left(&self, state: &State) -> bool {
         self.leaves && (!state.is_elected() || successor(state).is_none())
     }
@@ -73,8 +74,8 @@ impl Fitness {
 
     /// Decides whether another replica should lead.
     ///
-    /// - An impaired leader hands over. An impaired follower requests no votes before it is well, or no other replica has led
-    ///   for a while.
+    /// - An impaired leader hands over. An impaired follower requests no votes until it is healthy again, or until no
+    ///   other replica has led for a while.
     /// - An impaired leader without a successor continues to lead and serves the records that it can, unless the other
     ///   replicas may be waiting for the very records that it has lost.
     /// - A replica whose disk or process hangs is of no use to anyone: it resigns at once.
@@ -105,7 +106,7 @@ impl Fitness {
         }
     }
 
-    /// Whether a leader that should not lead tries to hand over now.
+    /// Whether an unfit leader should attempt a leadership transfer now.
     fn hands_over(&mut self, now: Now, should_hand_over: bool) -> bool {
         if !should_hand_over {
             self.hand_over_at = None;
@@ -118,7 +119,8 @@ impl Fitness {
         is_due
     }
 
-    /// A replica that stops wins no election any more, however late the votes come: it would lead, and serve nothing.
+    /// Keeps a stopping replica from winning an election through late votes. It would become a leader that serves
+    /// nothing.
     pub(crate) fn stand_back(&mut self, state: &State) -> Option<Event> {
         if self.is_unfit || state.is_alone() || state.is_elected() {
             return None;
@@ -147,7 +149,8 @@ fn blocks_commit(now: Now, leads_since: Instant, state: &State, upkeep: &Upkeep)
     upkeep.blocks_commit(now.instant, leads_since, state.high_watermark())
 }
 
-/// An impaired replica lets the others lead for a while. Then it leads itself: none of them can.
+/// Whether an impaired replica still waits for another replica to be elected. After a timeout it assumes that none can
+/// be, and runs for leader itself.
 #[mutation(NeverLeadCorrupt => true)]
 fn others_may_lead(now: Instant, leaderless_since: Instant) -> bool {
     now < leaderless_since.after(LAST_RESORT)

@@ -1,11 +1,11 @@
-//! When the log is flushed. One flush runs at a time, and the next one takes everything that was appended meanwhile.
+//! Decides when to flush the log. One flush runs at a time, and the next one covers everything appended meanwhile.
 
 use std::time::Duration;
 
 use millrace_storage::{FlushWork, Log};
 use millrace_types::{Instant, Now};
 
-/// The flush under way.
+/// Tracks the flush in progress, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Flushing {
     is_running: bool,
@@ -18,12 +18,13 @@ impl Flushing {
         self.is_running
     }
 
-    /// The number of the flush under way.
+    /// The sequence number of the flush in progress, if any.
     pub(crate) fn running(&self) -> Option<u64> {
         self.is_running.then_some(self.begun)
     }
 
-    /// Takes the next flush if none is under way and the topic wants one, or a segment was rolled.
+    /// Returns the next flush if none is in progress, and either the topic's flush policy or a segment roll requires
+    /// one.
     pub(crate) fn take_due(&self, log: &mut Log, now: Now) -> Option<FlushWork> {
         let unflushed = log.unflushed_records();
         if self.is_running || unflushed == 0 {
@@ -54,8 +55,8 @@ impl Flushing {
     }
 }
 
-/// The moment `ms` milliseconds from `start`. [`Instant::NEVER`] for the values by which Kafka's keys say never: `i64::MAX`
-/// and negative ones.
+/// The moment `ms` milliseconds from `start`. [`Instant::NEVER`] for the values that mean "never" in Kafka's configs:
+/// `i64::MAX` and negative ones.
 fn after_long_ms(start: Instant, ms: i64) -> Instant {
     match u64::try_from(ms) {
         Ok(ms) if ms < i64::MAX.unsigned_abs() => start.after(Duration::from_millis(ms)),

@@ -1,5 +1,5 @@
-//! An operator gives up a majority that is lost for good (rule R15). The replica checks the request against its own
-//! state, and answers when the configuration is durable.
+//! Lets an operator force a new configuration after a majority of the voters is permanently lost (rule R15). The
+//! replica checks the request against its own state, and answers when the configuration is durable.
 //!
 //! No check can prove that the other replicas are lost: the operator states that. The replica checks two things. Enough
 //! time for an ordinary election must have passed, and every reachable replica with records must be among the voters.
@@ -15,17 +15,18 @@ use crate::event::{FORCE_PATIENCE, ForceRefusal, Forced, ReplicaEffect};
 use crate::lifecycle::Phase;
 use crate::state::State;
 
-/// The request that is under way, and the conditions for the next one.
+/// Tracks the pending request to force a configuration, and whether a new request would be allowed.
 #[derive(Debug, Default)]
 pub(crate) struct Force {
-    /// The host's number for the request, and the generation that is becoming durable.
+    /// The token of the pending request, and the generation that is being persisted for it.
     asked: Option<(u64, u32)>,
-    /// Since when this replica knows no leader that it reaches.
+    /// The time since which this replica has had no reachable leader.
     leaderless_since: Option<Instant>,
 }
 
 impl Force {
-    /// Returns the event that forces a configuration in which `voters` vote, or refuses.
+    /// Validates an operator's request to make `voters` the only voters. Returns the Raft event for it, or refuses the
+    /// request.
     pub(crate) fn request(
         &mut self,
         now: Now,
@@ -47,7 +48,7 @@ impl Force {
         }
     }
 
-    /// The configuration of the next generation.
+    /// Builds the forced configuration, which begins a new generation.
     fn next_configuration(&self, now: Now, voters: &[BrokerId], state: &State) -> Result<Configuration, ForceRefusal> {
         let raft = &state.raft;
         let present = raft.configuration();
@@ -84,7 +85,8 @@ impl Force {
         Ok(Configuration { id, voters, learners: Vec::new() })
     }
 
-    /// A configuration is in force. If it is the requested one, the request is answered.
+    /// Called when a configuration takes effect. Answers the pending force request if this is the configuration it
+    /// asked for.
     pub(crate) fn configured(&mut self, configuration: &Configuration, state: &State, out: &mut Vec<ReplicaEffect>) {
         let generation = configuration.id.generation;
         let Some((token, _)) = self.asked.take_if(|(_, asked)| generation >= *asked) else { return };

@@ -5,7 +5,7 @@ use millrace_storage::wal;
 use millrace_storage::{Log, Recovery};
 use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
-/// The kind of a partition's member on a broker.
+/// Whether a broker hosts a data replica or the witness of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     /// A replica.
@@ -17,9 +17,9 @@ pub enum Part {
 /// The hard state of a replica or witness, as the write-ahead log has it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HardState {
-    /// The latest epoch it was in; 0 for none.
+    /// The replica's latest epoch; 0 for none.
     pub epoch: LeaderEpoch,
-    /// The candidate that has its vote in that epoch.
+    /// The candidate that the replica voted for in `epoch`.
     pub voted_for: Option<ReplicaKey>,
     /// Whether there may be acknowledged records that were never flushed.
     pub volatile: bool,
@@ -31,7 +31,7 @@ pub struct HardState {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The log start offset that was written last.
     pub log_start: Offset,
-    /// For a witness: the end of the log that it votes for.
+    /// For a witness: the log end offset that it compares candidates against.
     pub witness_end: Option<Offset>,
 }
 
@@ -64,14 +64,15 @@ impl HardState {
         }
     }
 
-    /// As [`HardState::of_retired`], from the state that a start has found.
+    /// Like [`HardState::of_retired`], but derived from the hard state restored at startup.
     #[must_use]
     pub fn retired(&self) -> Self {
         let Self { epoch, voted_for, configuration, .. } = self.clone();
         Self { epoch, voted_for, configuration, ..Self::default() }
     }
 
-    /// The kind of member that wrote this state, as far as the state shows it. `None` for the state of a retired replica.
+    /// The kind of member that wrote this state, as far as the state shows it. `None` for the state of a retired
+    /// replica.
     #[must_use]
     pub fn part(&self, me: ReplicaKey) -> Option<Part> {
         let is_witness = self.configuration.as_ref().is_some_and(|known| known.is_witness(me));
@@ -83,15 +84,15 @@ impl HardState {
         (has_log || is_member).then_some(Part::Replica)
     }
 
-    /// Whether the state does not name the replica as a member. Then the replica may be removed if its broker is not
-    /// meant to have one.
+    /// Whether the stored configuration excludes this replica. If so, the replica may be removed once the partition is
+    /// no longer assigned to its broker.
     #[must_use]
     pub fn is_outside(&self, me: ReplicaKey) -> bool {
         self.configuration.as_ref().is_none_or(|known| !known.is_member(me))
     }
 
-    /// The records that reduce the state in the write-ahead log to this one, which has nothing about a log. They are one
-    /// write: a crash leaves all of them or none.
+    /// The WAL records that replace the partition's stored state with this retired state, which has no log information.
+    /// They form one atomic write.
     #[must_use]
     pub fn retirement(&self, tp: TopicPartition) -> Vec<wal::Record> {
         let vote = (self.epoch > 0).then_some(raft::Record::Vote { epoch: self.epoch, voted_for: self.voted_for });
@@ -100,7 +101,7 @@ impl HardState {
         std::iter::once(wal::Record::Forget { tp }).chain(stays).collect()
     }
 
-    /// The state that the consensus starts with: this one and the result of the log's recovery.
+    /// Builds the initial Raft state from this hard state and the result of log recovery.
     pub(super) fn restored(&self, log: &Log, recovery: &Recovery, first: raft::Configuration) -> Restored {
         let epochs = log.epoch_cache();
         let known = epochs.entries().iter().filter(|known| known.0 > 0);

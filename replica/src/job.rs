@@ -15,7 +15,7 @@ pub struct DiskJob<E> {
 }
 
 impl<E: 'static> DiskJob<E> {
-    /// A job that requests may wait for. `name` is its purpose, for logs.
+    /// Creates a foreground job, which requests may be waiting for. `name` describes the job in log messages.
     pub(crate) fn new(name: &'static str, work: impl FnOnce() -> E + Send + 'static) -> Self {
         Self { name, is_background: false, work: Box::new(work) }
     }

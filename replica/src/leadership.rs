@@ -10,9 +10,9 @@ use crate::view::Leadership;
 pub(crate) struct Change {
     /// Whether the leader or the epoch has changed.
     pub(crate) has_changed: bool,
-    /// Whether this replica led before.
+    /// Whether this replica was the leader before the change.
     pub(crate) led: bool,
-    /// Whether it leads now.
+    /// Whether this replica is the leader after the change.
     pub(crate) leads: bool,
 }
 
@@ -22,7 +22,8 @@ pub(crate) fn publish(state: &State) -> Change {
     let (view, raft) = (&state.view, &state.raft);
     let epoch = raft.epoch();
     let leads = state.is_elected() && raft.acknowledged().epoch == epoch && state.log.is_intact();
-    // The high watermark was published before: a reader that sees the epoch may ask for the latest offset (rule R19).
+    // The high watermark must already be published here: a reader that sees the epoch may ask for the latest offset
+    // (rule R19).
     view.set_reports_latest(raft.latest().is_some());
     view.set_held_by_all(raft.held_by_all());
     let me = raft.me().key;
@@ -43,7 +44,7 @@ pub(crate) fn hand_over(state: &State) -> Option<Event> {
     may.then(|| successor(state).map_or(Event::Resign, |to| Event::Transfer { to }))
 }
 
-/// The replica that should lead in this one's place.
+/// The replica that should take over as leader.
 pub(crate) fn successor(state: &State) -> Option<ReplicaKey> {
     state.raft.successors().into_iter().next()
 }

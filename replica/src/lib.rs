@@ -12,9 +12,9 @@
 //!
 //! # What is inside
 //!
-//! [`ReplicaEvent`] and [`ReplicaEffect`] are the interface. `replica.rs` passes each event to the part that it concerns. In its
-//! folder, `raft_effects.rs` does the same with the effects of the consensus, `start_and_stop.rs` begins and ends the life of a
-//! replica, and `settle.rs` gives the order of the work that may be due after any event.
+//! [`ReplicaEvent`] and [`ReplicaEffect`] are the interface. `replica.rs` passes each event to the part that it
+//! concerns. In its folder, `raft_effects.rs` does the same with the effects of the consensus, `start_and_stop.rs`
+//! begins and ends the life of a replica, and `settle.rs` gives the order of the work that may be due after any event.
 //!
 //! | part | holds |
 //! | --- | --- |
@@ -27,8 +27,8 @@
 //! | `state.rs`, `lifecycle.rs` | the state that these parts share: consensus, log, published view, phase |
 //! | `witness/` | the core of a witness |
 //!
-//! A part changes its state only by its own methods. A method returns an event for the consensus, or a failure of the
-//! log; `replica.rs` passes that on.
+//! Each component changes its state only through its own methods. A method returns a Raft event or a log failure, which
+//! `replica.rs` passes on.
 
 #![forbid(unsafe_code)]
 

@@ -24,9 +24,9 @@ pub(crate) enum Phase {
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     phase: Phase,
-    /// Whether the replica stops as soon as it is not a member any more.
+    /// Whether to stop as soon as the configuration no longer includes this member.
     retires: bool,
-    /// Whether it has stopped, or stops, for that reason.
+    /// Whether the replica is stopping or has stopped because it was removed from the partition.
     is_retired: bool,
 }
 
@@ -55,7 +55,7 @@ impl Lifecycle {
         self.is_retired
     }
 
-    /// The host reports whether its broker is meant to have no replica any more.
+    /// Records whether the partition has been reassigned away from this broker.
     pub(crate) const fn set_retires(&mut self, retires: bool) {
         self.retires = retires;
     }
@@ -68,12 +68,12 @@ impl Lifecycle {
         is_over
     }
 
-    /// The replica takes part from now on.
+    /// Enters the `Running` phase, in which the replica takes part in the consensus.
     pub(crate) const fn run(&mut self) {
         self.phase = Phase::Running;
     }
 
-    /// The log takes no more writes. A stopping replica continues to stop.
+    /// Marks the replica as failed, so the log accepts no more writes. A stopping replica continues to stop.
     pub(crate) const fn fail(&mut self) {
         if !self.is_stopping() {
             self.phase = Phase::Failed;
@@ -85,18 +85,19 @@ impl Lifecycle {
         self.phase = Phase::Stopping;
     }
 
-    /// The log is flushed. Returns whether the volatile flag still has to be cleared in the write-ahead log.
+    /// Called during shutdown once the log is flushed. Returns whether the volatile flag still has to be cleared in the
+    /// write-ahead log.
     pub(crate) fn close(&mut self) -> bool {
         std::mem::replace(&mut self.phase, Phase::Closing) == Phase::Stopping
     }
 
-    /// The stop is over.
+    /// Enters the `Stopped` phase.
     pub(crate) const fn end(&mut self) {
         self.phase = Phase::Stopped;
     }
 }
 
-/// The newest configuration does not name the replica: its acknowledgements do not count any more.
+/// Whether the replica may be removed: the newest configuration excludes it, so its acknowledgements no longer count.
 #[mutation(RetireInside => true)]
 fn may_go(raft: &Raft) -> bool {
     raft.is_outside()

@@ -1,5 +1,5 @@
-//! The log of a replica and everything that writes to it. This file has the appends and their flushes. Other parts of the replica
-//! read the log through [`LogWriter::log`], and change it only by methods of [`LogWriter`].
+//! The log of a replica and everything that writes to it. This file has the appends and their flushes. Other parts of
+//! the replica read the log through [`LogWriter::log`], and change it only by methods of [`LogWriter`].
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -37,12 +37,13 @@ pub(crate) use self::writes::Written;
 use crate::flush::Flushing;
 use crate::{DiskJob, PartitionView, ReplicaEffect, ReplicaEvent};
 
-/// A write or flush failed, or the log cannot be truncated. The log takes no more writes, and the replica has to give up.
+/// A write or flush failed, or the log cannot be truncated. The log takes no more writes, and the replica must drop out
+/// of the consensus.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) struct LogFailed;
 
-/// The log of a replica with the work that is under way on it.
+/// A replica's log, together with its pending flushes, truncations and WAL writes.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     log: Log,
@@ -52,17 +53,17 @@ pub(crate) struct LogWriter {
     truncating: Truncating,
     retention: Retention,
     health: DiskHealth,
-    /// The results of opening the log, until the replica starts.
+    /// The result of log recovery, kept until the replica starts.
     recovery: Option<Recovery>,
-    /// Whether the write-ahead log lacks epochs of the log.
+    /// Whether the log contains epochs that are missing from the write-ahead log.
     lacks_epochs: bool,
     /// The offsets that were lost to corruption when the log was opened, until they have been fetched again.
     lost: Option<Lost>,
 }
 
 impl LogWriter {
-    /// The writer of a log that was just opened. `lacks_epochs` is whether the write-ahead log does not have all epochs of
-    /// the log, `check_interval` the time between two checks of retention.
+    /// The writer of a log that was just opened. `lacks_epochs` is whether the write-ahead log does not have all epochs
+    /// of the log, `check_interval` the time between two checks of retention.
     pub(crate) fn new(
         log: Log,
         view: Arc<PartitionView>,
@@ -84,7 +85,7 @@ impl LogWriter {
         }
     }
 
-    /// The log, to read.
+    /// Read-only access to the log.
     pub(crate) const fn log(&self) -> &Log {
         &self.log
     }
@@ -100,8 +101,8 @@ impl LogWriter {
     /// Publishes the high watermark of the consensus.
     pub(crate) fn set_high_watermark(&self, high_watermark: Offset) {
         // The high watermark falls only when a truncation removes records that were never committed, and readers have
-        // not seen those from a leader. Until then the log still has them, and none may be read. A reset to above the
-        // log's end raises the high watermark too.
+        // not seen those from a leader. Until the truncation is done, the log still has those records, and none may be
+        // read. A reset to above the log's end raises the high watermark too.
         let known = self.high_watermark();
         let to = if self.is_truncating() { high_watermark.min(known) } else { high_watermark.max(known) };
         self.view.log.set_high_watermark(to.min(self.log.log_end()));
@@ -142,8 +143,8 @@ impl LogWriter {
         Err((self.health.pause(), error))
     }
 
-    /// Poisons the log if the append failed during the write. An append that failed before it, such as at opening one file
-    /// too many, leaves the log as it was.
+    /// Poisons the log if the append failed during the write. A failure before the write, such as too many open files,
+    /// leaves the log unchanged.
     pub(crate) fn append_failed(&mut self, error: &AppendError) -> Result<(), LogFailed> {
         match error {
             AppendError::Storage(disk) if self.log.is_poisoned() => Err(self.fail(disk)),
@@ -151,7 +152,7 @@ impl LogWriter {
         }
     }
 
-    /// Requests an allocation of space ahead of the next appends, if there is too little.
+    /// Requests preallocation of disk space for upcoming appends, if too little is left.
     pub(crate) fn allocate_ahead(&mut self, out: &mut Vec<ReplicaEffect>) {
         let Some((growth, others)) = self.log.prepare().map(PrepareJob::split) else { return };
         let work = |job: PrepareJob| move || ReplicaEvent::Prepared(job.run());
@@ -159,7 +160,7 @@ impl LogWriter {
         out.extend(others.map(|job| ReplicaEffect::Job(DiskJob::background("finish segments", work(job)))));
     }
 
-    /// Space allocated ahead is ready.
+    /// Called when a storage thread has finished preallocating space for the log.
     pub(crate) fn allocated(&mut self, prepared: Prepared) {
         self.log.prepared(prepared);
     }
@@ -186,8 +187,8 @@ impl LogWriter {
         out.push(ReplicaEffect::Flush(work));
     }
 
-    /// A flush is done. Returns the offset below which everything is durable, or `None` if the log has failed meanwhile.
-    /// When the consensus knows of it, call [`LogWriter::release_writes`].
+    /// A flush is done. Returns the offset below which everything is durable, or `None` if the log has failed
+    /// meanwhile. After reporting the flush to Raft, call [`LogWriter::release_writes`].
     pub(crate) fn flushed(&mut self, upto: Offset, result: Result<(), DiskError>) -> Result<Option<Offset>, LogFailed> {
         self.flushing.end();
         if let Some(error) = failure(result) {
@@ -205,7 +206,7 @@ impl LogWriter {
         !self.flushing.is_running() && !self.truncating.is_running() && self.writes.is_empty()
     }
 
-    /// Whether the log takes writes, as far as it knows: another log of the same write may have failed.
+    /// Fails if the log is poisoned. That can also be caused by a failed write that was shared with another log.
     pub(crate) fn check_writable(&self) -> Result<(), LogFailed> {
         if self.log.is_poisoned() { Err(LogFailed) } else { Ok(()) }
     }
@@ -218,7 +219,7 @@ impl LogWriter {
         LogFailed
     }
 
-    /// The log is not written any more. Reads end where it is durable.
+    /// Stops all writes to the log, and limits reads to its durable part.
     pub(crate) fn give_up(&mut self) {
         self.view.limit_reads(self.log.flushed_offset());
         self.writes.drop_held();
@@ -235,7 +236,8 @@ impl LogWriter {
     }
 }
 
-/// Records that a failed flush covered may be lost, and the disk reports that once: none of them counts as durable.
+/// Returns the error of a failed flush. The disk reports it only once and the records may be lost, so none of them
+/// counts as durable.
 #[mutation(TrustFailedFlush => None)]
 fn failure(flush: Result<(), DiskError>) -> Option<DiskError> {
     flush.err()

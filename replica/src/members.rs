@@ -1,9 +1,9 @@
-//! The leader takes the members of its partition to the target, one step at a time.
+//! The leader moves its partition's membership towards the target assignment, one change at a time.
 //!
-//! The metadata log names the target: brokers with the directories that they have registered. A broker whose disk was wiped has
-//! another directory, and the replica there is no member. It becomes a learner and catches up. Then the lost replica loses its
-//! vote, and the new one gets one. No step is stored: each leader finds the next one by comparing the members with the target
-//! (rule R15).
+//! The metadata log names the target: brokers with the directories that they have registered. A broker whose disk was
+//! wiped has another directory, and the replica there is no member. It becomes a learner and catches up. Then the lost
+//! replica loses its vote, and the new one gets one. No step is stored: each leader finds the next one by comparing the
+//! members with the target (rule R15).
 
 use std::time::Duration;
 
@@ -15,33 +15,33 @@ use crate::lifecycle::Phase;
 use crate::state::State;
 use crate::{ReplicaEffect, TargetVoters};
 
-/// The pause before a step is tried again, and before the leader reports again that the target is reached.
+/// The interval for retrying a membership change, and for repeating the report that the target is reached.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// The target, and the step towards it.
+/// The target voters, and the retry state of the current membership change.
 #[derive(Debug)]
 pub(crate) struct Members {
     target: TargetVoters,
-    /// The configuration that the last step was tried on.
+    /// The configuration in which the last membership change was attempted.
     tried: Option<ConfigurationId>,
-    /// When a step is tried again.
+    /// When to retry the membership change.
     retry_at: Instant,
 }
 
-/// The next step from the members to the target.
+/// The next step that brings the membership closer to the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// The members are the target.
+    /// The members already match the target.
     None,
     /// A learner has to catch up first.
     Wait,
     /// A change of the members.
     Take(Change),
-    /// The leader cannot take its own vote away: another replica has to lead.
+    /// The leader cannot remove itself as a voter, so it must transfer leadership first.
     HandOver(ReplicaKey),
 }
 
-/// The knowledge of a leader about the members.
+/// The leader's view of the members, used to choose the next membership change.
 struct Known<'a> {
     members: &'a Configuration,
     me: ReplicaKey,
@@ -64,13 +64,13 @@ impl Members {
         }
     }
 
-    /// When a step is tried again.
+    /// When to retry the membership change.
     pub(crate) const fn deadline(&self) -> Instant {
         self.retry_at
     }
 
-    /// Takes the next step to the target, if this replica leads and the consensus allows it now. Reports to the host when the
-    /// target is reached. Returns the event for the consensus.
+    /// Takes the next step to the target, if this replica leads and the consensus allows it now. Reports to the host
+    /// when the target is reached. Returns the event for the consensus.
     pub(crate) fn settle(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) -> Option<Event> {
         if !state.leads() || state.lifecycle.phase() != Phase::Running {
             self.retry_at = Instant::NEVER;
@@ -89,7 +89,7 @@ impl Members {
             return None;
         }
         if step == Step::Wait || state.raft.change_blocked().is_some() {
-            // A message usually unblocks the step. The timer covers the other cases.
+            // A blocked membership change is usually retried when a message arrives. The timer covers the other cases.
             if self.retry_at <= now.instant || self.retry_at == Instant::NEVER {
                 self.retry_at = now.instant.after(RETRY);
             }
@@ -117,8 +117,8 @@ impl Members {
         self.target.voters.iter().copied().filter(|voter| voter.role == VoterRole::Data)
     }
 
-    /// The next step: one replica after the other, each as a learner first, and never more than one voter above the number of
-    /// the target.
+    /// Chooses the next membership change. Replicas join one at a time, each as a learner first. The number of voters
+    /// never exceeds that of the target by more than one.
     fn step(&self, known: &Known<'_>) -> Step {
         let Known { members, is_reachable, .. } = known;
         if self.target.voters.is_empty() {
@@ -128,21 +128,22 @@ impl Members {
             return Step::Take(Change::RemoveLearner(stray));
         }
         if let Some(becomes) = self.data().find(|voter| members.is_witness(voter.key)) {
-            // Its votes as a witness must not count any more when it begins with an empty log.
+            // A witness that becomes a data replica starts with an empty log, so it must be removed as a voter first.
             return Step::Take(Change::RemoveVoter(becomes.key));
         }
         let mut leaving: Vec<Voter> =
             members.voters.iter().filter(|voter| !self.target.voters.contains(voter)).copied().collect();
-        // A replaced directory never comes back. It is removed before a voter that is only unreachable.
+        // A voter whose data directory was replaced never comes back, so remove it before one that is only unreachable.
         leaving.sort_by_key(|voter| !self.is_replaced(voter));
         if let Some(key) = ready_learner(known) {
             return Step::Take(self.promote(key, &leaving, known));
         }
         let leaving_data = || leaving.iter().copied().filter(|voter| voter.role == VoterRole::Data);
         if members.data_voters().count() > self.data().count() && leaving_data().next().is_some() {
-            // A single replica with a witness needs both of them, and the witness may remember more than the replica
-            // has left after a loss of power. So the witness is removed before the last but one replica. If that
-            // replica is unreachable, it is removed first all the same: the remaining two would be no majority.
+            // With one data replica and a witness, a majority needs both, and after a power loss the witness may be
+            // ahead of the replica. So the witness is removed before the second-to-last data replica. If that replica
+            // is unreachable, it is removed first anyway: otherwise the two remaining voters would have no reachable
+            // majority.
             let witness = leaving.iter().find(|voter| voter.role == VoterRole::Witness);
             let last_two = members.data_voters().count() == 2 && members.data_voters().all(is_reachable);
             return match witness.filter(|_| last_two) {
@@ -175,7 +176,7 @@ impl Members {
         members.learners.iter().copied().find(|learner| !is_meant(learner))
     }
 
-    /// A witness gets its vote after the one that it replaces has lost its own.
+    /// Returns the witness to add. A new witness is added only after the old one has been removed.
     #[mutation(TwoWitnesses => self.missing_witness(members))]
     fn next_witness(&self, members: &Configuration, leaving: &[Voter]) -> Option<Voter> {
         self.missing_witness(members).filter(|_| leaving.is_empty())
@@ -186,7 +187,8 @@ impl Members {
         witness.filter(|witness| members.voter(witness.key).is_none())
     }
 
-    /// Whether the broker of a voter has registered another directory. Such a voter never comes back; an unreachable one may.
+    /// Whether the broker of a voter has registered another directory. Such a voter never comes back; an unreachable
+    /// one may.
     #[mutation(UnreachableFirst => true)]
     fn is_replaced(&self, voter: &Voter) -> bool {
         self.data().any(|next| next.key.broker == voter.key.broker)
@@ -194,7 +196,7 @@ impl Members {
 
     /// The step by which a learner that has caught up becomes a voter. A replaced directory is removed before that: it
     /// never votes again, and would only count towards the size of the majority. A voter that is only unreachable may
-    /// come back with all records. It stays until another one has its vote, since two remaining voters could not
+    /// come back with all records. It stays until its replacement is a voter, since two remaining voters could not
     /// survive the loss of a disk.
     fn promote(&self, key: ReplicaKey, leaving: &[Voter], known: &Known<'_>) -> Change {
         match self.goes_before(key, leaving, known) {
@@ -203,7 +205,7 @@ impl Members {
         }
     }
 
-    /// The voter that loses its vote before the learner `key` gets its own.
+    /// The voter that must be removed before the learner `key` is promoted, if any.
     #[mutation(GrowFirst => None)]
     fn goes_before(&self, key: ReplicaKey, leaving: &[Voter], known: &Known<'_>) -> Option<Voter> {
         let is_lost = |voter: &&Voter| {
@@ -228,13 +230,13 @@ impl Members {
     }
 }
 
-/// A learner gets its vote when it has caught up.
+/// Returns a learner that has caught up and can be promoted to voter.
 #[mutation(VacateEarly => known.members.learners.first().copied())]
 fn ready_learner(known: &Known<'_>) -> Option<ReplicaKey> {
     known.members.learners.iter().copied().find(|key| (known.has_caught_up)(*key))
 }
 
-/// A leader cannot take its own vote away.
+/// The leader cannot remove itself as a voter, so it must transfer leadership first.
 #[mutation(LeaveWithoutHandingOver => false)]
 fn must_hand_over(voter: &Voter, known: &Known<'_>) -> bool {
     voter.key == known.me
@@ -301,7 +303,7 @@ mod tests {
         steps
     }
 
-    /// The steps as text: learners and voters that come and go, by their brokers.
+    /// Formats the steps as text: the broker ids of the learners and voters that are added and removed.
     fn shown(steps: &[(Change, usize)]) -> String {
         let one = |(step, _): &(Change, usize)| match step {
             Change::AddLearner(key) => format!("+l{}", key.broker),

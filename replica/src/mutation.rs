@@ -14,7 +14,7 @@ pub enum Mutation {
     TrustFailedFlush,
     /// A duplicate is acknowledged although the batch that it repeats is not committed.
     AcknowledgeDuplicateAtOnce,
-    /// A log is truncated to its corruption before the write-ahead log records that the replica is recovering.
+    /// A log is truncated at the corruption before the write-ahead log records that the replica is recovering.
     TruncateBeforeRecovering,
     /// Sealed records are sent to a follower as they are read, whatever their checksums.
     ServeUnchecked,
@@ -26,25 +26,25 @@ pub enum Mutation {
     NeverStalled,
     /// A leader with a full disk continues to lead.
     LeadFull,
-    /// A follower with a full disk fetches again and again.
+    /// A follower with a full disk refetches without a backoff.
     NoPause,
-    /// A leader continues to lead although its lost records keep all others from being committed.
+    /// A leader continues to lead although its lost records keep all other records from being committed.
     LeadUncommittable,
-    /// Corruption that a truncation of its segment has left in the log is forgotten.
+    /// Corrupt records that remain after their segment is truncated are forgotten.
     ForgetCorruptionAtTruncation,
     /// A follower reports a deletion before it is durable.
     DeleteBeforeDurable,
-    /// A learner that is not in the target stays.
+    /// A learner that is not in the target assignment is never removed.
     KeepStrayLearner,
-    /// A directory loses its vote before the one that replaces it has caught up.
+    /// A voter is removed before its replacement has caught up.
     VacateEarly,
-    /// A directory gets its vote before the one that it replaces has lost its own.
+    /// The replica on a new data directory becomes a voter before the one on the replaced directory is removed.
     GrowFirst,
-    /// An unreachable voter loses its vote before another replica has one in its place.
+    /// An unreachable voter is removed before its replacement is a voter.
     UnreachableFirst,
-    /// A witness gets its vote before the one that it replaces has lost its own.
+    /// A new witness is added before the old one is removed.
     TwoWitnesses,
-    /// A witness that starts again has forgotten the end of the log.
+    /// A witness forgets its log end offset when it restarts.
     ForgetWitnessEnd,
     /// A witness sends messages before its hard state is durable.
     WitnessBeforeDurable,
@@ -52,7 +52,7 @@ pub enum Mutation {
     WitnessTrustsFailedWrite,
     /// A witness stops before its hard state is durable.
     WitnessStopsAtOnce,
-    /// The delays of all replicas of a partition are one sequence, begun at different places.
+    /// All replicas of a partition draw their random delays from the same sequence, at different starting points.
     DrawAlike,
     /// The data of a replica is removed although the newest configuration names it.
     RetireInside,

@@ -1,4 +1,4 @@
-//! The core of a replica: it passes each event to the part that it concerns.
+//! The state machine of a replica: dispatches each event to the component that handles it.
 
 mod invariants;
 mod raft_effects;
@@ -36,13 +36,13 @@ pub struct ReplicaParts {
     pub partition: TopicPartition,
     /// Its log, just opened.
     pub log: Log,
-    /// The results of opening it.
+    /// The result of recovering the log.
     pub recovery: Recovery,
-    /// The replica: broker, data directory, and the number of this start.
+    /// The replica's identity: broker, data directory and incarnation.
     pub me: ReplicaInstance,
     /// The hard state of the replica in the write-ahead log.
     pub hard_state: HardState,
-    /// The members of the partition, where the hard state has none yet.
+    /// The initial configuration, used if the hard state has none yet.
     pub first: Configuration,
     /// The settings of its replication.
     pub replication: Replication,
@@ -50,16 +50,16 @@ pub struct ReplicaParts {
     pub fetch_max_bytes: usize,
     /// Time between two checks of retention (`log.retention.check.interval.ms`).
     pub check_interval: Duration,
-    /// The timers of the consensus, among them `peer.session.timeout.ms`. The topic's settings take precedence over the rest.
+    /// The Raft timeouts, including `peer.session.timeout.ms`. The topic's settings override the other fields.
     pub timing: Settings,
-    /// The room for messages to other brokers.
+    /// Tracks the bytes queued for each other broker, for backpressure on fetch responses.
     pub room: Arc<Room>,
 }
 
-/// The core of one replica.
+/// The state machine of one replica.
 #[derive(Debug)]
 pub struct Replica {
-    /// The state that the parts below share.
+    /// The state shared by the components below.
     state: State,
     requests: Requests,
     fetching: Fetching,
@@ -70,7 +70,7 @@ pub struct Replica {
     force: Force,
     replication: Replication,
     timing: Settings,
-    /// The timer that the host was last asked for.
+    /// The wake-up time last requested from the host.
     timer: Instant,
 }
 
@@ -103,7 +103,8 @@ impl Replica {
         }
     }
 
-    /// The published view; the host puts it into the directory before it delivers [`ReplicaEvent::Start`].
+    /// The view that other threads read. The host adds it to the broker's directory of partitions before it delivers
+    /// [`ReplicaEvent::Start`].
     #[must_use]
     pub fn view(&self) -> Arc<PartitionView> {
         Arc::clone(&self.state.view)
@@ -115,34 +116,35 @@ impl Replica {
         self.state.partition()
     }
 
-    /// The consensus: its state, the members, the fetch under way.
+    /// The Raft state machine, for reading its status, configuration and pending fetch.
     #[must_use]
     pub const fn consensus(&self) -> &Raft {
         &self.state.raft
     }
 
-    /// Whether the replica has stopped, or stops, since its broker is meant to have none and it is not a member any
-    /// more. Its data may be removed, and [`HardState::of_retired`] is kept.
+    /// Whether the replica is stopping or has stopped because it was reassigned away and is no longer a member. Its
+    /// data may be removed, and [`HardState::of_retired`] is kept.
     #[must_use]
     pub const fn is_retired(&self) -> bool {
         self.state.lifecycle.is_retired()
     }
 
     /// Whether all records of the log are durable. If not, the replica has failed, or has never flushed the records
-    /// that recovery found. Then a host that stops leaves no clean marker behind.
+    /// that recovery found. In that case the host does not write the clean-shutdown marker.
     #[must_use]
     pub fn is_flushed(&self) -> bool {
         let log = self.state.log.log();
         log.flushed_offset() >= log.log_end()
     }
 
-    /// Whether the replica was asked to let other replicas lead, and does not lead, or has no successor.
+    /// Whether the handover before a shutdown is finished: the replica was asked to leave, and either does not lead or
+    /// has no successor.
     #[must_use]
     pub fn has_handed_over(&self) -> bool {
         self.fitness.has_left(&self.state)
     }
 
-    /// When a follower that could not append fetches again.
+    /// When the follower retries its fetch after a failed append.
     #[cfg(test)]
     pub(crate) const fn refetch_at(&self) -> Instant {
         self.fetching.deadline()
@@ -153,7 +155,7 @@ impl Replica {
         consensus::settings(self.state.log.log().config(), self.replication, &self.timing)
     }
 
-    /// Asks the host to wake the replica at `next`, unless it does so earlier.
+    /// Asks the host to wake the replica at `next`, unless an earlier timer is already set.
     fn wake_at(&mut self, next: Instant, out: &mut Vec<ReplicaEffect>) {
         if next < self.timer {
             self.timer = next;
@@ -161,7 +163,7 @@ impl Replica {
         }
     }
 
-    /// Passes an event to the part that it concerns.
+    /// Dispatches an event to the component that handles it.
     fn route(&mut self, now: Now, event: ReplicaEvent, out: &mut Vec<ReplicaEffect>) {
         match event {
             ReplicaEvent::Start => self.start(now, out),
@@ -205,7 +207,7 @@ impl Replica {
         }
     }
 
-    /// A call of another core.
+    /// Handles a request from a connection, a group coordinator or the metadata store.
     fn call(&mut self, now: Now, from: ReplyTo, op: PartitionOp, out: &mut Vec<ReplicaEffect>) {
         match self.requests.call(now, from, op, &mut self.state, out) {
             Next::Nothing => {}

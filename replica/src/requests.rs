@@ -35,21 +35,21 @@ use crate::state::State;
 /// other replicas. An earlier answer would make the client resend records that the log already has.
 const FLUSH_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The consequence of a request for the replica.
+/// The follow-up that the replica must perform after a request.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Next {
     /// No further action.
     Nothing,
-    /// Records were appended: the consensus has to know.
+    /// Records were appended, and Raft must be notified.
     Appended,
-    /// The records of a produce were in the log already.
+    /// The produce was a duplicate: its records are already in the log.
     Repeated,
     /// The log has failed.
     GiveUp(LogFailed),
 }
 
-/// The requests that wait.
+/// The requests that are waiting for an answer from this replica.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     /// Produces with acks=all.
@@ -62,7 +62,7 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// Takes a call of another core.
+    /// Handles a partition operation: answers it at once, or parks it until it can be answered.
     pub(crate) fn call(
         &mut self,
         now: Now,
@@ -78,7 +78,7 @@ impl Requests {
             }
             (_, Phase::Failed) => refuse(out, from, ErrorCode::KafkaStorageError),
             (PartitionOp::Watch { beyond }, _) => {
-                // If the high watermark is above already, the answer leaves at the end of this step.
+                // If the high watermark is already above `beyond`, the watch is answered at the end of this step.
                 if !self.watchers.add(from, beyond) {
                     refuse(out, from, ErrorCode::ThrottlingQuotaExceeded);
                 }
@@ -94,7 +94,7 @@ impl Requests {
                 return self.produce(now, from, (batches, acks, deadline), state, out);
             }
             (PartitionOp::DeleteRecords { before, deadline }, Phase::Opened | Phase::Running) => {
-                // With one replica the client's time-out does not bound its own write, as with a produce.
+                // As with a produce, the client's timeout does not limit the wait for the local disk of a sole replica.
                 let deadline =
                     if state.is_alone() { deadline.max(now.instant.after(FLUSH_PATIENCE)) } else { deadline };
                 self.deletions.delete(from, (before, deadline), state, out);
@@ -171,24 +171,24 @@ impl Requests {
         }
     }
 
-    /// This replica leads: returns the writes that have waited for that, in order.
+    /// Returns, in arrival order, the writes that were waiting for this replica to become the leader.
     pub(crate) fn take_early(&mut self) -> impl Iterator<Item = (ReplyTo, PartitionOp)> + use<> {
         self.early.take().into_iter()
     }
 
-    /// A log start offset that was written under `token` is durable here.
+    /// Called when the log start offset written with `token` is durable on this replica.
     pub(crate) fn log_start_durable(&mut self, token: u64) {
         self.deletions.durable(token);
     }
 
-    /// A write under `token` has failed.
+    /// Fails the DeleteRecords request, if any, that was waiting for the failed WAL write `token`.
     pub(crate) fn write_failed(&mut self, token: u64, out: &mut Vec<ReplicaEffect>) {
         if let Some(from) = self.deletions.failed(token) {
             refuse(out, from, ErrorCode::KafkaStorageError);
         }
     }
 
-    /// Answers the requests that have waited for records which are committed, or durable here, by now.
+    /// Answers the waiting requests whose records are now committed or, for acks=1, durable on this replica.
     pub(crate) fn advance(&mut self, state: &State, out: &mut Vec<ReplicaEffect>) {
         let high_watermark = state.high_watermark();
         while let Some(request) = self.committed.release(high_watermark) {
@@ -222,28 +222,29 @@ impl Requests {
         produced.min(self.deletions.deadline()).min(self.early.deadline())
     }
 
-    /// Too few replicas are in sync: records that were appended with acks=all may stay uncommitted for long.
+    /// Fails the waiting acks=all produces when too few replicas are in sync, since their records may not commit for a
+    /// long time.
     pub(crate) fn refuse_uncommitted(&mut self, out: &mut Vec<ReplicaEffect>) {
         for request in self.committed.take() {
             refuse(out, request.from, ErrorCode::NotEnoughReplicasAfterAppend);
         }
     }
 
-    /// The leader or its epoch changed: a fetch that waits may have to go elsewhere.
+    /// Wakes the waiting fetches after a change of leader or epoch, since they may have to go to another broker.
     pub(crate) fn leader_changed(&mut self, out: &mut Vec<ReplicaEffect>) {
         for from in self.watchers.take() {
             answer(out, from, PartitionAnswer::Advanced);
         }
     }
 
-    /// This replica will not lead soon.
+    /// Refuses the writes that were waiting for an election, since this replica will not lead soon.
     pub(crate) fn refuse_early(&mut self, out: &mut Vec<ReplicaEffect>) {
         for (from, _) in self.early.take() {
             refuse(out, from, ErrorCode::NotLeaderOrFollower);
         }
     }
 
-    /// The replica stops. Requests whose records are appended continue to wait.
+    /// Refuses waiting requests because the replica is stopping. Requests whose records are appended continue to wait.
     pub(crate) fn stop(&mut self, out: &mut Vec<ReplicaEffect>) {
         self.refuse_early(out);
         for from in self.watchers.take() {
@@ -280,7 +281,8 @@ impl Requests {
     }
 }
 
-/// The epoch in which the replica appends a batch. Too few in-sync replicas matter to acks=all alone.
+/// Returns the epoch in which to append a batch, or the reason to refuse it. Only acks=all requires enough in-sync
+/// replicas.
 fn admit(acks: Acks, state: &State) -> Result<LeaderEpoch, Refusal> {
     match state.raft.admission() {
         Err(Refusal::NotEnoughReplicas) if acks != Acks::All => Ok(state.raft.epoch()),
@@ -288,7 +290,8 @@ fn admit(acks: Acks, state: &State) -> Result<LeaderEpoch, Refusal> {
     }
 }
 
-/// The offset that an answer waits for. The answer to a duplicate waits as long as the one to the batch that it repeats.
+/// The offset that must be reached before the produce is acknowledged. A duplicate waits for the same offset as the
+/// original batch.
 #[mutation(AcknowledgeDuplicateAtOnce => if appended.duplicate { 0 } else { appended.last_offset + 1 })]
 fn acknowledged_at(appended: &Appended) -> Offset {
     appended.last_offset + 1

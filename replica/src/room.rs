@@ -1,17 +1,18 @@
-//! The room for messages to each other broker. Thousands of partitions that catch up at once would fill the queue to a broker,
-//! and a full queue is dropped with all its messages.
+//! Backpressure on the send queue to each other broker. Without it, thousands of partitions that catch up at once would
+//! fill the queue to a broker, and a full queue is dropped with all its messages.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use millrace_types::BrokerId;
 
-/// Bytes queued for a broker above which its followers that are not in sync wait for their records. This is a part of the
-/// connection's queue, so that in-sync followers find room. Those wait above twice as many bytes: with one more response, of the
-/// longest batch, that is still less than the queue takes.
+/// Once this many bytes are queued for a broker, responses to its out-of-sync followers are delayed. This is only part
+/// of the connection's queue, which leaves room for in-sync followers. They are delayed at twice this limit, where the
+/// queue still fits one more response with the largest batch.
 pub const ROOM_BOUND: usize = 64 << 20;
 
-/// The bytes that are queued for each other broker. Hosts of replicas and sessions count them, replicas read the count.
+/// The bytes that are queued for each other broker. The hosts of replicas and sessions update the counts, and replicas
+/// read them.
 #[derive(Debug, Default)]
 pub struct Room {
     brokers: BTreeMap<BrokerId, Queued>,
@@ -20,20 +21,22 @@ pub struct Room {
 
 #[derive(Debug, Default)]
 struct Queued {
-    /// On the way from replicas to the sessions.
+    /// Bytes that replicas have sent and that have not reached a session's queue yet.
     leaving: AtomicUsize,
-    /// In the queues of the sessions.
+    /// Bytes in the send queues of the sessions.
     queued: AtomicUsize,
 }
 
 impl Room {
-    /// Room of `bound` bytes for each of `brokers`. For others there is always room, since messages to them are lost.
+    /// Sets a limit of `bound` queued bytes for each of `brokers`. Other brokers have no limit, since messages to them
+    /// are dropped.
     #[must_use]
     pub fn new(brokers: impl IntoIterator<Item = BrokerId>, bound: usize) -> Self {
         Self { brokers: brokers.into_iter().map(|broker| (broker, Queued::default())).collect(), bound }
     }
 
-    /// Whether followers on the broker have to wait: those in sync, or the others.
+    /// Whether so much is queued for `broker` that a fetch response must wait. The limit is higher if the follower is
+    /// `in_sync`.
     #[must_use]
     pub fn is_full(&self, broker: BrokerId, in_sync: bool) -> bool {
         let bound = if in_sync { self.bound.saturating_mul(2) } else { self.bound };
@@ -42,21 +45,21 @@ impl Room {
             .is_some_and(|found| found.leaving.load(Ordering::Relaxed) + found.queued.load(Ordering::Relaxed) >= bound)
     }
 
-    /// A replica has sent records, which are on their way to the sessions.
+    /// Counts `bytes` that a replica has sent to `broker` and that have not reached a session's queue yet.
     pub fn leave(&self, broker: BrokerId, bytes: usize) {
         if let Some(found) = self.brokers.get(&broker) {
             found.leaving.fetch_add(bytes, Ordering::Relaxed);
         }
     }
 
-    /// The sessions have taken bytes that [`Room::leave`] has counted.
+    /// Subtracts bytes counted by [`Room::leave`], once they have reached the session.
     pub fn arrive(&self, broker: BrokerId, bytes: usize) {
         if let Some(found) = self.brokers.get(&broker) {
             found.leaving.fetch_sub(bytes, Ordering::Relaxed);
         }
     }
 
-    /// The queues of the sessions with the broker hold `bytes`.
+    /// Records how many bytes are in the session's send queues for `broker`.
     pub fn set_queued(&self, broker: BrokerId, bytes: usize) {
         if let Some(found) = self.brokers.get(&broker) {
             found.queued.store(bytes, Ordering::Relaxed);

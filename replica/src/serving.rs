@@ -1,9 +1,9 @@
-//! The leader's side of a fetch: its responses get their records here (duty 6 of a host of `millrace_raft`).
+//! The leader's side of a fetch: reads the records for each fetch response (host duty 6 in `millrace_raft`).
 //!
 //! A response waits in two cases:
 //!
 //! - Its records are not in memory. A storage thread reads them in first, as for consumers.
-//! - Much is queued for the follower's broker, see [`Room`]. Followers that are not in sync wait first.
+//! - Too much data is queued for the follower's broker, see [`Room`]. Followers that are not in sync wait first.
 //!
 //! Meanwhile the response stays valid, unless the leader enters another epoch. Its records may differ in that epoch, so
 //! the response is dropped as if it was lost.
@@ -21,12 +21,13 @@ use crate::state::State;
 use crate::upkeep::Upkeep;
 use crate::{DiskJob, ReplicaEffect, ReplicaEvent, Room};
 
-/// The pause before the room for a broker is checked again.
+/// How long to wait before checking a full send queue again.
 const ROOM_PAUSE: Duration = Duration::from_millis(50);
-/// How often a cold range is read into memory for one response. Its pages may be lost again each time.
+/// The maximum number of times that one response's records are read into the page cache. They may be evicted again each
+/// time.
 const MAX_WARM_ROUNDS: usize = 2;
 
-/// The responses that wait: at most one for each follower, since it sends one fetch at a time.
+/// The delayed fetch responses: at most one per follower, since a follower sends one fetch at a time.
 #[derive(Debug)]
 pub(crate) struct Serving {
     /// Bytes of records in one response (`replica.fetch.max.bytes`); one batch may be larger.
@@ -35,16 +36,16 @@ pub(crate) struct Serving {
     /// Responses that wait for records that are being read into memory, by token.
     warming: BTreeMap<u64, Response>,
     last_token: u64,
-    /// Responses that wait for room in the queue, each until the next check.
+    /// Responses that wait for room in the send queue, each with the time of its next attempt.
     crowded: BTreeMap<ReplicaKey, (Instant, Response)>,
 }
 
-/// A response on its way.
+/// A fetch response that has not been sent yet.
 #[derive(Debug)]
 pub(crate) struct Response {
     to: ReplicaKey,
     response: FetchResponse,
-    /// How often its records were read into memory.
+    /// How many times the response's records have been read into the page cache.
     rounds: usize,
 }
 
@@ -64,7 +65,7 @@ impl Serving {
         Self { max_bytes, room, warming: BTreeMap::new(), last_token: 0, crowded: BTreeMap::new() }
     }
 
-    /// When the room is checked again.
+    /// When to retry the responses that wait for room in a send queue.
     pub(crate) fn deadline(&self) -> Instant {
         self.crowded.values().map(|(until, _)| *until).min().unwrap_or(Instant::NEVER)
     }
@@ -79,7 +80,7 @@ impl Serving {
         out: &mut Vec<ReplicaEffect>,
     ) {
         let to = response.to;
-        // A later response takes the place of one that waits.
+        // A new response replaces any delayed response to the same follower.
         self.warming.retain(|_, waiting| waiting.to != to);
         self.crowded.remove(&to);
         let in_sync = || state.raft.in_sync_full().contains(&to);
@@ -90,7 +91,7 @@ impl Serving {
         }
     }
 
-    /// Checks again whether there is room for the responses that wait for it.
+    /// Retries the responses that were delayed by a full send queue.
     pub(crate) fn serve_crowded(&mut self, now: Now, state: &State, upkeep: &mut Upkeep, out: &mut Vec<ReplicaEffect>) {
         while let Some((to, _)) = self.crowded.iter().find(|(_, (until, _))| *until <= now.instant) {
             let to = *to;
@@ -101,7 +102,7 @@ impl Serving {
         }
     }
 
-    /// The records of a response were read into memory.
+    /// Resumes the fetch response `token`, whose records have been read into the page cache.
     pub(crate) fn warmed(&mut self, token: u64, state: &State, upkeep: &mut Upkeep, out: &mut Vec<ReplicaEffect>) {
         let Some(mut response) = self.warming.remove(&token) else { return };
         if response.is_valid(state) {
@@ -128,15 +129,15 @@ impl Serving {
                         ReplicaEvent::Warmed { token }
                     })));
                 }
-                // The follower fetches again.
+                // Send no records. The follower will fetch again.
                 Some(_) => (Bytes::new(), from),
             },
             Err(error) => not_read(from, &error, state, upkeep),
         };
         let (records, end) = upkeep.intact_part(from, (records, end), state.log.log());
         if end == from && upkeep.is_corrupt() {
-            // The follower gets no answer until another replica leads, or the records are repaired. An announcement reminds it of
-            // its leader (rule R17), and it fetches again.
+            // The follower gets no answer until another replica leads, or the records are repaired. An announcement
+            // reminds it of its leader (rule R17), and it fetches again.
             return;
         }
         let Response { to, mut response, .. } = response;
@@ -146,7 +147,8 @@ impl Serving {
     }
 }
 
-/// The follower gets no records and fetches again. Corruption that was found by this read first is checked.
+/// Handles a failed read: the follower gets no records and fetches again. Schedules a check if the read has found new
+/// corruption.
 fn not_read(from: Offset, error: &ReadError, state: &State, upkeep: &mut Upkeep) -> (Bytes, Offset) {
     tracing::error!(partition = %state.partition(), from, %error, "records for a follower cannot be read");
     if matches!(error, ReadError::Quarantined { .. }) && !upkeep.is_corrupt() {
@@ -155,7 +157,7 @@ fn not_read(from: Offset, error: &ReadError, state: &State, upkeep: &mut Upkeep)
     (Bytes::new(), from)
 }
 
-/// Answers a fetch that reaches a replica which takes no part: it does not lead.
+/// Answers "not leader" to a fetch that reaches a replica that is not running.
 pub(crate) fn refuse_fetch(envelope: &Envelope, out: &mut Vec<ReplicaEffect>) {
     if let Message::Fetch(request) = &envelope.message {
         let message = Message::FetchResponse(FetchResponse::refusing(request, envelope.from));

@@ -8,11 +8,11 @@ use millrace_protocol::TimestampType;
 use millrace_raft::{AckPolicy, UncleanRecovery};
 use millrace_storage::LogConfig;
 
-/// The longest record batch that a topic takes, whatever its settings say: a longer one could not be replicated.
+/// The largest record batch that any topic accepts, regardless of its settings. A larger one could not be replicated.
 pub const MAX_BATCH: usize = 100 << 20;
 
-/// The settings of the logs of a topic's partitions on the broker that holds `image`. The bound on open segments is
-/// the broker's, not the topic's: the host puts its own handle in.
+/// Builds a topic's log settings for the broker that holds `image`. The limit on open segments is per broker, not per
+/// topic, so the host fills in its own handle for it.
 #[must_use]
 pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
     let config = &image.local().config;
@@ -49,7 +49,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
 pub struct Replication {
     /// Replicas that must hold a record that is acknowledged to acks=all (`min.insync.replicas`), at least 1.
     pub min_in_sync: usize,
-    /// The further replicas that an acknowledgement waits for (`ack.policy`).
+    /// Selects the replicas that an acknowledgement waits for, beyond a majority (`ack.policy`).
     pub ack_policy: AckPolicy,
     /// How a leader is elected when too many voters may have lost acknowledged records (`unclean.recovery.strategy`).
     pub unclean_recovery: UncleanRecovery,

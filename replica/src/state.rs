@@ -12,7 +12,7 @@ use crate::log::LogWriter;
 /// The shared state of a replica.
 #[derive(Debug)]
 pub(crate) struct State {
-    /// The consensus. Only `consensus.rs` delivers events to it.
+    /// The Raft state machine. Only `replica/raft_effects.rs` delivers events to it.
     pub(crate) raft: Raft,
     pub(crate) log: LogWriter,
     pub(crate) lifecycle: Lifecycle,
@@ -34,7 +34,8 @@ impl State {
         self.raft.configuration().is_alone(self.raft.me().key)
     }
 
-    /// Whether the consensus has elected this replica. It takes writes later, see [`State::leads`].
+    /// Whether the consensus has elected this replica. It accepts writes only once its leadership is published, see
+    /// [`State::leads`].
     pub(crate) fn is_elected(&self) -> bool {
         self.raft.role() == RoleKind::Leader
     }

@@ -1,10 +1,10 @@
 //! Upkeep of flushed records: the scrub looks for corruption, each suspicious place is checked, and corrupt records are
 //! replaced by those of another replica.
 //!
-//! A replica with corrupt records keeps its offsets and epochs, so it votes and acknowledges as before, and no committed
-//! record is forgotten. It does not lead while another replica can serve the records (`fitness.rs`).
+//! A replica with corrupt records keeps its offsets and epochs, so it votes and acknowledges as before, and no
+//! committed record is forgotten. It does not lead while another replica can serve the records (`fitness.rs`).
 //!
-//! One check or repair of a replica is with the storage threads at a time. Reads for other replicas run beside it.
+//! Each replica runs one check or repair job at a time. Reads for the repairs of other replicas run concurrently.
 
 mod checks;
 mod lending;
@@ -24,25 +24,25 @@ use crate::log::LogFailed;
 use crate::state::State;
 use crate::{DiskJob, ReplicaEffect, ReplicaEvent};
 
-/// Most repairs that wait at the same time. The scrub finds further corruption again later.
+/// The maximum number of queued repairs. Any further corruption is found again by a later scrub.
 const MAX_REPAIRS: usize = 64;
 
-/// The upkeep of one replica.
+/// The scrub, corruption checks and repairs of one replica.
 #[derive(Debug)]
 pub(crate) struct Upkeep {
     /// When the scrub takes its next step; never while there is nothing to scrub.
     scrub_due: Instant,
-    /// The steps after that.
+    /// The scrub steps that this log may still take before the next log has its turn.
     scrub_turn: Option<ScrubTurn>,
-    /// Whether a check or repair is with the storage threads.
+    /// Whether a check or repair job has been submitted to the storage threads and is not done yet.
     is_busy: bool,
-    /// The purpose of the check that is with them.
+    /// The purpose of the check in progress, if any.
     checking: Option<Checking>,
-    /// Places to check, the first of them now.
+    /// The queue of suspected corruptions to check. The front entry is the current one.
     checks: VecDeque<Check>,
-    /// Corrupt records that are replaced, the first of them now.
+    /// The queue of corrupt ranges to repair. The front entry is the current one.
     repairs: VecDeque<Repair>,
-    /// The number of the last request for records.
+    /// The token of the latest repair request.
     last_request: u64,
     lending: Lending,
 }
@@ -73,8 +73,9 @@ impl Upkeep {
         !self.repairs.is_empty()
     }
 
-    /// Whether corrupt records have stayed uncommitted for a while in which this replica has led, since `led`. It may
-    /// be the only one that has them: then the other replicas cannot fetch past them, and no record can be committed.
+    /// Whether corrupt records have stayed uncommitted for too long since this replica became the leader at `led`. This
+    /// replica may be the only one that has them: then the other replicas cannot fetch past them, and no record can be
+    /// committed.
     pub(crate) fn blocks_commit(&self, now: Instant, led: Instant, high_watermark: Offset) -> bool {
         self.repairs.iter().any(|repair| repair.stays_uncommitted(now, led, high_watermark))
     }
@@ -89,7 +90,7 @@ impl Upkeep {
     }
 
     fn scrub_at(&self) -> Instant {
-        // A suspicious place is checked first, and may wait for a flush.
+        // Checks of suspected corruption go before the scrub, and may be waiting for a flush.
         let waits = !self.checks.is_empty() || self.repairs.len() >= MAX_REPAIRS;
         if waits { Instant::NEVER } else { self.scrub_due }
     }
@@ -156,8 +157,8 @@ impl Upkeep {
         }
     }
 
-    /// The records that were read for a follower, as far as their checksums are right, and the offset after them. Records that
-    /// were appended lately were compared then.
+    /// Returns the prefix with valid checksums of the records read for a follower, and the offset after it. Recently
+    /// appended records are not checked again, since the append verified them.
     #[mutation(ServeUnchecked => (records, end))]
     pub(crate) fn intact_part(&mut self, from: Offset, (records, end): (Bytes, Offset), log: &Log) -> (Bytes, Offset) {
         if records.is_empty() || !log.may_come_from_disk(from) {

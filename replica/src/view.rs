@@ -7,25 +7,25 @@ use arc_swap::ArcSwap;
 use millrace_storage::LogView;
 use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
-/// A number that grows after each change of a directory's topics, brokers and leaders. A response that was made from the
-/// directory is valid while the number is the one that was read before.
+/// A counter that increases after each change to the broker's directory of topics, brokers and leaders. A response
+/// built from the directory stays valid while the counter has the value that was read before building it.
 #[derive(Debug, Clone, Default)]
 pub struct Generation(Arc<AtomicU64>);
 
 impl Generation {
-    /// Counts a change. Call it when readers can see the change.
+    /// Increments the counter. Call this after the change is visible to readers.
     pub fn advance(&self) {
         self.0.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// The number.
+    /// The current value of the counter.
     #[must_use]
     pub fn current(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
 }
 
-/// The published view of one replica: its readers never enter the replica's mailbox.
+/// The published state of one replica. Other threads read it without sending the replica a message.
 #[derive(Debug)]
 pub struct PartitionView {
     /// The partition.
@@ -34,13 +34,13 @@ pub struct PartitionView {
     pub log: LogView,
     /// The leader this replica knows, see [`Leadership`]. Its own leadership is published after its epoch is durable.
     leadership: AtomicU64,
-    /// Whether a leader reports its latest offset: every offset that an earlier leader may have reported is committed here
-    /// (KIP-207).
+    /// Whether a leader reports its latest offset: every offset that an earlier leader may have reported is committed
+    /// here (KIP-207).
     reports_latest: AtomicBool,
     /// For a leader: how many replicas are in sync, itself included.
     in_sync: AtomicUsize,
-    /// The brokers of these replicas. Of a replica that does not lead: of those that were in sync when it last led; empty if it
-    /// never has.
+    /// The brokers of the in-sync replicas. A former leader keeps its last in-sync set. Empty if this replica has never
+    /// led.
     in_sync_brokers: ArcSwap<Arc<[BrokerId]>>,
     /// The last epoch that the replica led; 0 for none.
     led_epoch: AtomicI32,
@@ -49,11 +49,13 @@ pub struct PartitionView {
     held_by_all: AtomicI64,
     /// Grows with each change of the leader or of the in-sync replicas.
     changes: AtomicU64,
-    /// The number of the directory in which the view is published.
+    /// The change counter of the partition directory in which this view is published.
     generation: OnceLock<Generation>,
-    /// Offsets from here on are not served. After a failed flush this is the end of the durable records, else `i64::MAX`.
+    /// Offsets from here on are not served. After a failed flush this is the end of the durable records, else
+    /// `i64::MAX`.
     readable_end: AtomicI64,
-    /// Whether acknowledged records from `readable_end` on are lost to corruption. Then `readable_end` is not the end of the log.
+    /// Whether acknowledged records from `readable_end` on are lost to corruption. Then `readable_end` is not the end
+    /// of the log.
     corrupt: AtomicBool,
     /// See [`Self::is_hung`].
     hung: AtomicBool,
@@ -110,8 +112,8 @@ impl PartitionView {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Whether this leader may report its latest offset. Until then clients ask again, since another leader may have reported a
-    /// later one.
+    /// Whether this leader may report its latest offset. Until then clients ask again, since another leader may have
+    /// reported a later one.
     #[must_use]
     pub fn reports_latest(&self) -> bool {
         self.reports_latest.load(Ordering::Acquire)
@@ -123,8 +125,8 @@ impl PartitionView {
         self.in_sync.load(Ordering::Relaxed)
     }
 
-    /// The brokers whose replicas are in sync with this leader, itself included. A replica that does not lead returns those that
-    /// were in sync when it last led, if it has.
+    /// The brokers whose replicas are in sync with this leader, itself included. A replica that does not lead returns
+    /// those that were in sync when it last led, if it has.
     #[must_use]
     pub fn in_sync_brokers(&self) -> Arc<[BrokerId]> {
         Arc::clone(&self.in_sync_brokers.load())
@@ -141,15 +143,15 @@ impl PartitionView {
         Leadership::unpacked(self.leadership.load(Ordering::Acquire))
     }
 
-    /// The first offset that is not served although it may be below the high watermark. After a failed flush only durable
-    /// records are read. `i64::MAX` while all is well.
+    /// The first offset that is not served although it may be below the high watermark. After a failed flush only
+    /// durable records are read. `i64::MAX` while all is well.
     #[must_use]
     pub fn readable_end(&self) -> Offset {
         self.readable_end.load(Ordering::Acquire)
     }
 
-    /// Whether records from `end` on were lost and cannot be served. Then no answer may name `end` as the end of the log: a
-    /// consumer would take the gap for a truncation, and go back.
+    /// Whether records from `end` on were lost and cannot be served. Then no answer may name `end` as the end of the
+    /// log: a consumer would take the gap for a truncation, and go back.
     #[must_use]
     pub fn hides(&self, end: Offset) -> bool {
         let readable = self.readable_end();
@@ -174,13 +176,14 @@ impl PartitionView {
         self.led_epoch.load(Ordering::Acquire)
     }
 
-    /// Counts each later change of the leader or of the in-sync replicas in `generation`, the number of the directory
-    /// in which the view is published. If two directories publish one view, the first counts. Only tests have two.
+    /// Makes each later change of the leader or the in-sync replicas advance `generation`, the change counter of the
+    /// directory that publishes this view. Only the first call has an effect, and only tests publish a view twice.
     pub fn count_changes_in(&self, generation: &Generation) {
         let _published_before = self.generation.set(generation.clone());
     }
 
-    /// Publishes whether the disk hangs, and whether it is full. Only the replica's core calls this and the other setters.
+    /// Publishes whether the disk hangs, and whether it is full. Only the replica's core calls this and the other
+    /// setters.
     pub fn set_disk(&self, hung: bool, full: bool) {
         self.hung.store(hung, Ordering::Relaxed);
         self.full.store(full, Ordering::Relaxed);
@@ -234,14 +237,14 @@ impl PartitionView {
     }
 }
 
-/// The leader that one replica knows. It is published as one number, so that no reader sees a leader with the epoch of another.
-/// The epoch is the upper half, the leader's id the lower one, -1 for none. The sign, which epochs do not need, is set when the
-/// replica itself leads.
+/// The leader and epoch as one replica knows them. They are packed into one atomic number, so that readers always see a
+/// matching pair. The upper half is the epoch, and the lower half is the leader's id, or -1 for none. The sign bit,
+/// which epochs do not use, is set when this replica is the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Leadership {
     /// The epoch the replica is in.
     pub epoch: LeaderEpoch,
-    /// Its leader, where known.
+    /// The leader of that epoch, if known.
     pub leader: Option<BrokerId>,
     /// Whether the replica itself leads.
     pub is_own: bool,

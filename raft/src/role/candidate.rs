@@ -16,7 +16,7 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    /// A candidate without votes: its own counts when it is durable.
+    /// Creates a candidate with no votes yet. Its own vote counts only once it is durable.
     pub(crate) fn new(until: Instant) -> Self {
         Self { votes: Votes::default(), until }
     }
@@ -29,7 +29,7 @@ impl Candidate {
         &mut self.votes
     }
 
-    /// Votes for itself, and has until `until` to win the other votes.
+    /// Counts the candidate's own vote, and sets the election deadline to `until`.
     pub(crate) fn begin(&mut self, until: Instant, state: &State) {
         self.votes.grant_own(state);
         self.until = until;

@@ -17,7 +17,7 @@ pub(crate) struct Follower {
     leader: ReplicaKey,
     /// Whether a fetch is pending at the leader, or the follower waits for the host to trigger the next one.
     is_waiting: bool,
-    /// Whether the host had no room for the last records. The host then triggers the next fetch.
+    /// Whether the last append was refused because the disk is full. The host then triggers the next fetch.
     is_full: bool,
     /// The last report to the leader: the durable prefix, and whether this replica is recovering.
     reported: Option<(Acknowledged, bool)>,
@@ -41,12 +41,12 @@ impl Follower {
         self.is_waiting = self.is_full;
     }
 
-    /// The session with the leader is new, and the fetch was lost with the previous session.
+    /// Called when the session with the leader is re-established. The pending fetch was lost with the old session.
     pub(crate) const fn session_renewed(&mut self) {
         self.is_waiting = false;
     }
 
-    /// The host asks for the next fetch.
+    /// Makes the follower send a new fetch, at the host's request.
     pub(crate) const fn refetch(&mut self) {
         (self.is_waiting, self.is_full) = (false, false);
     }
@@ -55,8 +55,8 @@ impl Follower {
         (self.is_waiting, self.is_full) = (true, true);
     }
 
-    /// The leader has answered. A replica that is being replaced does not fetch again by itself, since each answer
-    /// would come at once. The leader reminds members that do not fetch.
+    /// Called when a fetch response arrives. A replica that is being replaced does not fetch again by itself, since
+    /// each answer would come at once. The leader reminds members that do not fetch.
     pub(crate) fn answered(&mut self, state: &State) {
         self.is_waiting = state.is_being_replaced();
     }
@@ -89,7 +89,7 @@ impl Follower {
         }
     }
 
-    /// Ends the recovery of a replica that durably holds everything again.
+    /// Ends the recovery once the replica again durably holds all records that it may have lost.
     fn end_recovery(&self, state: &mut State, out: &mut Vec<Effect>) {
         if !state.is_recovering() || state.log.is_changing() {
             return;
@@ -118,7 +118,7 @@ fn recovery_target(response: &FetchResponse) -> Option<Offset> {
 }
 
 /// The next fetch request. A replica that is being replaced omits its configuration id, so that the leader does not
-/// count it as its successor.
+/// mistake it for its replacement.
 pub(crate) fn fetch_request(state: &State) -> FetchRequest {
     let is_known = !state.is_being_replaced();
     FetchRequest {

@@ -36,7 +36,7 @@ pub(crate) use resigned::Resigned;
 pub(crate) use unattached::Unattached;
 pub(crate) use votes::{Outcome, Votes};
 
-/// A role with the state that only it has.
+/// The replica's current role, with its role-specific state.
 #[derive(Debug, Clone)]
 pub(crate) enum Role {
     Unattached(Unattached),

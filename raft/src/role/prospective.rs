@@ -10,7 +10,7 @@ use crate::state::State;
 #[derive(Debug, Clone)]
 pub(crate) struct Prospective {
     votes: Votes,
-    /// The leader that a voter still reaches.
+    /// A leader that one of the voters has reported as still reachable.
     leader: Option<ReplicaKey>,
     /// The deadline of the pre-vote round.
     until: Instant,

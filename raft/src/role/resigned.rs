@@ -7,7 +7,7 @@ use crate::state::State;
 /// The state of a resigned leader.
 #[derive(Debug, Clone)]
 pub(crate) struct Resigned {
-    /// When it may ask for votes again.
+    /// When the resigned leader may start an election again.
     until: Instant,
 }
 
@@ -20,7 +20,7 @@ impl Resigned {
         self.until <= now && !state.is_unfit()
     }
 
-    /// The host reports when the replica may lead again, so that needs no timer.
+    /// The end of the pause after resigning. An unfit replica needs no timer: the host reports when it may lead again.
     pub(crate) fn deadline(&self, state: &State) -> Instant {
         if state.is_unfit() { Instant::NEVER } else { self.until }
     }

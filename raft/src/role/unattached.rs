@@ -10,19 +10,19 @@ use crate::state::State;
 /// The state of an unattached replica.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Unattached {
-    /// The leader of the epoch that is not reachable yet, or not any more.
+    /// The leader of the current epoch, if it is known but unreachable.
     leader: Option<ReplicaKey>,
     /// When the replica asks for votes, if it is eligible then.
     campaign_at: Option<Instant>,
 }
 
 impl Unattached {
-    /// Waits for `leader`, if one is known, and for the election delay.
+    /// Creates the state of a replica that waits until `leader`, if known, is reachable or the election delay expires.
     pub(crate) const fn waiting_for(leader: Option<ReplicaKey>) -> Self {
         Self { leader, campaign_at: None }
     }
 
-    /// As [`Unattached::waiting_for`], until a given time.
+    /// Like [`Unattached::waiting_for`], but with the election scheduled for `campaign_at`.
     pub(crate) const fn waiting_until(campaign_at: Instant, leader: Option<ReplicaKey>) -> Self {
         Self { leader, campaign_at: Some(campaign_at) }
     }
@@ -49,7 +49,7 @@ impl Unattached {
         self.campaign_at = None;
     }
 
-    /// Waits while this replica may ask for votes. Returns whether it is time to do so.
+    /// Runs the election timer while this replica is eligible. Returns whether it is time to start an election.
     pub(crate) fn settle(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> bool {
         if !state.may_campaign() {
             self.campaign_at = None;

@@ -34,7 +34,7 @@ pub(crate) enum Outcome {
 }
 
 impl Votes {
-    /// Votes for itself.
+    /// Records the candidate's vote for itself.
     pub(crate) fn grant_own(&mut self, state: &State) {
         self.grant(state.me(), state.is_recovering());
     }
@@ -68,8 +68,8 @@ impl Votes {
         if denied > voters - majority { Outcome::Lost } else { Outcome::Open }
     }
 
-    /// An ordinary election needs a majority of clean voters, the candidate among them: so the leader can commit its
-    /// epoch, and lacks nothing that was committed (rule R13).
+    /// An ordinary election needs a majority of clean voters (those that have lost no records), the candidate among
+    /// them: so the leader can commit its epoch, and lacks nothing that was committed (rule R13).
     #[mutation(UncleanMajority => true)]
     fn has_clean_majority(&self, state: &State) -> bool {
         let is_clean =
@@ -78,8 +78,8 @@ impl Votes {
         clean >= state.configuration().majority() && !state.is_recovering()
     }
 
-    /// With too few clean voters, the candidate needs the votes of all data voters. The witness is not needed: it holds
-    /// no records, and remembers their offsets even when all replicas have lost them (rule R13).
+    /// If too many voters may have lost records, the candidate needs the votes of all data voters. The witness is not
+    /// needed: it holds no records, and remembers their offsets even when all replicas have lost them (rule R13).
     #[mutation(UnanimousAsksWitness => false)]
     fn has_all_data_voters(&self, state: &State) -> bool {
         state.configuration().data_voters().all(|key| self.is_granted_by(key))

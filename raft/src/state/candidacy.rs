@@ -11,14 +11,15 @@ use crate::message::VoteRequest;
 use crate::settings::UncleanRecovery;
 
 impl State {
-    /// Whether the replica may ask for votes. It does not while it reaches no majority, since it could not win.
+    /// Whether the replica may start an election. A replica that cannot reach a majority may not, since it could not
+    /// win.
     pub(crate) fn may_campaign(&self) -> bool {
         let can_lead = self.takes_part() && !self.is_unfit && !self.is_busy();
         let may_have_lost = self.is_recovering() && !self.may_give_up_records();
         can_lead && !may_have_lost && self.has_vote() && self.has_epochs_left() && self.reaches_majority()
     }
 
-    /// Only a data voter of its own configuration asks for votes (rule R15).
+    /// A replica starts an election only if its own configuration lists it as a data voter (rule R15).
     #[mutation(CampaignOutside => true)]
     fn has_vote(&self) -> bool {
         self.configuration().is_data_voter(self.me.key)
@@ -61,8 +62,8 @@ impl State {
         self.is_new_partition() && self.preferred_leader() == Some(self.me.key)
     }
 
-    /// The preferred leader of a new partition, if that is another replica. This one lets it ask for votes first (rule
-    /// R16).
+    /// The preferred leader of a new partition, if that is another replica. The preferred leader gets a head start in
+    /// the first election (rule R16).
     #[mutation(HurryFirstElection => None)]
     pub(crate) fn first_to_lead(&self) -> Option<ReplicaKey> {
         self.preferred_leader().filter(|first| *first != self.me.key && self.is_new_partition())
@@ -85,7 +86,7 @@ impl State {
         head_start + self.delay_of_rank(rank)
     }
 
-    /// The wait of the voter that comes after `rank` others.
+    /// The election delay of a voter that has `rank` other voters ahead of it.
     pub(crate) fn delay_of_rank(&mut self, rank: usize) -> Duration {
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
         self.settings.rank_delay * rank + self.random.delay_below(self.settings.jitter)

@@ -1,4 +1,4 @@
-//! The epoch that a replica is in, its vote there, and the elections since the last known leader.
+//! A replica's current epoch, its vote in that epoch, and the number of elections since the last known leader.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use millrace_types::{Instant, LeaderEpoch};
 
 use crate::identity::ReplicaKey;
 
-/// The longest election timeout, unless the configured one is longer.
+/// The cap on the election timeout as it backs off. A longer configured timeout takes precedence.
 const TIMEOUT_MAX: Duration = Duration::from_secs(1);
 /// More lost elections than this do not raise the timeout further.
 const LOST_ELECTIONS_MAX: u32 = 10;
@@ -17,10 +17,10 @@ const LOST_ELECTIONS_MAX: u32 = 10;
 pub(crate) struct ElectionState {
     epoch: LeaderEpoch,
     voted_for: Option<ReplicaKey>,
-    /// The newest epoch with a known leader, or the epoch that a start found. Each later epoch is an election without a
-    /// winner.
+    /// The newest epoch with a known leader, or the epoch restored at startup. Each later epoch is an election without
+    /// a winner.
     led: LeaderEpoch,
-    /// Since when this replica has known no leader, and could have asked a majority for votes.
+    /// The time since which this replica has had no leader although a majority was reachable.
     leaderless_since: Option<Instant>,
 }
 
@@ -42,7 +42,7 @@ impl ElectionState {
         (self.epoch, self.voted_for) = (epoch, voted_for);
     }
 
-    /// The leader of the epoch is known.
+    /// Records that the current epoch has a known leader.
     pub(crate) const fn leader_found(&mut self) {
         (self.led, self.leaderless_since) = (self.epoch, None);
     }
@@ -57,9 +57,8 @@ impl ElectionState {
         self.epoch > self.led && self.voted_for.is_some()
     }
 
-    /// The election timeout, which doubles with each election without a winner. Where every voter must agree (rule R13)
-    /// one candidate too many spoils the election, and votes may become durable later than `base` allows for (rule
-    /// R16).
+    /// The election timeout, which doubles after each election without a winner. The backoff is needed because a second
+    /// candidate spoils a unanimous election (rule R13), and persisting a vote may take longer than `base` (rule R16).
     pub(crate) fn timeout(&self, base: Duration) -> Duration {
         base.saturating_mul(1 << self.lost_elections().min(LOST_ELECTIONS_MAX)).min(base.max(TIMEOUT_MAX))
     }
@@ -70,7 +69,7 @@ impl ElectionState {
         u32::try_from(lost).unwrap_or(0)
     }
 
-    /// Counts the time without a leader from `now` on, unless it is counted already.
+    /// Starts measuring the time without a leader at `now`, unless the measurement is already running.
     pub(crate) fn begin_leaderless(&mut self, now: Instant) {
         self.leaderless_since.get_or_insert(now);
     }
@@ -79,7 +78,7 @@ impl ElectionState {
         self.leaderless_since = None;
     }
 
-    /// Whether there was no leader for `patience`.
+    /// Whether the partition has been without a leader for at least `patience`.
     pub(crate) fn was_leaderless_for(&self, patience: Duration, now: Instant) -> bool {
         self.leaderless_since.is_some_and(|since| since.after(patience) <= now)
     }

@@ -11,7 +11,7 @@ use crate::position::EpochStart;
 struct Entry {
     epoch: LeaderEpoch,
     start: Offset,
-    /// Whether the marker is durable in the write-ahead log, or by the records of the log.
+    /// Whether the epoch's start is durable, either in the write-ahead log or through the epoch's records in the log.
     durable: bool,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct EpochCache {
 }
 
 impl EpochCache {
-    /// The epochs that a start found, which are durable.
+    /// Creates the cache from the epochs restored at startup, all of which are durable.
     pub(crate) fn restored(epochs: &[EpochStart]) -> Self {
         let entry = |known: &EpochStart| Entry { epoch: known.epoch, start: known.start, durable: true };
         Self { entries: epochs.iter().map(entry).collect() }
@@ -109,7 +109,7 @@ impl EpochCache {
         self.entries.drain(..below.saturating_sub(1));
     }
 
-    /// Whether the invariant holds.
+    /// Whether the epochs strictly increase and their start offsets never decrease.
     pub(crate) fn is_ordered(&self) -> bool {
         let ordered = |pair: &[Entry]| matches!(pair, [a, b] if a.epoch < b.epoch && a.start <= b.start);
         self.entries.windows(2).all(ordered)

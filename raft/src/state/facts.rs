@@ -42,7 +42,7 @@ impl State {
         self.is_unfit
     }
 
-    /// Whether the disk can be relied on: it has not failed, and the host does not ask that another replica lead.
+    /// Whether this replica may lead: no write or flush has failed, and the host has not marked it as unfit.
     pub(crate) const fn may_lead(&self) -> bool {
         !self.is_unfit && !self.is_poisoned
     }
@@ -62,7 +62,7 @@ impl State {
         self.log.acknowledged(self.settings.flush)
     }
 
-    /// Whether frames of the replica arrive, or it is this one.
+    /// Whether the replica `key` is reachable. The local replica always is.
     pub(crate) fn is_reachable(&self, key: ReplicaKey) -> bool {
         key == self.me.key || self.sessions.is_up(key)
     }

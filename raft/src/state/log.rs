@@ -66,8 +66,8 @@ impl Log {
         self.durable_start
     }
 
-    /// A fetch names the log start offset, so a follower waits until that is durable. Otherwise the leader would answer
-    /// a deletion, and a crash bring the records back (rule R21).
+    /// A fetch reports the log start offset, so a follower does not fetch until that offset is durable. Otherwise the
+    /// leader could acknowledge a deletion that a crash then undoes (rule R21).
     #[mutation(FetchBeforeStart => true)]
     pub(crate) fn is_start_durable(&self) -> bool {
         self.durable_start >= self.start
@@ -89,7 +89,7 @@ impl Log {
         &self.epochs
     }
 
-    /// Whether the host is changing the log.
+    /// Whether an append, truncation or reset is in progress.
     pub(crate) const fn is_changing(&self) -> bool {
         self.pending.is_some()
     }
@@ -98,7 +98,8 @@ impl Log {
         Position { epoch: self.epochs.latest(), offset: self.end }
     }
 
-    /// The position that votes compare. An epoch counts from its marker on, also before its first record (rule R2).
+    /// The log position that elections compare. It includes an epoch that has a start marker but no records yet (rule
+    /// R2).
     #[mutation(VoteWithoutMarkers => Position {
         epoch: self.epochs.newest_below(self.end).map_or(0, |known| known.epoch),
         offset: self.end,
@@ -107,7 +108,7 @@ impl Log {
         self.position()
     }
 
-    /// The prefix that is as durable as `mode` asks (rule R4).
+    /// The prefix of the log that is as durable as `mode` requires (rule R4).
     pub(crate) fn acknowledged(&self, mode: FlushMode) -> Acknowledged {
         let offset = if self.counts_unflushed(mode) { self.end } else { self.flushed };
         Acknowledged { epoch: self.epochs.durable_epoch(offset), offset }
@@ -120,7 +121,7 @@ impl Log {
         mode == FlushMode::PageCache && self.volatile == Volatile::Set
     }
 
-    /// As [`Volatile::follow`].
+    /// Returns the new value of the volatile flag if `mode` requires a change. See [`Volatile::follow`].
     pub(crate) fn follow_flush_mode(&mut self, mode: FlushMode) -> Option<bool> {
         self.volatile.follow(mode, self.flushed == self.end)
     }
@@ -154,7 +155,7 @@ impl Log {
         self.high_watermark = self.high_watermark.max(to.min(self.end));
     }
 
-    /// Raises the log start offset, at most to the high watermark. Returns whether it was lower.
+    /// Raises the log start offset, at most to the high watermark. Returns whether the offset moved.
     pub(crate) fn raise_start(&mut self, start: Offset) -> bool {
         let start = start.min(self.high_watermark);
         let is_higher = start > self.start;
@@ -165,21 +166,22 @@ impl Log {
         is_higher
     }
 
-    /// The host holds the log start offset durably.
+    /// Records that the host has made the log start offset `start` durable.
     pub(crate) fn start_durable(&mut self, start: Offset) {
         let start = start.min(self.high_watermark);
         self.raise_start(start);
         self.durable_start = self.durable_start.max(start);
     }
 
-    /// The log ends at `end`, and `markers` are the epochs that the leader has. Returns those that are new here and
-    /// begin within the log.
+    /// Advances the log end offset to `end`, and adds the leader's epoch `markers`. Returns the markers that are new
+    /// and begin within the log.
     pub(crate) fn extend(&mut self, end: Offset, markers: &[EpochStart]) -> Vec<EpochStart> {
         self.end = end.max(self.end);
         markers.iter().copied().filter(|marker| marker.start <= end && self.epochs.push(*marker)).collect()
     }
 
-    /// The end of the log after those spans that continue it, in the epochs that the leader's markers give them.
+    /// Returns the log end offset after appending `spans`. Stops at the first span that is not contiguous, or whose
+    /// epoch disagrees with the leader's `markers`.
     pub(crate) fn end_with(&self, markers: &[EpochStart], spans: &[Span]) -> Offset {
         let latest = self.epochs.latest();
         let epoch_at = |offset| {
@@ -196,7 +198,7 @@ impl Log {
         end
     }
 
-    /// The records of `response` are being appended.
+    /// Marks the append of the records of `response` as in progress.
     pub(crate) fn begin_append(&mut self, response: FetchResponse) {
         self.pending = Some(Pending::Append(Box::new(response)));
     }
@@ -227,8 +229,8 @@ impl Log {
         position.offset < self.start || is_incomparable
     }
 
-    /// Drops the end that differs from the leader's log. `epoch` is the leader's greatest epoch up to the last one
-    /// here, and ends there at `end` (rule R7).
+    /// Drops the suffix that diverges from the leader's log. `epoch` is the leader's greatest epoch not above this
+    /// log's last epoch, and `end` is where it ends in the leader's log (rule R7).
     pub(crate) fn truncate_to_leader(&mut self, epoch: LeaderEpoch, end: Offset) -> Position {
         let own = self.epochs.floor(epoch).unwrap_or(0);
         let own_end = self.epochs.end_of(own, self.end);
@@ -276,7 +278,7 @@ impl Log {
     }
 }
 
-/// Whether the span follows a log that ends at `end`, in the epoch that it must have (rule R5).
+/// Whether `span` begins exactly at the log end `end` and has the expected epoch (rule R5).
 #[mutation(TakeStaleAnswer => true)]
 fn continues(span: Span, end: Position) -> bool {
     span.base == end.offset && span.end > span.base && span.epoch == end.epoch

@@ -1,4 +1,4 @@
-//! The configuration in force, and the one that is becoming durable (rules R3, R15).
+//! The current configuration, and the pending one that is still being persisted (rules R3, R15).
 
 use millrace_types::LeaderEpoch;
 
@@ -22,7 +22,7 @@ impl Members {
         &self.current
     }
 
-    /// Whether a newer configuration is becoming durable.
+    /// Whether a newer configuration is still being persisted.
     pub(crate) const fn is_changing(&self) -> bool {
         self.pending.is_some()
     }

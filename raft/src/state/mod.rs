@@ -38,7 +38,7 @@ pub(crate) struct State {
     is_witness: bool,
     settings: Settings,
     random: Random,
-    /// The records that must be durable before the replica takes part.
+    /// The WAL records that must be durable before the replica joins the consensus.
     start_records: Vec<Record>,
     is_started: bool,
     /// Whether a write or flush has failed.
@@ -77,7 +77,7 @@ impl State {
         }
     }
 
-    /// Writes the records of this start. The replica takes part when they are durable.
+    /// Writes the startup records to the write-ahead log. The replica joins the consensus once they are durable.
     pub(crate) fn start(&mut self, out: &mut Vec<Effect>) {
         let records = std::mem::take(&mut self.start_records);
         if records.is_empty() {
@@ -104,7 +104,7 @@ impl State {
         self.settings = settings;
     }
 
-    /// Enters an epoch, with or without a vote there.
+    /// Moves to `epoch` and persists it, together with the vote, if any.
     pub(crate) fn enter_epoch(&mut self, epoch: LeaderEpoch, voted_for: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         self.election.enter(epoch, voted_for);
         self.writes.write(vec![Record::Vote { epoch, voted_for }], out);
@@ -117,7 +117,7 @@ impl State {
         }
     }
 
-    /// Sends a vote when it is durable (rule R3).
+    /// Sends a vote response only after the vote is durable (rule R3).
     #[mutation(VoteBeforeWrite => self.send(to, message, out))]
     pub(crate) fn send_when_durable(&mut self, to: ReplicaKey, message: Message, out: &mut Vec<Effect>) {
         if self.writes.is_pending() {

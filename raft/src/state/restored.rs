@@ -1,4 +1,4 @@
-//! The state that a replica reads from disk at startup, and the records that it writes before it takes part.
+//! The state that a replica reads from disk at startup, and the records that it writes before it joins the consensus.
 
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
@@ -13,7 +13,7 @@ use crate::position::EpochStart;
 pub struct Restored {
     /// The last epoch that the replica was in; 0 for none.
     pub epoch: LeaderEpoch,
-    /// The candidate that has its vote there.
+    /// The candidate that the replica voted for in `epoch`.
     pub voted_for: Option<ReplicaKey>,
     /// The configuration. It has no voters where the replica does not know one.
     pub configuration: Configuration,
@@ -26,7 +26,7 @@ pub struct Restored {
     /// Everything below this offset is known to be durable. The host flushes and reports the records that recovery
     /// found above this offset.
     pub flushed: Offset,
-    /// The epochs of the log, those without records included, none that begins above the log's end.
+    /// The epochs of the log, including those without records. None begins above the log end offset.
     pub epochs: Vec<EpochStart>,
     /// The high watermark as last written. This is a hint.
     pub high_watermark: Offset,
@@ -39,13 +39,14 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// The records that must be durable before the replica takes part. The recovering flag comes first: if only some
-    /// records become durable, the truncation must not hide the loss.
+    /// The WAL records that must be durable before the replica joins the consensus. The recovering flag comes first: if
+    /// only some records become durable, the truncation must not hide the loss.
     pub(super) fn start_records(&self) -> Vec<Record> {
         self.recovering_record().into_iter().chain(self.truncation_record()).collect()
     }
 
-    /// A replica recovers until it holds everything again, also across restarts (rule R11).
+    /// The WAL record of the recovering flag. The flag survives restarts until all lost records are refetched (rule
+    /// R11).
     #[mutation(ForgetRecovering => None)]
     fn recovering_record(&self) -> Option<Record> {
         self.recovering.then_some(Record::Recovering(true))

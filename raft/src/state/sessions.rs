@@ -9,13 +9,13 @@ use crate::identity::{ReplicaInstance, ReplicaKey};
 /// How an incarnation compares with those seen before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fence {
-    /// An earlier start of a process that has started again: its messages are void.
+    /// An older incarnation: the process has restarted since, so its messages are ignored.
     Stale,
     /// The incarnation that is already known.
     Known,
     /// The first incarnation that is seen of this replica.
     First,
-    /// A later start than the known one.
+    /// A newer incarnation than the known one: the process has restarted.
     Newer,
 }
 
@@ -59,7 +59,7 @@ impl Sessions {
         was_up
     }
 
-    /// Whether frames of the replica arrive.
+    /// Whether the session with the replica's broker is up.
     pub(crate) fn is_up(&self, key: ReplicaKey) -> bool {
         self.by_broker
             .get(&key.broker)

@@ -31,7 +31,7 @@ impl Volatile {
         })
     }
 
-    /// The value is durable.
+    /// Records that the flag's new value, `is_set`, is durable.
     pub(crate) const fn written(&mut self, is_set: bool) {
         *self = if is_set { Self::Set } else { Self::Clear };
     }

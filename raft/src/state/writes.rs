@@ -9,28 +9,28 @@ use crate::effect::{Effect, Record};
 use crate::identity::ReplicaKey;
 use crate::message::Message;
 
-/// A step that follows when writes are durable.
+/// An action that is deferred until the preceding WAL writes are durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Continuation {
-    /// The replica takes part.
+    /// Join the consensus.
     Start,
-    /// A vote is sent.
+    /// Send a vote response.
     Send { to: ReplicaKey, message: Message },
-    /// The candidate of this epoch has its own vote, and asks the other voters.
+    /// Count the candidate's own vote in this epoch, and request the other votes.
     SelfVote(LeaderEpoch),
-    /// The markers up to this epoch are durable.
+    /// Mark the epoch markers up to this epoch as durable.
     Markers(LeaderEpoch),
-    /// The configuration is in force.
+    /// Put this configuration into effect.
     Configure(Configuration),
-    /// The log is truncated or reset.
+    /// Ask the host to truncate or reset the log.
     Truncate,
-    /// Whether records may be acknowledged from the page cache.
+    /// Apply the volatile flag: whether records may be acknowledged from the page cache.
     Volatile(bool),
-    /// The witness's log ends here.
+    /// Mark the witness's log end as durable up to this offset.
     WitnessEnd(Offset),
 }
 
-/// The writes under way, oldest first. They become durable in their order.
+/// The pending WAL writes, oldest first. They become durable in order.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Writes {
     last_token: u64,
@@ -56,7 +56,7 @@ impl Writes {
         self.waiting.push_back((self.last_token, next));
     }
 
-    /// All writes up to `token` are durable. Returns the steps that follow.
+    /// Marks all writes up to `token` as durable. Returns the continuations that were waiting for them.
     pub(crate) fn done(&mut self, token: u64) -> Vec<Continuation> {
         self.done_token = self.done_token.max(token.min(self.last_token));
         let due = self.waiting.partition_point(|(waits_for, _)| *waits_for <= token);

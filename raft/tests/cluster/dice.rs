@@ -15,7 +15,7 @@ impl Dice {
         self.0.number()
     }
 
-    /// A number of `low..=high`.
+    /// Returns a random number in `low..=high`.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low + 1)
     }

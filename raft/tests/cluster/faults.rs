@@ -1,4 +1,4 @@
-//! The faults of a cluster, and how they end.
+//! Injects faults into the simulated cluster, and heals them.
 
 use millrace_raft::{Change, Event, RoleKind, Voter, VoterRole};
 use millrace_types::Offset;
@@ -142,7 +142,7 @@ impl World {
                 Change::RemoveLearner(key)
             }
         } else if configuration.voter(key).is_some() {
-            // One copy may be lost, so two have to stay.
+            // In page cache mode one replica may lose its copy, so at least two must remain.
             let fewest = if self.plan.settings.flush == millrace_raft::FlushMode::PageCache { 2 } else { 1 };
             if configuration.voters.len() <= fewest {
                 return;
@@ -238,7 +238,7 @@ impl World {
         self.step(leader, Event::Change(change));
     }
 
-    /// The problem that remains after the faults have ended; `None` when all is well.
+    /// Describes what is still wrong with the cluster after the faults have ended, or returns `None` if it is healthy.
     pub(crate) fn unhealed(&self) -> Option<String> {
         let leaders = self.leaders();
         let [leader] = leaders[..] else { return Some(format!("{} leaders", leaders.len())) };

@@ -10,7 +10,7 @@ use millrace_raft::mutation::{Mutation, with_broken};
 
 use crate::script::Stage;
 
-/// Runs the commands of a script, with a rule broken or none. Returns the script with the actual outcomes.
+/// Runs the commands of a script, optionally with a mutation. Returns the script with the actual outcomes.
 pub(crate) fn run(script: &str, broken: Option<Mutation>) -> String {
     with_broken(broken, || play(script, Stage::new(broken)))
 }
@@ -32,7 +32,7 @@ fn play(script: &str, mut stage: Stage) -> String {
             }
         }
         if !outcome.is_empty() {
-            // The commands of a block follow each other, and their outcome ends the block.
+            // A block may have several commands. Their combined output follows the last one.
             write!(out, "----\n{outcome}").unwrap();
             if lines.peek().is_some_and(|line| !line.is_empty()) {
                 writeln!(out).unwrap();

@@ -20,19 +20,19 @@ pub(crate) struct Host {
     pub(crate) log: Records,
     pub(crate) disk: Disk,
     pub(crate) store: Store,
-    /// Writes under way: token, records, and whether they belong to the start.
+    /// Pending WAL writes: the token, the records, and whether it is a startup write.
     pub(crate) writes: VecDeque<(u64, Vec<Record>, bool)>,
     writes_free_at: u64,
     flush: Option<Offset>,
     truncations: u64,
     /// Whether a fetch response was dropped because epochs were not durable. The host fetches again when they are.
     pub(crate) refetch_after_write: bool,
-    /// Whether the page cache was lost, and no start has recorded the loss yet.
+    /// Whether the page cache was lost and no restart has recorded that loss yet.
     pub(crate) unclean: bool,
     pub(crate) paused_until: u64,
     pub(crate) stalled: bool,
     timer: u64,
-    /// Whether writes hang, and whether flushes hang, in scripts.
+    /// Set by scripts: whether WAL writes hang, and whether flushes hang.
     pub(crate) held: (bool, bool),
     /// The newest incarnation of each replica that has contacted this process.
     pub(crate) incarnations: BTreeMap<ReplicaKey, u64>,
@@ -77,7 +77,7 @@ impl Host {
 }
 
 impl World {
-    /// Starts the process of `host`.
+    /// Starts the broker process of host `at`.
     pub(crate) fn boot(&mut self, at: usize) {
         let seed = self.dice.next();
         let settings = self.plan.settings;
@@ -95,8 +95,8 @@ impl World {
         host.store.undone = None;
         host.disk.durable = Records::default();
         host.disk.durable.raise_start(host.log.start);
-        // Recovery flushes the log that it has read and truncated before the replica takes part. It has zeroed the
-        // rest.
+        // Before the replica joins the consensus, recovery flushes the part of the log that it kept. The truncated part
+        // is zeroed.
         let end = host.log.end();
         host.disk.flush(&host.log.clone(), end);
         restored.recovering |= host.unclean && host.store.volatile;
@@ -124,7 +124,7 @@ impl World {
         self.step_as(at, event, false, &[]);
     }
 
-    /// One step of a core. Carries out its effects, and the steps that follow from them.
+    /// Delivers one event to a replica, carries out its effects, and delivers the events that result from them.
     pub(crate) fn step_as(&mut self, at: usize, event: Event, is_start: bool, payload: &[LogRecord]) {
         if self.violation.is_some() {
             return;
@@ -176,7 +176,7 @@ impl World {
                 }
                 let host = &mut self.hosts[at];
                 for offset in host.log.end()..upto {
-                    // A broken rule may ask for an append that does not fit.
+                    // With a mutation enabled, Raft may ask to append more records than the response has.
                     let Some(record) = payload.get((offset - from) as usize) else { break };
                     host.log.push(*record);
                 }
@@ -210,7 +210,7 @@ impl World {
         }
     }
 
-    /// When a write that begins now is durable: after all earlier ones.
+    /// Returns the time at which a write issued now becomes durable, which is after all earlier writes.
     fn next_write(&mut self, at: usize) -> u64 {
         let delay = self.dice.between(self.plan.write.0, self.plan.write.1);
         let host = &mut self.hosts[at];
@@ -273,7 +273,8 @@ impl World {
         host.disk.durable.raise_start(start);
         host.store.log_start = host.store.log_start.max(start);
         let start = host.store.log_start;
-        // This includes epochs that recovery has read from the records that are deleted now.
+        // Persist the epochs below the new log start: recovery may have read them from the records that are now
+        // deleted.
         let known = host.raft.iter().flat_map(Raft::epochs).filter(|known| known.start < start);
         host.store.epochs.extend(known.map(|known| (known.epoch, known.start)));
         let below = host.store.epochs.values().filter(|known| **known < start).count();
@@ -347,8 +348,8 @@ impl World {
         true
     }
 
-    /// Ends the process. With `power` the machine loses its memory, too, but for writes up to `kept` that had reached
-    /// the disk.
+    /// Crashes the process. With `power`, the page cache is lost too, except for the records below `kept`, which had
+    /// already reached the disk.
     pub(crate) fn crash(&mut self, at: usize, power: bool, kept: Offset, writes_kept: usize) {
         let host = &mut self.hosts[at];
         if host.raft.take().is_none() {

@@ -1,4 +1,4 @@
-//! Breaks each rule on purpose. Some seed of a profile, or a golden script, must notice.
+//! Enables each mutation in turn. A seeded run or a golden script must detect it.
 
 use millrace_raft::mutation::Mutation;
 
@@ -6,14 +6,14 @@ use crate::golden;
 use crate::plan::Profile;
 use crate::seeds;
 
-/// How many seeds a profile has to find its mutation.
+/// The maximum number of seeds to try before a mutation counts as undetected.
 const SEEDS: u64 = 2_000;
 
 /// The test that detects a broken rule.
 enum Finder {
-    /// Some seed of this profile.
+    /// At least one seed of this profile fails.
     Seeds(Profile),
-    /// This script has another outcome.
+    /// The output of this golden script changes.
     Script(&'static str),
 }
 

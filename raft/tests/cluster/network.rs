@@ -80,7 +80,7 @@ impl World {
         *newest = from.incarnation.max(*newest);
         let mut twin = self.hosts[at].raft.clone().filter(|_| is_fenced);
         self.step_as(at, Event::Receive(envelope), false, payload);
-        // Time may have changed something, so the copy takes a step, too.
+        // A timer may have expired during the step, so advance the copy to the same time before comparing.
         twin.iter_mut().for_each(|twin| twin.step(Instant::from_micros(self.now), Event::Timer, &mut Vec::new()));
         if twin.is_some() && format!("{twin:?}") != format!("{:?}", self.hosts[at].raft) {
             self.violated("I18", format!("{} took a message of a fenced start of {}", self.hosts[at].key, from.key));
@@ -99,7 +99,7 @@ impl World {
             }
             let speaks = self.hosts[b].raft.is_some() && self.hosts[b].paused_until <= self.now;
             let incarnation = self.hosts[b].incarnation;
-            // The hello of a superseded incarnation is refused (rule R12).
+            // A connection from a superseded incarnation is refused (rule R12).
             let speaks =
                 speaks && self.hosts[a].incarnations.get(&self.hosts[b].key).is_none_or(|known| incarnation >= *known);
             let contact = &mut self.contacts[a][b];

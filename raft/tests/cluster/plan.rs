@@ -6,16 +6,16 @@ use millrace_raft::{AckPolicy, FlushMode, Settings, UncleanRecovery};
 
 use crate::dice::Dice;
 
-/// The kind of faults that a run is about.
+/// The kind of faults that a run focuses on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Profile {
-    /// No faults: no epoch may end (I13).
+    /// No faults, so the leader must never change (I13).
     Calm,
     /// Every fault, in moderation.
     Mixed,
     /// Links that are blocked for short times, and much loss: many elections, few crashes.
     Storm,
-    /// Frequent crashes that lose much memory.
+    /// Frequent crashes that lose a lot of unflushed data.
     Crashes,
     /// Acknowledgements from the page cache, and power losses.
     PageCache,
@@ -31,7 +31,7 @@ pub(crate) enum Profile {
     Churn,
     /// As `PageCache`, and at times all machines lose power at once.
     Blackout,
-    /// Members change while machines lose memory.
+    /// Membership changes while machines lose their page cache.
     MembersPageCache,
     /// Members change, and the witness is added and removed, too.
     MembersWitness,
@@ -151,7 +151,7 @@ impl Plan {
         plan
     }
 
-    /// The options of profiles that combine two rules, or test one that rarely matters.
+    /// Adjusts the options for profiles that combine two rules, or that test a rarely triggered rule.
     fn narrow(&mut self) {
         let plan = self;
         match plan.profile {

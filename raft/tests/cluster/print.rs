@@ -10,7 +10,7 @@ pub(crate) fn list<T: Display>(items: &[T]) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// The line of an effect, if it gets one.
+/// Formats an effect as one line. Returns `None` for effects that are not printed.
 pub(crate) fn effect(of: ReplicaKey, effect: &Effect, role: &str, traces_messages: bool) -> Option<String> {
     Some(match effect {
         Effect::Leadership { epoch, leader: Some(leader) } if *leader == of => format!("{of} leads epoch {epoch}"),
@@ -57,7 +57,7 @@ fn configuration(configuration: &Configuration) -> String {
     format!("{}.{}.{} voters [{voters}]{learners}{learners_text}", id.generation, id.epoch, id.version)
 }
 
-/// The line of a message.
+/// Formats a message as one line.
 pub(crate) fn message(envelope: &Envelope) -> String {
     let (from, to) = (envelope.from.key, envelope.to);
     let text = match &envelope.message {

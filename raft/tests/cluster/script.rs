@@ -16,7 +16,7 @@ use crate::print;
 use crate::store::{Disk, Records, Store};
 use crate::world::World;
 
-/// The cluster of a script.
+/// The simulated cluster that a script runs against.
 pub(crate) struct Stage {
     world: World,
     /// Snapshots of disks, by broker: the log, its durable part, the write-ahead log, and the last incarnation.
@@ -41,7 +41,7 @@ fn links(word: &str) -> Vec<(usize, usize)> {
 }
 
 impl Stage {
-    /// Three brokers, with a rule broken or none.
+    /// Creates a cluster of three brokers, optionally with a mutation.
     pub(crate) fn new(broken: Option<Mutation>) -> Self {
         Self { world: Self::cluster(&["3"], broken), saved: BTreeMap::new() }
     }

@@ -8,7 +8,7 @@ use crate::world::{Violated, World};
 /// How many seeds run by default.
 const SEEDS: u64 = 1_000;
 
-/// Runs a seed, with a rule broken or none.
+/// Runs the simulation for one seed, optionally with a mutation.
 pub(crate) fn run(seed: u64, profile: Option<Profile>, broken: Option<Mutation>) -> World {
     let mut world = World::new(Plan::draw(seed, profile), broken);
     with_broken(broken, || {

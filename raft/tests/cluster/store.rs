@@ -55,7 +55,7 @@ impl Records {
         (from..upto).filter_map(|offset| self.get(offset)).collect()
     }
 
-    /// Writes `other` up to `upto` over this one, as a flush does. Later records stay.
+    /// Overwrites these records with those of `other` below `upto`, as a flush does. Later records are kept.
     fn write_over(&mut self, other: &Self, upto: Offset) {
         self.raise_start(other.start);
         for offset in self.start..upto.min(other.end()) {
@@ -68,7 +68,7 @@ impl Records {
     }
 }
 
-/// The state that the records of the write-ahead log add up to.
+/// The state that results from replaying the write-ahead log.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Store {
     pub(crate) epoch: LeaderEpoch,
@@ -80,7 +80,7 @@ pub(crate) struct Store {
     pub(crate) flushed: Offset,
     pub(crate) witness_end: Offset,
     pub(crate) log_start: Offset,
-    /// A truncation or reset that is recorded, and not done.
+    /// A truncation or reset that is in the write-ahead log but has not been carried out yet.
     pub(crate) undone: Option<Offset>,
 }
 
@@ -116,7 +116,7 @@ impl Store {
 pub(crate) struct Disk {
     /// The records that survive a loss of power. After the flushed part there may be more, from before a truncation.
     pub(crate) durable: Records,
-    /// Everything below was flushed by this process.
+    /// This process has flushed all records below this offset.
     pub(crate) flushed: Offset,
 }
 
@@ -126,7 +126,7 @@ impl Disk {
         self.flushed = upto;
     }
 
-    /// The truncation is durable: nothing follows `to`, except records flushed since.
+    /// Truncates the file durably: only records that are flushed later can follow `to`.
     pub(crate) fn truncate(&mut self, to: Offset) {
         self.durable.truncate(to.max(self.flushed));
     }

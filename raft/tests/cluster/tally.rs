@@ -1,4 +1,4 @@
-//! The counts of a core: elections, in-sync replicas, recoveries.
+//! Tests the counters of elections, in-sync set changes and unclean recoveries.
 
 use millrace_raft::{Begin, End, Tally};
 

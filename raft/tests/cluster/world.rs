@@ -1,4 +1,4 @@
-//! A cluster, its queue of events, and the course of a run.
+//! The simulated cluster, its event queue, and the main loop of a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::network::Contact;
 use crate::plan::{Plan, Profile};
 use crate::store::LogRecord;
 
-/// Something that happens at a planned time.
+/// A scheduled simulation event.
 #[derive(Debug)]
 pub(crate) enum Planned {
     Deliver {
@@ -47,7 +47,7 @@ pub(crate) enum Planned {
         at: usize,
         incarnation: u64,
     },
-    /// Time for the sessions, and for the operator of the cluster.
+    /// A periodic tick that updates the sessions and lets the simulated operator act.
     Tick,
     Produce,
     Fault,
@@ -101,7 +101,7 @@ pub(crate) struct World {
     /// The one replica that may have lost acknowledged records, until it has recovered.
     pub(crate) lossy: Option<usize>,
     pub(crate) next_value: u64,
-    /// The rule that is broken on purpose. The cores know it, too; some rules are duties of the hosts.
+    /// The active mutation. Both the Raft state machines and the hosts need it, since hosts enforce some of the rules.
     pub(crate) broken: Option<Mutation>,
 }
 
@@ -171,7 +171,7 @@ impl World {
         leaders
     }
 
-    /// Runs everything that is planned until `until`.
+    /// Processes all events scheduled up to the time `until`.
     pub(crate) fn run_until(&mut self, until: u64) {
         while self.violation.is_none() {
             match self.queue.first_key_value() {
@@ -261,7 +261,7 @@ impl World {
         }
     }
 
-    /// Starts every process, and everything that happens again and again.
+    /// Starts every process and schedules the periodic events.
     pub(crate) fn begin(&mut self) {
         for at in 0..self.hosts.len() {
             self.boot(at);
@@ -272,7 +272,7 @@ impl World {
         }
     }
 
-    /// The whole run of a seed: first with faults, then without. At its end all must be well.
+    /// Runs one seed to completion: first with faults, then without. The cluster must be healthy at the end.
     pub(crate) fn run(&mut self) {
         self.begin();
         self.at(100_000, Planned::Fault);

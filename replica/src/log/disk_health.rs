@@ -1,7 +1,8 @@
 //! The health of the replica's disk: whether it hangs or is full.
 //!
-//! A disk that hangs reports nothing: a flush or write just does not end (`docs/internals/broker.md`). A full disk refuses every append and
-//! leaves the log unchanged; votes and other hard state still find the space that the write-ahead log keeps.
+//! A disk that hangs reports nothing: a flush or write just does not end (`docs/internals/broker.md`). A full disk
+//! refuses every append and leaves the log unchanged; votes and other hard state still find the space that the
+//! write-ahead log keeps.
 
 use std::time::Duration;
 
@@ -13,12 +14,12 @@ use super::LogWriter;
 
 /// How long a flush or write may be under way before the disk counts as hanging.
 pub(crate) const STALL: Duration = Duration::from_secs(3);
-/// How long appends are refused for lack of space before the disk counts as full. It counts as full for as long after
-/// the last refusal, if an append has succeeded since.
+/// How long appends are refused for lack of space before the disk counts as full. The condition clears this long after
+/// the last refusal, provided that an append has succeeded since.
 const FULL: Duration = Duration::from_secs(2);
-/// The first pause of a follower that could not append. Each further one in a row is twice as long.
+/// The initial backoff before a follower refetches after a failed append. It doubles with each consecutive failure.
 const REFETCH: Duration = Duration::from_millis(200);
-/// The longest such pause.
+/// The maximum backoff before a follower refetches after a failed append.
 const REFETCH_MAX: Duration = Duration::from_secs(5);
 
 /// The state of the replica's disk.
@@ -28,29 +29,29 @@ pub(super) struct DiskHealth {
     write: Awaited,
     hangs: bool,
     no_space: Option<NoSpace>,
-    /// The last pause of a follower that could not append.
+    /// The follower's most recent backoff after a failed append.
     pause: Duration,
 }
 
-/// Work of the disk that is under way, by its number, and since when.
+/// The sequence number and start time of the pending flush or write, if any.
 #[derive(Debug, Default)]
 struct Awaited(Option<(u64, Instant)>);
 
 /// Appends that were refused for lack of space.
 #[derive(Debug, Clone, Copy)]
 struct NoSpace {
-    /// The first refusal.
+    /// When the first append was refused.
     since: Instant,
-    /// The last refusal.
+    /// When the latest append was refused.
     last: Instant,
-    /// Whether an append has succeeded since the last.
+    /// Whether an append has succeeded since the latest refusal.
     took: bool,
     /// Whether appends have been refused for [`FULL`].
     lasts: bool,
 }
 
 impl Awaited {
-    /// Records the work under way. If it is not the same as before, the disk has made progress.
+    /// Records which flush or write is pending. A new `number` means that the disk has made progress.
     fn note(&mut self, now: Instant, number: Option<u64>) {
         if self.0.map(|(known, _)| known) != number {
             self.0 = number.map(|number| (number, now));
@@ -71,7 +72,7 @@ impl DiskHealth {
         }
     }
 
-    /// An append was refused for lack of space. Returns whether it is the first.
+    /// Records that an append was refused for lack of space. Returns whether this is the first refusal.
     fn refused(&mut self, now: Instant) -> bool {
         let is_first = self.no_space.is_none();
         let no_space = self.no_space.get_or_insert(NoSpace { since: now, last: now, took: false, lasts: false });
@@ -80,20 +81,21 @@ impl DiskHealth {
         is_first
     }
 
-    /// How long a follower waits that could not append: longer each time.
+    /// Returns the backoff before a follower refetches after a failed append. It grows with each call.
     #[mutation(NoPause => REFETCH)]
     pub(super) fn pause(&mut self) -> Duration {
         self.pause = (self.pause * 2).clamp(REFETCH, REFETCH_MAX);
         self.pause
     }
 
-    /// When the state changes without an event.
+    /// The next time at which a timeout can change whether the disk counts as hung or full.
     pub(super) fn deadline(&self) -> Instant {
         let overdue = if self.hangs { Instant::NEVER } else { self.overdue_at() };
         overdue.min(self.no_space.map_or(Instant::NEVER, NoSpace::over_at))
     }
 
-    /// A disk that has not finished a flush or write for a while hangs: it reports nothing.
+    /// Whether a flush or write has been pending for too long. A hung disk reports no error, so only a timeout detects
+    /// it.
     #[mutation(NeverStalled => false)]
     fn is_overdue(&self, now: Instant) -> bool {
         self.overdue_at() <= now

@@ -1,10 +1,10 @@
-//! The results of opening the log, and the repair of a corrupt end: the log is truncated to the corruption, and the rest is
-//! fetched again from other replicas.
+//! Handles the result of log recovery, and repairs a corrupt tail: the log is truncated at the corruption, and the rest
+//! is fetched again from other replicas.
 //!
 //! The lost records were acknowledged, and their acknowledgements may be part of the majority that committed them. So
 //! the write-ahead log records that the replica is recovering before the log is truncated (rule R11). Otherwise a crash
-//! in between would leave a log that looks as if it had never held more. This start is another incarnation than the one
-//! that gave the acknowledgements, so no leader counts them any more (rule R12).
+//! in between would leave a log that looks as if it had never held more. The acknowledgements came from an earlier
+//! incarnation, so no leader counts them any more (rule R12).
 
 use std::ops::Range;
 
@@ -17,19 +17,19 @@ use super::writes::Purpose;
 use super::{LogFailed, LogWriter};
 use crate::ReplicaEffect;
 
-/// The records that corruption has removed when the log was opened.
+/// The records that were lost to corruption found when the log was opened.
 #[derive(Debug)]
 pub(super) struct Lost {
-    /// Their offsets. All were flushed.
+    /// The offsets of the lost records. All of them had been flushed.
     range: Range<Offset>,
-    /// None of them was of a later epoch.
+    /// An upper bound on the leader epochs of the lost records.
     epoch: LeaderEpoch,
-    /// Size of the log without them.
+    /// The size of the log without the lost records.
     kept: u64,
 }
 
 impl LogWriter {
-    /// Returns the results of opening the log, and logs the unusual ones.
+    /// Returns the result of log recovery, and logs anything unusual in it.
     pub(crate) fn start(&mut self, now: Now) -> Recovery {
         let recovery = self.recovery.take().unwrap_or_default();
         let partition = self.log.partition();
@@ -45,8 +45,8 @@ impl LogWriter {
         recovery
     }
 
-    /// The replica takes part in the consensus: brings the write-ahead log up to date, and flushes the log as far as it goes,
-    /// since after a crash the page cache may hold records that no disk has.
+    /// Called when the replica joins the consensus. Updates the write-ahead log and flushes the whole log, since after
+    /// a crash some records may exist only in the page cache.
     pub(crate) fn started(&mut self, flush: Option<FlushWork>, out: &mut Vec<ReplicaEffect>) {
         self.write_missing_epochs(out);
         if let Some(work) = flush.or_else(|| self.log.take_flush()) {
@@ -68,8 +68,9 @@ impl LogWriter {
         self.write(records.collect(), Purpose::Epochs, out);
     }
 
-    /// Acknowledged records are lost to corruption, and no other replica can have them. The records below are served. Reads
-    /// above get a storage error, so that no consumer takes the gap for the end of the log.
+    /// Acknowledged records are lost to corruption, and no other replica can have them. The records before the
+    /// corruption are served. Reads past it get a storage error, so that no consumer takes the gap for the end of the
+    /// log.
     pub(crate) fn serve_intact_part(&self, corruption: &Corruption) {
         tracing::error!(partition = %self.log.partition(), %corruption, "the replica only serves reads");
         self.log.upkeep().found(DetectedBy::Start, 0);
@@ -112,8 +113,8 @@ impl LogWriter {
         std::iter::once(recovering).chain(truncation.records.iter().cloned()).collect()
     }
 
-    /// Both WAL records are durable: truncates the log. The consensus is the first to record that this is done (rule
-    /// R8).
+    /// Truncates the log at the corruption, once the recovering flag and the truncation record are durable. Recording
+    /// the completion is left to Raft (rule R8).
     pub(crate) fn truncate_to_corruption(&mut self) -> Result<(), LogFailed> {
         let Some(truncation) = self.truncating.take_planned() else {
             debug_assert!(false, "the truncation was planned");
@@ -129,8 +130,8 @@ impl LogWriter {
         }
     }
 
-    /// The replica has fetched again the records that this start or an earlier one had lost, as far as any replica had
-    /// them.
+    /// Called when the replica has refetched the records that it lost at this or an earlier startup, as far as any
+    /// replica still had them.
     pub(crate) fn recovered(&mut self) {
         let (partition, end) = (self.log.partition(), self.log.log_end());
         let Some(Lost { range, epoch, kept }) = self.lost.take() else {
@@ -141,7 +142,7 @@ impl LogWriter {
         let same = self.same_upto(epoch);
         if same < to {
             let from = same.max(from);
-            tracing::error!(%partition, from, to, end, "corrupt records are lost, those that were committed as well: no replica that could vote has them");
+            tracing::error!(%partition, from, to, end, "corrupt records are lost, including committed ones: no replica that could vote has them");
             self.log.upkeep().given_up(DetectedBy::Start);
         } else {
             let bytes = self.log.size_bytes().saturating_sub(kept);

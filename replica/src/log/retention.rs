@@ -1,4 +1,4 @@
-//! The log start offset: retention raises it at its interval, DeleteRecords and the leader at any time.
+//! Advances the log start offset: periodically for retention, and on demand for DeleteRecords or to follow the leader.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::ReplicaEffect;
 /// The shortest time between two checks for old files and idle producers.
 const MIN_CHECK: Duration = Duration::from_millis(100);
 
-/// When the log is checked for records, files and producers that are too old.
+/// The schedule of the checks for expired records, files and producers.
 #[derive(Debug)]
 pub(super) struct Retention {
     /// `log.retention.check.interval.ms`.
     interval: Duration,
-    /// The next check of any kind.
+    /// When the next check for expired records, files or producers is due.
     next_check: Instant,
-    /// The next check of retention: at its interval, independent of the other checks.
+    /// When the next retention check is due. It keeps its own interval, independent of the other checks.
     next_retention: Instant,
 }
 
@@ -28,14 +28,14 @@ impl Retention {
         Self { interval, next_check: Instant::NEVER, next_retention: Instant::NEVER }
     }
 
-    /// Plans the first check.
+    /// Schedules the first retention check.
     pub(super) fn start(&mut self, now: Now, partition: TopicPartition) {
         self.next_retention = now.instant.after(self.first_check(partition));
         self.next_check = self.next_retention;
     }
 
-    /// Time until the first check: not at once, as in Kafka, and spread over the partitions so that they do not all check
-    /// together.
+    /// Time until the first check: not at once, as in Kafka, and spread over the partitions so that they do not all
+    /// check together.
     fn first_check(&self, partition: TopicPartition) -> Duration {
         const AT_LEAST: Duration = Duration::from_secs(30);
         const PARTS: u128 = 1024;
@@ -50,8 +50,8 @@ impl Retention {
 }
 
 impl LogWriter {
-    /// Checks retention at its interval alone; removes files and forgets idle producers when that is due. Of a leader, records
-    /// below `deletable` may be deleted.
+    /// Applies retention once per check interval, and removes old files and idle producers whenever they are due. On a
+    /// leader, records below `deletable` may be deleted.
     pub(crate) fn delete_old(&mut self, now: Now, deletable: Option<Offset>, out: &mut Vec<ReplicaEffect>) {
         let retention = &mut self.retention;
         if retention.next_check > now.instant {
@@ -71,14 +71,14 @@ impl LogWriter {
         }
     }
 
-    /// Writes the next log start offset to the write-ahead log. The log follows when it is durable.
+    /// Writes the new log start offset to the write-ahead log. It is applied to the log once the write is durable.
     pub(crate) fn write_log_start(&mut self, start: Offset, out: &mut Vec<ReplicaEffect>) {
         let record = wal::Record::LogStart { tp: self.log.partition(), offset: start };
         self.write(vec![record], Purpose::LogStart { start }, out);
     }
 
-    /// Deletes the records below `before`. Returns the next log start offset, and the token of the write after which it is
-    /// in force; `None` when the log begins there already.
+    /// Deletes the records below `before`. Returns the next log start offset, and the token of the write after which it
+    /// is in force; `None` when the log begins there already.
     pub(crate) fn delete_records(
         &mut self,
         before: Offset,

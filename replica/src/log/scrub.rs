@@ -1,4 +1,4 @@
-//! Checks of records that are flushed. The upkeep of the replica decides when they run.
+//! Creates the jobs that check flushed records for corruption. `upkeep.rs` decides when they run.
 
 use millrace_storage::{ScrubPosition, SegmentCheck, UpkeepJob};
 use millrace_types::{Now, Offset};
@@ -11,12 +11,13 @@ impl LogWriter {
         self.log.scrub()
     }
 
-    /// The scrub has reached `next`.
+    /// Records that the scrub has advanced to `next`.
     pub(crate) fn scrubbed(&mut self, next: &ScrubPosition) {
         self.log.scrubbed(next);
     }
 
-    /// Checks the segment that holds `offset`, from there on or from `next`. If it is the active segment, it is sealed first.
+    /// Checks the segment that holds `offset`, from there on or from `next`. If it is the active segment, it is sealed
+    /// first.
     pub(crate) fn check_from(&mut self, offset: Offset, next: Option<&ScrubPosition>, now: Now) -> SegmentCheck {
         self.log.check_from(offset, next, now)
     }

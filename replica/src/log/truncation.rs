@@ -33,7 +33,7 @@ enum Step {
 }
 
 impl Truncating {
-    /// Whether a storage thread has the segments. Until it is done, no other job may add or remove one.
+    /// Whether a storage thread is truncating the segments. Until it is done, no other job may add or remove one.
     pub(super) const fn is_running(&self) -> bool {
         matches!(self.step, Step::Running)
     }
@@ -58,7 +58,7 @@ impl Truncating {
         self.step = Step::None;
     }
 
-    /// Keeps a log start offset until the segments are truncated.
+    /// Defers raising the log start offset to `start` until the segments are truncated.
     pub(super) fn raise_start_later(&mut self, start: Offset) {
         self.start_after = self.start_after.max(Some(start));
     }
@@ -79,7 +79,7 @@ impl LogWriter {
                 self.log.truncate_to_epoch(*to, *epoch)
             }
             Record::Reset { start, below } => {
-                tracing::warn!(%partition, start, end, "the leader has deleted missing records: the log is reset");
+                tracing::warn!(%partition, start, end, "the log is behind the leader's log start and is reset");
                 self.log.reset_to(*start, below.map(|EpochStart { epoch, start }| (epoch, start)))
             }
             _ => return Ok(Vec::new()),
@@ -94,7 +94,7 @@ impl LogWriter {
         }
     }
 
-    /// The plan is durable: starts the truncation.
+    /// Starts the planned truncation, once its WAL record is durable.
     pub(crate) fn truncate(&mut self, out: &mut Vec<ReplicaEffect>) {
         let Some(truncation) = self.truncating.take_planned() else {
             debug_assert!(self.log.is_poisoned(), "a truncation is written down first");
@@ -105,8 +105,8 @@ impl LogWriter {
         out.push(ReplicaEffect::Job(DiskJob::new("truncate", move || ReplicaEvent::Truncated(job.run()))));
     }
 
-    /// The log is truncated, or could not be. The WAL record of the completion becomes durable before the next append.
-    /// Returns the log start offset that has waited for this.
+    /// Handles the result of a truncation job. The WAL record of the completion becomes durable before the next append.
+    /// Returns the log start offset that was deferred during the truncation, if any.
     pub(crate) fn truncated(
         &mut self,
         now: Now,
@@ -118,8 +118,8 @@ impl LogWriter {
         }
         self.truncating.step = Step::Done;
         let done = self.log.finish_truncation(done).map_err(|error| self.truncation_failed(&error))?;
-        // The write-ahead log may have dropped the flushed offset as one from before the truncation. The flushed records
-        // may be acknowledged, so it is written again.
+        // The write-ahead log may have dropped the flushed offset as one from before the truncation. The flushed
+        // records may be acknowledged, so it is written again.
         let flushed = wal::Record::Flushed { tp: self.log.partition(), upto: self.log.flushed_offset() };
         self.write(vec![done, flushed], Purpose::Truncated { end: self.log.log_end() }, out);
         Ok(self.truncating.start_after.take().and_then(|start| self.raise_start(now, start)))

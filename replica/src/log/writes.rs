@@ -1,4 +1,5 @@
-//! Writes to the write-ahead log: they become durable in their order, and each has a purpose that waits for that.
+//! Tracks pending writes to the write-ahead log. They become durable in order, and each write's purpose decides what
+//! happens next.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,9 +14,9 @@ use crate::{ReplicaEffect, hard_state};
 /// The purpose of a write.
 #[derive(Debug)]
 pub(super) enum Purpose {
-    /// The consensus has asked for it.
+    /// A write requested by Raft.
     Consensus {
-        /// The consensus's token.
+        /// The token that Raft gave to the write.
         token: u64,
         /// Whether the start of an epoch is among the records.
         has_epochs: bool,
@@ -26,22 +27,22 @@ pub(super) enum Purpose {
     TruncateToCorruption,
     /// The epochs of the log that the write-ahead log lacked.
     Epochs,
-    /// The next log start offset.
+    /// The new log start offset.
     LogStart { start: Offset },
 }
 
 /// The kind of a write that has become durable.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Written {
-    /// Records of the consensus with this token.
+    /// The write that Raft requested with this token.
     Consensus { token: u64 },
     /// The record that completes a truncation: appends go on from `end`.
     Truncated { end: Offset },
-    /// The log may be truncated to its corruption.
+    /// The log may now be truncated at the first corrupt record.
     TruncateToCorruption,
-    /// The next log start offset.
+    /// The new log start offset.
     LogStart { start: Offset },
-    /// Nothing waits for these.
+    /// A write that needs no follow-up.
     Other,
 }
 
@@ -49,13 +50,14 @@ pub(crate) enum Written {
 #[derive(Debug, Default)]
 pub(super) struct Writes {
     pending: BTreeMap<u64, Purpose>,
-    /// Writes that wait for the end of a flush, and those behind them.
+    /// Writes that are held until the current flush ends, and the writes queued behind them.
     held: VecDeque<(u64, Vec<wal::Record>)>,
     last_token: u64,
 }
 
 impl Writes {
-    /// Asks for `records` to be made durable. With `hold` that waits for the next [`Writes::release`].
+    /// Asks for `records` to be made durable. If `hold` is set, the write is delayed until the next
+    /// [`Writes::release`].
     fn write(&mut self, records: Vec<wal::Record>, purpose: Purpose, hold: bool, out: &mut Vec<ReplicaEffect>) -> u64 {
         self.last_token += 1;
         let token = self.last_token;
@@ -79,7 +81,7 @@ impl Writes {
         }
     }
 
-    /// The write that has waited longest.
+    /// The token of the oldest pending write.
     pub(super) fn oldest(&self) -> Option<u64> {
         self.pending.first_key_value().map(|(token, _)| *token)
     }
@@ -94,9 +96,9 @@ impl LogWriter {
         self.writes.write(records, purpose, false, out)
     }
 
-    /// Writes records of the consensus. The WAL record of a truncation waits for the flush that is under way, so that
-    /// no flushed offset above the truncation is written behind it. `is_starting` is whether the records are those of
-    /// the start: then the recovery has truncated the log already.
+    /// Writes Raft's hard state to the write-ahead log. A truncation record waits for the flush in progress, so that no
+    /// flushed offset above the truncation point is written after it. `is_starting` is set for the startup records, for
+    /// which recovery has already truncated the log.
     pub(crate) fn write_hard_state(
         &mut self,
         token: u64,
@@ -125,7 +127,7 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Whether the start of an epoch is not durable yet.
+    /// Whether a pending WAL write contains the start of an epoch.
     pub(crate) fn is_writing_epochs(&self) -> bool {
         self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::Consensus { has_epochs: true, .. }))
     }

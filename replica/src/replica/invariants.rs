@@ -1,4 +1,4 @@
-//! The invariants of a replica after each step, as formulas. Debug builds check them.
+//! The invariants of a replica. Debug builds check them after each event.
 
 use millrace_types::Offset;
 
@@ -6,7 +6,7 @@ use super::Replica;
 use crate::mutation::any_broken;
 use crate::state::State;
 
-/// The state before a step.
+/// Values captured before an event, for comparison with the state after it.
 pub(super) struct Before {
     high_watermark: Offset,
     is_truncating: bool,

@@ -1,5 +1,5 @@
-//! The host of the consensus: delivers events to `millrace_raft`, and passes each of its effects to the part that carries it
-//! out. The crate's documentation lists the duties of a host.
+//! The host of the consensus: delivers events to `millrace_raft`, and passes each of its effects to the part that
+//! carries it out. The crate's documentation lists the duties of a host.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ use crate::ReplicaEffect;
 use crate::lifecycle::Phase;
 use crate::serving::{self, Response};
 
-/// Hard state of any kind counts only when it is durable.
+/// Whether a hard state write counts as done before it is durable. Always false, except under a mutation.
 #[mutation(LeadBeforeDurable => true)]
 #[mutation(CommitBeforeVolatile => matches!(_records, [Record::Volatile(true)]))]
 fn counts_at_once(_records: &[Record]) -> bool {
@@ -28,27 +28,29 @@ impl Replica {
         while let Some(event) = events.pop_front() {
             self.state.raft.step(now.instant, event, &mut effects);
             for effect in effects.drain(..) {
-                // An event that follows from an effect is delivered when the other effects are carried out.
+                // Events that result from an effect are queued until the remaining effects have been carried out.
                 events.extend(self.carry_out(now, effect, out));
             }
         }
     }
 
-    /// As [`Replica::deliver`], if the replica takes part.
+    /// Like [`Replica::deliver`], but drops the event unless the replica is running.
     pub(super) fn deliver_running(&mut self, now: Now, event: Event, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.is_running() {
             self.deliver(now, event, out);
         }
     }
 
-    /// As [`Replica::deliver_running`], also before the start: the consensus must know then which replicas are reachable.
+    /// Like [`Replica::deliver_running`], but also delivers before the replica starts: Raft must know at startup which
+    /// replicas are reachable.
     pub(super) fn deliver_session(&mut self, now: Now, event: Event, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.phase() == Phase::Opened || self.state.lifecycle.is_running() {
             self.deliver(now, event, out);
         }
     }
 
-    /// Passes an effect to the part that carries it out. Returns the event that follows from it at once.
+    /// Dispatches a Raft effect to the component that carries it out. Returns the event that results immediately, if
+    /// any.
     fn carry_out(&mut self, now: Now, effect: Effect, out: &mut Vec<ReplicaEffect>) -> Option<Event> {
         match effect {
             Effect::Write { token, records } => {
@@ -86,7 +88,7 @@ impl Replica {
                 self.force.configured(&members, &self.state, out);
             }
             Effect::TransferRefused { to } => {
-                tracing::debug!(partition = %self.state.partition(), %to, "leadership is not handed over");
+                tracing::debug!(partition = %self.state.partition(), %to, "leadership transfer failed");
                 // A replica that stops does not wait for a better successor.
                 return (self.state.lifecycle.phase() == Phase::Stopping).then_some(Event::Resign);
             }
@@ -128,22 +130,22 @@ impl Replica {
         self.fetching.received();
     }
 
-    /// The leader has deleted records. This replica follows when that is durable, and reports it then: a deletion is answered
-    /// when every in-sync replica has followed.
+    /// Follows a deletion by the leader. The new log start offset is applied and reported only once it is durable,
+    /// since the leader answers DeleteRecords when every in-sync replica has reported it.
     #[mutation(DeleteBeforeDurable => self.raise_log_start(now, start, out))]
     #[cfg_attr(not(any(test, feature = "mutations")), expect(unused_variables, reason = "the mutation needs the time"))]
     fn follow_log_start(&mut self, now: Now, start: Offset, out: &mut Vec<ReplicaEffect>) {
         self.state.log.write_log_start(start, out);
     }
 
-    /// The log start offset is durable, and may be seen.
+    /// Makes the new log start offset visible, now that it is durable.
     pub(super) fn raise_log_start(&mut self, now: Now, start: Offset, out: &mut Vec<ReplicaEffect>) {
         if let Some(start) = self.state.log.raise_start(now, start) {
             self.deliver_running(now, Event::LogStart { start }, out);
         }
     }
 
-    /// The disk has failed: the consensus takes no part any more, and followers learn that this replica leads no longer.
+    /// Disables Raft after a disk failure, and tells the followers that this replica no longer leads.
     pub(super) fn poison_consensus(&mut self, out: &mut Vec<ReplicaEffect>) {
         let mut effects = Vec::new();
         // The time does not matter: a poisoned replica never requests votes.

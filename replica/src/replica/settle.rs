@@ -1,4 +1,4 @@
-//! The order of the work that may be due after any event.
+//! Runs the follow-up work after each event, in a fixed order.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ impl Replica {
         }
     }
 
-    /// Looks after corrupt records, and lets another replica lead while this one is unfit.
+    /// Checks and repairs corrupt records, and lets another replica lead while this one is unfit.
     fn keep_up(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let is_open = !self.state.log.is_truncating() && self.state.log.check_writable().is_ok();
         if self.state.lifecycle.phase() != Phase::Running || !is_open {
@@ -76,7 +76,7 @@ impl Replica {
         self.upkeep.settle(now, &mut self.state, out);
     }
 
-    /// Publishes the leader, and answers the requests that this concerns.
+    /// Publishes the current leader, and answers the waiting requests that a leader change affects.
     fn publish_leadership(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let change = leadership::publish(&self.state);
         if change.has_changed {
@@ -95,7 +95,7 @@ impl Replica {
         }
     }
 
-    /// Asks for a timer when something comes due before the one asked for.
+    /// Requests a new timer if the next deadline is earlier than the current timer.
     fn schedule(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let mut next = self.requests.deadline();
         if self.state.lifecycle.is_running() {
@@ -105,7 +105,7 @@ impl Replica {
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
             next = next.min(self.state.log.deadline()).min(self.upkeep.deadline()).min(self.fitness.deadline());
         }
-        // Everything that is due has been done: a deadline that is still there must not make the host spin.
+        // All due work is done. Enforce a minimum delay, so that a deadline in the past cannot make the host spin.
         self.wake_at(next.max(now.instant.after(MIN_TIMER)), out);
     }
 }

@@ -29,10 +29,10 @@ impl Replica {
         }
     }
 
-    /// The plan to truncate the log to its corruption is durable: truncates it, and takes part.
+    /// Truncates the log at the corruption once the WAL record for that is durable, then joins the consensus.
     pub(super) fn start_truncated(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.phase() != Phase::Opened {
-            // The replica stops, or has failed. The next start finishes the truncation.
+            // The replica is stopping or has failed. The truncation is finished at the next startup.
             return;
         }
         match self.state.log.truncate_to_corruption() {
@@ -56,8 +56,8 @@ impl Replica {
         view.set_leadership(Leadership { epoch: raft.epoch().max(1), leader, is_own: true });
     }
 
-    /// The log takes no more writes. The replica answers all requests that wait, and serves reads of durable records until the
-    /// process restarts.
+    /// The log takes no more writes. The replica answers all requests that wait, and serves reads of durable records
+    /// until the process restarts.
     pub(super) fn give_up(&mut self, _: LogFailed, out: &mut Vec<ReplicaEffect>) {
         self.state.log.give_up();
         if self.state.lifecycle.is_running() {
@@ -72,7 +72,8 @@ impl Replica {
         self.requests.refuse_all(ErrorCode::KafkaStorageError, out);
     }
 
-    /// Takes no more calls; appended records are still flushed and acknowledged. Leadership is handed over.
+    /// Begins the shutdown. New calls are refused, but appended records are still flushed and acknowledged. Leadership
+    /// is handed over.
     pub(super) fn stop(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.is_stopping() {
             return;
@@ -82,15 +83,15 @@ impl Replica {
         self.hand_over(now, out);
     }
 
-    /// Stops for good if the broker is meant to have no replica, and this one is not a member any more.
+    /// Stops the replica permanently if it has been reassigned away from this broker and is no longer a member.
     pub(super) fn retire_if_outside(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.retire(&self.state.raft) {
-            tracing::info!(partition = %self.state.partition(), "the replica is no member any more and is removed");
+            tracing::info!(partition = %self.state.partition(), "the replica is no longer a member and is removed");
             self.stop(now, out);
         }
     }
 
-    /// Ends a stop when nothing is under way. An intact log leaves files behind that make the next start quick.
+    /// Completes the shutdown once no work is pending. An intact log writes the files that speed up the next startup.
     pub(super) fn stop_if_drained(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if !matches!(self.state.lifecycle.phase(), Phase::Stopping | Phase::Closing) {
             return;
@@ -114,7 +115,8 @@ impl Replica {
         out.push(ReplicaEffect::Stopped);
     }
 
-    /// Returns whether everything is flushed, and the volatile flag is cleared. Else takes the next step to that.
+    /// Returns whether the log is fully flushed and the volatile flag is cleared. If not, starts whichever is still
+    /// needed.
     fn is_closed(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) -> bool {
         if self.state.log.flush_rest(out) {
             return false;

@@ -1,5 +1,5 @@
-//! Deletions of records: the next log start offset is recorded here, then every in-sync replica follows, and then the
-//! caller gets its answer.
+//! Handles DeleteRecords. The leader persists the new log start offset, waits for every in-sync replica to do the same,
+//! and then answers.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use crate::state::State;
 /// The `before` of a `DeleteRecords` that means the high watermark.
 const TO_HIGH_WATERMARK: Offset = -1;
 
-/// The deletions that wait.
+/// The pending DeleteRecords requests.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
-    /// Those that are not durable here yet, by the token of their write.
+    /// Deletions that are not yet durable on this replica, by the token of their WAL write.
     writing: BTreeMap<u64, Waiting>,
-    /// Those that wait for other replicas.
+    /// Deletions that are waiting for other replicas.
     replicating: Purgatory,
 }
 
@@ -51,19 +51,19 @@ impl Deletions {
         }
     }
 
-    /// The write under `token` is durable.
+    /// Called when the WAL write `token` is durable. Its deletion now waits for the other replicas.
     pub(super) fn durable(&mut self, token: u64) {
         if let Some(request) = self.writing.remove(&token) {
             self.replicating.push(request);
         }
     }
 
-    /// The write under `token` has failed. Returns its caller.
+    /// Removes the deletion whose WAL write `token` has failed, and returns its caller.
     pub(super) fn failed(&mut self, token: u64) -> Option<ReplyTo> {
         self.writing.remove(&token).map(|request| request.from)
     }
 
-    /// Answers the deletions that every in-sync replica has followed.
+    /// Answers the deletions that every in-sync replica has applied.
     pub(super) fn advance(&mut self, state: &State, out: &mut Vec<ReplicaEffect>) {
         if let Some(start) = state.raft.deleted_everywhere().filter(|_| !self.replicating.is_empty()) {
             while let Some(request) = self.replicating.release(start) {
@@ -89,7 +89,7 @@ impl Deletions {
         writing.unwrap_or(Instant::NEVER).min(self.replicating.deadline())
     }
 
-    /// Takes the callers of all deletions.
+    /// Removes all pending deletions and returns their callers.
     pub(super) fn take(&mut self) -> impl Iterator<Item = ReplyTo> {
         let writing = std::mem::take(&mut self.writing).into_values();
         self.replicating.take().chain(writing).map(|request| request.from)

@@ -1,4 +1,5 @@
-//! Writes that arrive before the replica leads, or while it hands leadership over. They wait for the outcome, within bounds.
+//! Writes that arrive before the replica leads, or while it hands leadership over. They wait in a bounded queue until
+//! the new leader is known.
 
 use std::collections::VecDeque;
 
@@ -6,13 +7,13 @@ use millrace_types::Instant;
 
 use crate::call::{PartitionOp, ReplyTo};
 
-/// The most writes that wait.
+/// The maximum number of queued writes.
 const MAX_CALLS: usize = 1_000;
-/// The most bytes of record batches that wait.
+/// The maximum total size of the queued record batches, in bytes.
 const MAX_BYTES: usize = 16 << 20;
 
-/// Writes in the order of arrival. Clients write to a partition as soon as they know of it. An election takes a few milliseconds,
-/// an error would cost them a retry interval.
+/// Writes that are waiting for an election, in arrival order. Clients write to a partition as soon as they learn of it.
+/// An election takes only a few milliseconds, whereas an error would cost the client a retry backoff.
 #[derive(Debug, Default)]
 pub(super) struct Early {
     calls: VecDeque<(ReplyTo, PartitionOp)>,
@@ -20,7 +21,8 @@ pub(super) struct Early {
 }
 
 impl Early {
-    /// Takes a write. Returns its caller when the bounds are reached. A write without a deadline waits until `latest`.
+    /// Queues a write, or returns its caller as the error if the queue is full. A write without a deadline waits until
+    /// `latest`.
     pub(super) fn push(&mut self, from: ReplyTo, mut op: PartitionOp, latest: Instant) -> Result<(), ReplyTo> {
         if let PartitionOp::Produce { deadline: deadline @ Instant::NEVER, .. } = &mut op {
             *deadline = latest;

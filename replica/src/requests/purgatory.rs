@@ -1,4 +1,5 @@
-//! Requests that wait for an offset: produces for the high watermark, deletions for the log start offset of other replicas.
+//! Requests that wait for an offset: produces for the high watermark, deletions for the log start offset of other
+//! replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +7,9 @@ use millrace_types::{Instant, Offset, Timestamp};
 
 use crate::call::ReplyTo;
 
-/// The most requests that wait.
+/// The maximum number of waiting requests.
 const MAX_WAITING: usize = 20_000;
-/// The most bytes of record batches that wait for their acknowledgement. With more, the disk does not keep up.
+/// The maximum bytes of record batches awaiting acknowledgement. Exceeding it means that the disk cannot keep up.
 const MAX_BYTES: usize = 256 << 20;
 
 /// A request that waits for an offset to reach `end`.
@@ -16,27 +17,27 @@ const MAX_BYTES: usize = 256 << 20;
 pub(super) struct Waiting {
     pub(super) from: ReplyTo,
     pub(super) base_offset: Offset,
-    /// The offset behind its last record.
+    /// The offset after the request's last record.
     pub(super) end: Offset,
     pub(super) log_append_time: Timestamp,
-    /// Bytes of its batch.
+    /// The size of the request's batch in bytes.
     pub(super) bytes: usize,
     pub(super) deadline: Instant,
 }
 
 impl Waiting {
-    /// A deletion up to `start`.
+    /// A DeleteRecords request that waits for the log start offset to reach `start`.
     pub(super) const fn for_deletion(from: ReplyTo, start: Offset, deadline: Instant) -> Self {
         Self { from, base_offset: start, end: start, log_append_time: -1, bytes: 0, deadline }
     }
 }
 
-/// Place in the purgatory: by offset, then by arrival. A duplicate waits at the offset of the batch it repeats.
+/// The sort key of a waiting request: offset, then arrival order. A duplicate uses the offset of the original batch.
 type Place = (Offset, u64);
 
 /// The requests that wait, in the order of the offsets they wait for.
 ///
-/// Invariant: `bytes` is the sum over `waiting`, and `deadlines` holds every place with a deadline that can come.
+/// Invariant: `bytes` is the sum over `waiting`, and `deadlines` holds the key of every request with a finite deadline.
 #[derive(Debug, Default)]
 pub(super) struct Purgatory {
     waiting: BTreeMap<Place, Waiting>,
@@ -46,7 +47,7 @@ pub(super) struct Purgatory {
 }
 
 impl Purgatory {
-    /// Whether one more request finds no room.
+    /// Whether the purgatory has reached its limit on requests or bytes.
     pub(super) fn is_full(&self) -> bool {
         self.waiting.len() >= MAX_WAITING || self.bytes >= MAX_BYTES
     }

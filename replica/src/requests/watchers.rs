@@ -6,10 +6,10 @@ use millrace_types::Offset;
 
 use crate::call::ReplyTo;
 
-/// The most registrations of one partition; a connection makes one.
+/// The maximum number of watches per partition. Each connection registers one.
 const MAX_WATCHERS: usize = 65_536;
 
-/// One-shot registrations, in the order of their offsets.
+/// One-shot watches on the high watermark, ordered by offset.
 ///
 /// Invariant: both maps hold the same registrations.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl Watchers {
         }
     }
 
-    /// Takes the next registration that `high_watermark` has passed.
+    /// Removes and returns the next watch whose offset `high_watermark` has passed.
     pub(super) fn fire(&mut self, high_watermark: Offset) -> Option<ReplyTo> {
         let (beyond, from) = *self.by_offset.first()?;
         if beyond >= high_watermark {
@@ -54,7 +54,7 @@ impl Watchers {
         std::mem::take(&mut self.by_offset).into_iter().map(|(_, from)| from)
     }
 
-    /// The lowest offset of a registration.
+    /// The lowest watched offset.
     pub(super) fn lowest(&self) -> Option<Offset> {
         self.by_offset.first().map(|(beyond, _)| *beyond)
     }

@@ -1,7 +1,7 @@
 //! Several brokers with a replica each of one partition: simulated disks, links in memory, one clock.
 //!
-//! Links delay messages. They lose all messages while they are blocked, and otherwise as many as a test asks for. A crash ends the
-//! process; a power loss also drops unflushed data.
+//! Links delay messages. They lose all messages while they are blocked, and otherwise as many as a test asks for. A
+//! crash ends the process; a power loss also drops unflushed data.
 
 mod links;
 
@@ -25,7 +25,7 @@ use crate::view::PartitionView;
 use crate::witness::Witness;
 use crate::{ForceRefusal, Forced, Replica, ReplicaEffect, ReplicaEvent, Room, TargetVoters};
 
-/// Silence after which a session is down.
+/// How long a peer may be silent before its session ends.
 const SESSION_TIMEOUT: Duration = Duration::from_millis(400);
 
 enum Happening {
@@ -34,7 +34,7 @@ enum Happening {
         envelope: Box<Envelope>,
         records: Bytes,
     },
-    /// The session timeout is over since `by` could not reach `of` any more.
+    /// The session timeout has expired after broker `by` lost contact with broker `of`.
     Silence {
         by: usize,
         of: usize,
@@ -49,20 +49,20 @@ enum Happening {
 
 /// One broker.
 pub struct Node {
-    /// Its disk, its write-ahead log and its work.
+    /// The broker's disk, write-ahead log and pending storage work.
     pub storage: Storage,
-    /// Its replica while the process runs, unless it is a witness.
+    /// The broker's replica. `None` if the process is down or the broker hosts the witness.
     pub replica: Option<Replica>,
-    /// Its witness while the process runs, if it is one.
+    /// The broker's witness. `None` if the process is down or the broker hosts a data replica.
     pub witness: Option<Witness>,
-    /// While set, storage work waits.
+    /// While set, storage work is queued but not carried out.
     pub hold: bool,
     /// Whether its replica has stopped.
     pub stopped: bool,
     timer: Instant,
-    /// Brokers that it reaches.
+    /// The brokers that this broker can reach.
     reaches: BTreeSet<usize>,
-    /// Whether its replica has retired, and nothing is here any more.
+    /// Whether the broker's replica has retired and its data has been removed.
     pub retired: bool,
 }
 
@@ -73,29 +73,29 @@ impl Node {
     }
 }
 
-/// Brokers with a replica each of one partition.
+/// A simulated cluster in which each broker hosts one replica of the same partition.
 pub struct Cluster {
-    /// The time.
+    /// The simulated time.
     pub now: Now,
     /// The brokers.
     pub nodes: Vec<Node>,
     /// Answers that no test has taken yet, by the tokens of their calls.
     pub answers: BTreeMap<u64, PartitionAnswer>,
-    /// Of a hundred frames, how many are lost.
+    /// The percentage of frames that are lost.
     pub loss: u64,
     /// Milliseconds that a frame or a piece of storage work takes at most.
     pub delay: u64,
     /// The source of random choices.
     pub dice: Dice,
-    /// Kinds of messages that are lost on a link: sender, receiver, start of the kind's name.
+    /// Messages to drop, as (sender, receiver, prefix of the message variant's name).
     pub lost: Vec<(usize, usize, &'static str)>,
-    /// Records on their way to this broker are corrupted, so many times.
+    /// The broker whose incoming records are corrupted in transit, and how many more times that happens.
     pub corrupt: Option<(usize, u64)>,
     /// The partition.
     pub partition: TopicPartition,
-    /// The target, once a test has set one.
+    /// The target voters, once a test has set them.
     pub(super) target: Option<TargetVoters>,
-    /// The brokers that are to have no replica.
+    /// The brokers from which the partition has been reassigned away.
     pub(super) gone: BTreeSet<usize>,
     /// The targets that leaders have reported as reached, in order.
     pub reached: Vec<u64>,
@@ -116,12 +116,12 @@ pub(super) fn key(at: usize) -> ReplicaKey {
 }
 
 impl Cluster {
-    /// Brokers that all vote and hold the log.
+    /// Creates a cluster in which every broker is a data voter.
     pub fn new(seed: u64, brokers: usize, config: LogConfig, min_in_sync: usize) -> Self {
         Self::with_witness(seed, brokers, None, config, min_in_sync)
     }
 
-    /// The same; this one of the brokers, if any, is the witness.
+    /// Like `new`, but optionally makes one broker the witness.
     pub fn with_witness(
         seed: u64,
         brokers: usize,
@@ -132,7 +132,7 @@ impl Cluster {
         Self::with_spares(seed, (brokers, 0), witness, config, min_in_sync)
     }
 
-    /// The same with further brokers that have nothing of the partition, and do not run yet.
+    /// Like `with_witness`, but adds spare brokers that have no replica and are not running yet.
     pub fn with_spares(
         seed: u64,
         (brokers, spares): (usize, usize),
@@ -179,14 +179,14 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster with a leader that reports its latest offset.
+    /// Creates a cluster and runs it until a leader is ready to report its latest offset.
     pub fn led(seed: u64, brokers: usize, config: LogConfig, min_in_sync: usize) -> Self {
         let mut cluster = Self::new(seed, brokers, config, min_in_sync);
         cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
         cluster
     }
 
-    /// Gives every replica, those that start later too, other settings of replication.
+    /// Changes the replication settings of every replica, including those that start later.
     pub fn configure(&mut self, replication: Replication) {
         self.membership.replication = replication;
         for at in 0..self.nodes.len() {
@@ -203,7 +203,7 @@ impl Cluster {
         self.nodes[at].storage = Storage::of(ReplicaKey { broker: key(at).broker, directory }, seed);
     }
 
-    /// Sets a target: the brokers vote under their present directories.
+    /// Sets the target voters to the brokers with their current directory ids.
     pub fn retarget(&mut self) {
         let role =
             |at: usize| if self.membership.first.is_witness(key(at)) { VoterRole::Witness } else { VoterRole::Data };
@@ -238,7 +238,7 @@ impl Cluster {
         self.crash_after(at, kind, |_| {});
     }
 
-    /// The same, after something was done to the disk while no process runs.
+    /// Like `crash`, but applies `corrupt` to the disk while the process is down.
     pub fn crash_after(&mut self, at: usize, kind: CrashKind, corrupt: impl FnOnce(&SimDisk)) {
         let node = &mut self.nodes[at];
         (node.replica, node.witness) = (None, None);
@@ -257,12 +257,12 @@ impl Cluster {
         Duration::from_micros(100 + self.dice.roll(self.delay * 1000))
     }
 
-    /// Whether the files of a broker are in memory.
+    /// The handle that controls whether a broker's files count as being in the page cache.
     pub fn memory(&self, at: usize) -> Arc<Memory> {
         Arc::clone(&self.nodes[at].storage.memory)
     }
 
-    /// The room for messages of a broker to the others.
+    /// The broker's counts of the bytes queued for other brokers.
     pub fn room(&self, at: usize) -> Arc<Room> {
         Arc::clone(&self.nodes[at].storage.room)
     }
@@ -288,13 +288,13 @@ impl Cluster {
         (0..self.nodes.len()).filter_map(|at| epoch(&at)).max().map(|(_, at)| at)
     }
 
-    /// Produces at a broker; the token of the call.
+    /// Sends a produce to broker `at`. Returns the token of the call.
     pub fn produce(&mut self, at: usize, records: Bytes, acks: Acks, deadline: Instant) -> u64 {
         let batches = ValidBatches::check(records, &BatchLimits::default(), START_WALL).expect("valid");
         self.call(at, PartitionOp::Produce { batches, acks, deadline })
     }
 
-    /// Calls the replica of a broker; the token of the call.
+    /// Calls the replica on broker `at`. Returns the token of the call.
     pub fn call(&mut self, at: usize, op: PartitionOp) -> u64 {
         self.next_token += 1;
         let from = ReplyTo { caller: Caller::Metadata, token: self.next_token };
@@ -347,7 +347,7 @@ impl Cluster {
         let records = self.maybe_corrupt(receiver, records);
         let delay = self.some_delay();
         if is_lost || self.dice.roll(100) < self.loss {
-            // Its session finds out, and is renewed.
+            // A real session would detect the lost frame and reconnect, so both sides refetch after a delay.
             self.after(Duration::from_millis(300), Happening::Refetch(at));
             self.after(Duration::from_millis(300), Happening::Refetch(receiver));
             return;
@@ -406,7 +406,7 @@ impl Cluster {
         }
     }
 
-    /// Lets the next thing happen, if it is due by `end`.
+    /// Processes the next scheduled event, if it is due by `end`.
     fn next(&mut self, end: Instant) -> bool {
         let timers = self.nodes.iter().enumerate().filter(|(at, _)| self.runs(*at));
         let timer = timers.map(|(at, node)| (node.timer, at)).min().filter(|(due, _)| *due <= end);
@@ -428,7 +428,7 @@ impl Cluster {
         self.now = Now { instant, wall: START_WALL + i64::try_from(since_start.as_millis()).expect("small") };
     }
 
-    /// Lets time pass.
+    /// Runs the simulation for `ms` milliseconds.
     pub fn run(&mut self, ms: u64) {
         let end = self.now.instant.after(Duration::from_millis(ms));
         while self.next(end) {}

@@ -1,4 +1,4 @@
-//! A disk whose files are not in memory until they are read, for tests of requests that wait for that.
+//! A disk that simulates a cold page cache, to test requests that wait for their records to be read in.
 
 use std::ops::Range;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Hosts for tests: they run replicas on simulated disks, step by step and in a fixed order.
 //!
 //! Storage work is done at once unless it is held back, so that a test can inspect the state in between. A crash keeps
-//! the durable data and drops everything else. The crates above use them by the feature `testing`.
+//! the durable data and drops everything else. Other crates use these hosts through the `testing` feature.
 #![allow(clippy::expect_used, reason = "tests stop at what they do not expect")]
 
 mod batches;
@@ -22,9 +22,9 @@ pub use world::World;
 
 use millrace_types::{BrokerId, DirectoryId, Instant, Now, Timestamp};
 
-/// The broker of every test.
+/// The default broker id in tests.
 pub const BROKER: BrokerId = BrokerId(1);
-/// Its data directory.
+/// The directory id of the default test broker.
 pub const DIRECTORY: DirectoryId = DirectoryId::from_u128(0xd1);
 /// The wall clock at the start of every test.
 pub const START_WALL: Timestamp = 1_700_000_000_000;

@@ -7,7 +7,7 @@ use super::cluster::key;
 use crate::{HardState, ReplicaEvent, TargetVoters};
 
 impl Cluster {
-    /// Assigns the partition to these brokers. Those without a replica begin one.
+    /// Reassigns the partition to the brokers `to`. Those that have no replica create one.
     pub fn move_to(&mut self, to: &[usize], epoch: u64) {
         let voter = |at: &usize| Voter { key: self.nodes[*at].storage.me().key, role: VoterRole::Data };
         self.target = Some(TargetVoters { voters: to.iter().map(voter).collect(), epoch: Some(epoch) });
@@ -20,7 +20,7 @@ impl Cluster {
         (0..self.nodes.len()).for_each(|at| self.deliver_target(at));
     }
 
-    /// The metadata say that the last target is reached: all other replicas are to retire.
+    /// Completes the reassignment in the metadata, so all replicas outside the target must retire.
     pub fn finish_move(&mut self) {
         let Some(target) = &mut self.target else { return };
         assert_eq!(self.reached.last().copied(), target.epoch, "a leader has reported it");
@@ -30,7 +30,7 @@ impl Cluster {
         (0..self.nodes.len()).for_each(|at| self.deliver_target(at));
     }
 
-    /// Whether the members are exactly these brokers, and all running ones know.
+    /// Whether the running replicas on `brokers` agree that the members are exactly these brokers.
     pub fn are_members(&self, brokers: &[usize]) -> bool {
         brokers.iter().filter_map(|at| self.nodes[*at].replica.as_ref()).all(|replica| {
             let members = replica.consensus().configuration();
@@ -46,7 +46,7 @@ impl Cluster {
         leader.is_some_and(|leader| leader.consensus().configuration().voter(self.nodes[at].storage.me().key).is_some())
     }
 
-    /// Delivers the target and the retirement that a broker finds in its metadata.
+    /// Tells a broker's replica the target voters and whether to retire, as the broker's metadata would.
     pub(super) fn deliver_target(&mut self, at: usize) {
         if let Some(target) = self.target.clone() {
             self.step(at, ReplicaEvent::Target(target));

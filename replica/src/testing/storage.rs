@@ -28,39 +28,39 @@ pub enum Work {
     Write(TopicPartition, u64, Vec<wal::Record>),
     /// Work whose result is an event.
     Job(TopicPartition, DiskJob<ReplicaEvent>),
-    /// Work whose end no event reports.
+    /// Work that produces no completion event.
     Run(StorageJob),
-    /// Work of another core, which the host of both keeps under this number.
+    /// Storage work of a component other than a replica. The test host stores it under this id.
     Elsewhere(u64),
 }
 
 /// The result of finished work.
 pub enum Done {
-    /// An event for the replica that has asked.
+    /// A completion event for the replica that requested the work.
     Replica(TopicPartition, ReplicaEvent),
-    /// Work of another core is due: the host knows it by this number.
+    /// The test host must now run the other component's work that has this id.
     Elsewhere(u64),
-    /// No event reports it.
+    /// The work has no completion event.
     Nothing,
 }
 
-/// Disk and write-ahead log of one process start.
+/// The disk and write-ahead log of one broker incarnation.
 pub struct Storage {
     /// The disk.
     pub disk: SimDisk,
     /// The write-ahead log.
     pub wal: Wal,
-    /// Work that is asked for and not done, in order.
+    /// Pending storage work, in request order.
     pub work: VecDeque<Work>,
     /// Whether the files of its logs are in memory.
     pub memory: Arc<Memory>,
-    /// The room for messages to other brokers.
+    /// Tracks the bytes queued for each other broker, for backpressure on fetch responses.
     pub room: Arc<Room>,
     /// Number of flushes done.
     pub flushes: usize,
     /// The replica key of its broker.
     key: ReplicaKey,
-    /// Number of the machine's run.
+    /// The simulated boot id. It increases with each reboot of the machine.
     run: u64,
 }
 
@@ -68,7 +68,7 @@ fn not_found(error: DiskError) -> Result<(), DiskError> {
     if error.is_not_found() { Ok(()) } else { Err(error) }
 }
 
-/// Silence after which a session ends.
+/// How long a peer may be silent before its session ends.
 const SESSION_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The members of a partition and its settings of replication.
@@ -79,7 +79,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// One voter.
+    /// A membership with `key` as the only voter.
     pub fn alone(key: ReplicaKey) -> Self {
         Self {
             first: Configuration::first(vec![Voter { key, role: VoterRole::Data }]),
@@ -89,12 +89,12 @@ impl Membership {
 }
 
 impl Storage {
-    /// The storage of the broker of most tests.
+    /// Creates the storage of the default test broker.
     pub fn new(seed: u64) -> Self {
         Self::of(ReplicaKey { broker: BROKER, directory: DIRECTORY }, seed)
     }
 
-    /// The storage of another broker than that of most tests.
+    /// Creates the storage of the broker identified by `key`.
     pub fn of(key: ReplicaKey, seed: u64) -> Self {
         Self::open(SimDisk::new(seed, FaultPlan::default()), key, 1)
     }
@@ -107,20 +107,20 @@ impl Storage {
         Self { disk, wal, work: VecDeque::new(), memory: Arc::default(), room, flushes: 0, key, run }
     }
 
-    /// The storage of the next process start.
+    /// Simulates a crash, and returns the storage as the restarted process finds it.
     pub fn crash(&self, kind: CrashKind, corrupt: impl FnOnce(&SimDisk)) -> Self {
         let disk = self.disk.crash(kind);
         corrupt(&disk);
-        // The page cache outlives the process, and ends with the machine's run.
+        // The page cache survives a process crash, but not a reboot.
         Self::open(disk, self.key, if kind == CrashKind::Process { self.run } else { self.run + 1 })
     }
 
-    /// Opens a partition's log and makes its replica, the only one, as a host does at its start.
+    /// Opens a partition's log and creates its only replica, as a host does at startup.
     pub fn replica(&self, partition: TopicPartition, config: LogConfig, now: Now) -> Replica {
         self.member(partition, config, Membership::alone(self.key), now)
     }
 
-    /// A witness among others.
+    /// Creates the witness of a partition with the given membership.
     pub fn witness(&self, partition: TopicPartition, membership: Membership) -> Witness {
         let state = self.wal.partition(partition).cloned().unwrap_or_default();
         Witness::new(partition, self.me(), &HardState::from(&state), membership.first, SESSION_TIMEOUT)
@@ -164,7 +164,7 @@ impl Storage {
         self.disk.remove_dir_all(&partition_dir(partition)).or_else(not_found).expect("removed");
     }
 
-    /// Takes the work that an effect asks for. Returns every other effect.
+    /// Queues the storage work that `effect` requests. Any other effect is returned to the caller.
     pub fn take(&mut self, partition: TopicPartition, effect: ReplicaEffect) -> Option<ReplicaEffect> {
         self.work.push_back(match effect {
             ReplicaEffect::Write { token, records } => Work::Write(partition, token, records),

@@ -18,11 +18,11 @@ use crate::{
 
 /// A broker's replicas without threads and clocks.
 pub struct World {
-    /// The time.
+    /// The simulated time.
     pub now: Now,
-    /// Their disk, their write-ahead log and their work.
+    /// The broker's disk, write-ahead log and pending storage work.
     pub storage: Storage,
-    /// While set, storage work waits.
+    /// While set, storage work is queued but not carried out.
     pub hold: bool,
     /// The answers to [`World::call`], by its token.
     pub answers: BTreeMap<u64, PartitionAnswer>,
@@ -63,7 +63,7 @@ impl World {
         self.crash_after(kind, |_| {})
     }
 
-    /// The same, with storage work held back from the start on.
+    /// Like `crash`, but the new process starts with its storage work held back.
     #[must_use]
     pub fn crash_held(&self, kind: CrashKind) -> Self {
         let mut next = self.reopen(kind, |_| {});
@@ -72,7 +72,7 @@ impl World {
         next
     }
 
-    /// The same, after something was done to the disk while no process ran.
+    /// Like `crash`, but applies `corrupt` to the disk while the process is down.
     #[must_use]
     pub fn crash_after(&self, kind: CrashKind, corrupt: impl FnOnce(&SimDisk)) -> Self {
         let mut next = self.reopen(kind, corrupt);
@@ -122,13 +122,13 @@ impl World {
         self.replica(partition).view()
     }
 
-    /// Calls a replica as another core would. The answer is in `answers`, under the token.
+    /// Sends `op` to a replica. The answer appears in `answers` under `token`.
     pub fn call(&mut self, partition: TopicPartition, token: u64, op: PartitionOp) {
         let from = ReplyTo { caller: Caller::Metadata, token };
         self.event(partition, ReplicaEvent::Call { from, op });
     }
 
-    /// Delivers an event to a replica and runs.
+    /// Delivers an event to a replica, then runs until nothing is left to do.
     pub fn event(&mut self, partition: TopicPartition, event: ReplicaEvent) {
         self.events.push_back((partition, event));
         self.run();
@@ -196,7 +196,7 @@ impl World {
     }
 }
 
-/// The settings of a log whose topic has these.
+/// Builds the log settings for a topic with the given configs.
 fn logs(configs: &[(&str, &str)]) -> LogConfig {
     let config = BrokerConfig::new([("node.id", "1")]).expect("valid configuration");
     let image = Image::new(Local { broker: Some(BROKER), config });

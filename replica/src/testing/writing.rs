@@ -1,4 +1,4 @@
-//! Records by one call: written through the leader, and read back from one replica.
+//! Test helpers that write a record through the leader, and read records back from one replica.
 
 use millrace_types::{Instant, Offset};
 

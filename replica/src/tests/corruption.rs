@@ -1,5 +1,5 @@
-//! Corruption that a start finds. A sealed segment is repaired in place. The active one is truncated to the corruption and fetched
-//! again. No acknowledged record is lost.
+//! Tests corruption found at startup. A sealed segment is repaired in place. The active segment is truncated at the
+//! corruption and refetched. No acknowledged record is lost.
 
 use std::path::{Path, PathBuf};
 
@@ -29,7 +29,7 @@ pub(super) fn written_with(seed: u64, records: usize, config: LogConfig) -> Clus
     for n in 0..records {
         assert_eq!(write(&mut cluster, n), n as Offset);
     }
-    // A start makes the flushed offsets in the write-ahead log durable.
+    // Restart each broker, which makes the flushed offsets in its write-ahead log durable.
     for at in 0..3 {
         cluster.crash(at, CrashKind::Process);
         cluster.start(at);
@@ -81,7 +81,7 @@ pub(super) fn bytes(cluster: &Cluster, at: usize) -> Vec<u8> {
     all
 }
 
-/// Whether every replica takes part, has the same bytes as the others, and knows of no corruption.
+/// Whether every replica is running, has the same bytes as the others, and knows of no corruption.
 pub(super) fn is_healed(cluster: &Cluster) -> bool {
     let whole = |at: usize| {
         let status = cluster.replica(at).consensus().status();
@@ -98,17 +98,17 @@ pub(super) fn compare(cluster: &Cluster, records: usize) {
     }
 }
 
-/// The corruption of a file.
+/// A function that corrupts one of a log's files.
 pub(super) type Harm = fn(&SimDisk, &Path, &[Offset]);
 
-/// The reaction of a start.
+/// How the replica is expected to handle the corruption at startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Found {
-    /// The log is truncated to it, and the replica is recovering.
+    /// The log is truncated at the corruption, and the replica is recovering.
     Truncated,
-    /// The same, but only after a power loss. Otherwise flushed records are trusted.
+    /// Like `Truncated`, but only after a power loss. Otherwise flushed records are trusted.
     TruncatedAfterPowerLoss,
-    /// The log is opened with it.
+    /// The log is opened with the corruption still in it.
     Kept,
 }
 
@@ -174,7 +174,7 @@ fn corruption_found_at_the_start_is_repaired_from_other_replicas() {
                 cluster.run_until(name, is_healed);
                 compare(&cluster, 14);
                 assert_eq!(write(&mut cluster, 14), 14);
-                // It stays intact.
+                // The repaired log must survive a power loss.
                 cluster.run(200);
                 cluster.crash(at, CrashKind::Power);
                 cluster.start(at);
@@ -233,8 +233,8 @@ fn records_that_no_replica_has_are_reported_as_lost() {
     assert!(snapshot.given_up[0] > 0, "{snapshot:?}");
 }
 
-/// A record is on two replicas of three. One of them is corrupt, starts, and crashes again when its log is truncated. With the
-/// third replica, which never had the record, it must not elect a leader.
+/// A record is on two replicas of three. One of them is corrupt, starts, and crashes again when its log is truncated.
+/// With the third replica, which never had the record, it must not elect a leader.
 fn two_of_three_hold_it() {
     let mut cluster = written(13, 10);
     let leader = cluster.leader().expect("a leader");

@@ -1,4 +1,5 @@
-//! Random histories with crashes. After each restart every acknowledged record is there once, and no other record has moved.
+//! Random histories with crashes. After each restart every acknowledged record is there once, and no other record has
+//! moved.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,7 +19,7 @@ const FROM_PAGE_CACHE: &[(&str, &str)] = &[("flush.messages", "7"), ("flush.ms",
 struct Producer {
     id: i64,
     sequence: i32,
-    /// The batch that is not acknowledged, and the call it was last sent under.
+    /// The unacknowledged batch, and the token of the call that last sent it.
     pending: Option<(Vec<String>, Option<u64>)>,
     written: u64,
 }
@@ -31,7 +32,7 @@ impl Producer {
     fn send(&mut self, scene: &mut Scene, dice: &mut Dice) {
         let values = match &self.pending {
             Some((_, Some(_))) if dice.roll(4) > 0 => return,
-            // Without an answer it may lose patience and send the batch again.
+            // A producer that has no answer yet may time out and resend the batch.
             Some((values, _)) => values.clone(),
             None => (0..=dice.roll(3)).map(|_| self.value()).collect(),
         };
@@ -65,7 +66,7 @@ impl Producer {
         }
     }
 
-    /// The answer will not come any more.
+    /// Forgets the pending call, whose answer will never arrive.
     fn forget_call(&mut self) {
         if let Some((_, token)) = &mut self.pending {
             *token = None;
@@ -73,7 +74,7 @@ impl Producer {
     }
 }
 
-/// A history: producers, the broker they write to, and their acknowledgements.
+/// One randomized run: the producers, the broker that they write to, and their acknowledgements.
 struct History {
     seed: u64,
     dice: Dice,
@@ -82,7 +83,7 @@ struct History {
     acked: BTreeMap<Offset, String>,
     /// The latest epoch that was published.
     epoch: LeaderEpoch,
-    /// How the process may end; `None` for either.
+    /// The kind of crash to inject; `None` allows both process crashes and power losses.
     kind: Option<CrashKind>,
 }
 
@@ -99,7 +100,7 @@ impl History {
         }
     }
 
-    /// Runs it; returns how many records were acknowledged.
+    /// Runs the random history. Returns the number of acknowledged records.
     fn run(mut self) -> usize {
         for _ in 0..4 {
             for _ in 0..30 {
@@ -148,7 +149,7 @@ impl History {
         self.producers.iter_mut().for_each(Producer::forget_call);
     }
 
-    /// Works until the replica leads.
+    /// Carries out storage work until the replica is the leader.
     fn lead(&mut self) {
         while self.published_epoch().is_none() {
             assert!(self.scene.world.work_once(), "seed {}: it never leads", self.seed);
@@ -167,7 +168,7 @@ impl History {
         }
     }
 
-    /// Acknowledged records are where they were acknowledged, and offsets have no gap.
+    /// Checks that every acknowledged record is at its acknowledged offset, and that the offsets have no gaps.
     fn verify(&self) -> BTreeMap<Offset, String> {
         let (seed, found) = (self.seed, records(&self.scene.world, self.scene.partition));
         for (offset, value) in &self.acked {
@@ -199,8 +200,8 @@ impl History {
     }
 }
 
-/// Power is lost, or a flush fails, while a topic acknowledges from the page cache. Only the last records may be lost, and the
-/// write-ahead log must say that they could be.
+/// Power is lost, or a flush fails, while a topic acknowledges from the page cache. Only the last records may be lost,
+/// and the write-ahead log must say that they could be.
 fn lose_suffix(seed: u64, kind: CrashKind) -> usize {
     let mut dice = Dice::new(seed);
     let mut scene = Scene::held(FROM_PAGE_CACHE);
@@ -237,7 +238,7 @@ fn lose_suffix(seed: u64, kind: CrashKind) -> usize {
     lost
 }
 
-/// Runs the histories of these seeds; they must acknowledge enough to mean something.
+/// Runs one history per seed, and checks that enough records were acknowledged for the test to be meaningful.
 fn run_all(seeds: Range<u64>, configs: &[(&str, &str)], kind: Option<CrashKind>) {
     let histories = usize::try_from(seeds.end - seeds.start).expect("small");
     let acked: usize = seeds.map(|seed| History::new(seed, configs, kind).run()).sum();
@@ -275,7 +276,7 @@ fn the_same_seed_gives_the_same_history() {
 /// `MILLRACE_SEEDS=first..end cargo test --release -p millrace-replica -- --ignored many_seeds`
 #[test]
 #[ignore = "takes minutes"]
-#[allow(clippy::disallowed_methods)] // A test's own setting.
+#[allow(clippy::disallowed_methods)] // Only this test reads the variable.
 fn many_seeds() {
     let seeds = std::env::var("MILLRACE_SEEDS").unwrap_or_else(|_| "0..10000".to_owned());
     let (first, end) = seeds.split_once("..").expect("first..end");

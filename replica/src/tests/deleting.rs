@@ -7,7 +7,7 @@ use super::super::mutation::{Mutation, with_broken};
 use crate::call::{Acks, PartitionOp};
 use crate::testing::{Cluster, batch};
 
-/// Whether a deletion that was answered is there when every follower loses power at that moment.
+/// Whether an acknowledged deletion survives when every follower loses power right after the acknowledgement.
 fn an_answered_deletion_stays(seed: u64) -> bool {
     let mut cluster = Cluster::led(seed, 3, LogConfig { retention_ms: -1, ..LogConfig::default() }, 2);
     let leader = cluster.leader().expect("a leader");

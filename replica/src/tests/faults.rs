@@ -1,5 +1,5 @@
-//! Random histories of three replicas: lost and late frames, blocked links, crashes and power losses. In the end every record that
-//! was acknowledged to acks=all is in every log, once, at its offset.
+//! Random histories of three replicas: lost and late frames, blocked links, crashes and power losses. In the end every
+//! record that was acknowledged to acks=all is in every log, once, at its offset.
 
 use std::collections::BTreeMap;
 use std::panic::RefUnwindSafe;
@@ -15,11 +15,11 @@ use crate::testing::{Cluster, records, sequenced};
 #[derive(Debug, Clone, Copy)]
 struct Plan {
     flush_messages: u64,
-    /// Of a hundred crashes, how many end all processes at once.
+    /// The percentage of crashes that hit all brokers at once.
     of_all: u64,
-    /// Of a hundred acts, how many are crashes.
+    /// The percentage of random actions that are crashes.
     crashes: u64,
-    /// Whether the last of the three is a witness; then one copy suffices to acknowledge.
+    /// Whether the third broker is a witness. If so, one copy of a record is enough to acknowledge it.
     witness: bool,
 }
 
@@ -36,15 +36,15 @@ struct History {
     cluster: Cluster,
     sequence: i32,
     written: u64,
-    /// The batch that is not acknowledged, and the call it was last sent under.
+    /// The unacknowledged batch, and the token of the call that last sent it.
     pending: Option<(String, Option<u64>)>,
     acked: BTreeMap<Offset, String>,
     deleted: Offset,
-    /// The leader of each epoch: broker, and start of its process.
+    /// The leader of each epoch, as broker and incarnation.
     leaders: BTreeMap<i32, (usize, u64)>,
-    /// The greatest latest offset that a leader has reported.
+    /// The highest value that any leader has reported as its latest offset.
     latest: Offset,
-    /// The replicas that may have lost acknowledged records.
+    /// The one replica that may have lost acknowledged records, if any.
     lossy: Option<usize>,
 }
 
@@ -147,8 +147,8 @@ impl History {
         }
     }
 
-    /// Before all processes end, their disks are slow. Then no replica may rely on unfinished work: neither on a record that is only
-    /// written, nor on the epoch of an election.
+    /// Slows down the disks before all brokers crash. This checks that no replica relies on unfinished writes, such as
+    /// an unflushed record or the epoch of an election.
     fn with_slow_disks(&mut self) {
         (0..3).for_each(|at| self.cluster.isolate(at, true));
         if self.cluster.dice.roll(2) == 0 {
@@ -212,7 +212,7 @@ impl History {
             let one = (at, self.cluster.replica(at).consensus().me().incarnation);
             let leader = *self.leaders.entry(epoch).or_insert(one);
             assert_eq!(leader, one, "seed {seed}: epoch {epoch} has two leaders");
-            // Only the newest leader may be asked: an older one is slow to learn of its end.
+            // Check only the newest leader: an older one may not know yet that it has been replaced.
             let newest = self.leaders.keys().next_back() == Some(&epoch);
             if newest && view.reports_latest() {
                 let latest = view.log.high_watermark();
@@ -222,7 +222,7 @@ impl History {
         }
     }
 
-    /// Logs are equal, and hold all records that were acknowledged and not deleted.
+    /// Checks that all logs are equal and hold every acknowledged record that was not deleted.
     fn conclude(&mut self) {
         let seed = self.seed;
         let start = self.data().map(|at| self.cluster.view(at).log.log_start()).max().expect("three");
@@ -249,7 +249,7 @@ impl History {
             })
             .collect();
         assert!(epochs.iter().all(|one| *one == epochs[0]), "seed {seed}: epochs differ: {epochs:?}");
-        // All replicas take part again.
+        // Wait until all replicas are back in sync.
         let all = self.data().len();
         self.cluster.run_until("all in sync", |cluster| {
             cluster.leader().is_some_and(|leader| cluster.view(leader).in_sync() == all)
@@ -287,7 +287,7 @@ fn nothing_acknowledged_from_the_page_cache_is_lost_by_one_power_loss_at_a_time(
 /// `MILLRACE_SEEDS=first..end cargo test --release -p millrace-replica -- --ignored many_faults`
 #[test]
 #[ignore = "takes minutes"]
-#[allow(clippy::disallowed_methods)] // A test's own setting.
+#[allow(clippy::disallowed_methods)] // Only this test reads the variable.
 fn many_faults() {
     let seeds = std::env::var("MILLRACE_SEEDS").unwrap_or_else(|_| "0..2000".to_owned());
     let (first, end) = seeds.split_once("..").expect("first..end");

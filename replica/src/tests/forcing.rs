@@ -1,4 +1,5 @@
-//! An operator gives up a majority that is lost for good, and no replica that returns undoes that (rule R15).
+//! Tests forced configurations after the permanent loss of a majority. A returning replica must not undo one (rule
+//! R15).
 
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{BrokerId, Instant, Offset};
@@ -71,7 +72,8 @@ fn the_survivor_leads_alone_and_a_voter_that_comes_back_follows_it() {
     assert_eq!(write(&mut cluster, "alone"), given_up);
     assert_eq!(force(&mut cluster, survivor, &[me]), Err(ForceRefusal::Led(me)));
 
-    // The two are a majority of the members that they know, and have an acknowledged record that the survivor lacks.
+    // The two lost brokers return. They are a majority of their old configuration, and have an acknowledged record that
+    // the survivor lacks.
     lost.iter().for_each(|at| cluster.start(*at));
     cluster.update_sessions();
     cluster.move_to(&[0, 1, 2], 1);
@@ -95,7 +97,7 @@ fn a_reachable_voter_is_not_left_out_and_the_longest_log_leads() {
     let last = write(&mut cluster, "all but one");
     let others: Vec<usize> = (0..5).filter(|at| ![leader, stale].contains(at)).collect();
     others.iter().for_each(|at| cluster.crash(*at, CrashKind::Process));
-    // A leader that still leads would have the stale one catch up.
+    // Wait for the leader to resign. Otherwise the stale replica would catch up from it.
     cluster.run(3_000);
     cluster.isolate(stale, true);
     wait_out(&mut cluster);

@@ -8,7 +8,7 @@ use crate::ReplicaEvent;
 use crate::call::{Acks, PartitionAnswer, PartitionOp};
 use crate::testing::{World, at_ms, batch};
 
-/// A scene whose replica does not know yet that its epoch is durable.
+/// A test fixture whose replica does not know yet that its epoch is durable.
 fn starting() -> Scene {
     let mut world = World::new(1);
     world.hold = true;

@@ -1,4 +1,4 @@
-//! A replica on a simulated disk, step by step.
+//! Deterministic tests of replicas on simulated disks.
 
 mod commit;
 mod corruption;
@@ -28,7 +28,7 @@ use crate::ReplicaEvent;
 use crate::call::{Acks, Caller, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::testing::{START_WALL, World, batch};
 
-/// A world with one partition.
+/// A test fixture: one simulated broker with one partition.
 struct Scene {
     world: World,
     partition: TopicPartition,
@@ -42,7 +42,7 @@ impl Scene {
         Self { world, partition: TopicPartition::new(topic, 0), next_token: 0 }
     }
 
-    /// A scene whose storage work waits for [`World::work_once`].
+    /// Creates a fixture whose storage work only runs when the test calls [`World::work_once`].
     fn held(configs: &[(&str, &str)]) -> Self {
         let mut scene = Self::new(configs);
         scene.world.hold = true;
@@ -87,7 +87,7 @@ impl Scene {
         }
     }
 
-    /// The code of a failure.
+    /// The error code with which the call `token` failed, if it did.
     fn failed(&mut self, token: u64) -> Option<ErrorCode> {
         match self.answer(token)? {
             PartitionAnswer::Failed(code) => Some(code),

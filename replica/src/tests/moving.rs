@@ -1,5 +1,5 @@
-//! A partition moves to other brokers, one replica after the other. No acknowledged record is lost. The old replicas are removed
-//! when they are no members any more.
+//! A partition moves to other brokers, one replica after the other. No acknowledged record is lost. The old replicas
+//! are removed once they are no longer members.
 
 use std::panic::catch_unwind;
 
@@ -16,7 +16,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 1 << 20, retention_ms: -1, ..LogConfig::default() }
 }
 
-/// Three brokers with a leader, and further ones without a replica.
+/// Creates three brokers with an elected leader, plus `spares` brokers without a replica.
 fn scene(seed: u64, spares: usize) -> Cluster {
     let mut cluster = Cluster::with_spares(seed, (3, spares), None, config(), 2);
     lead(&mut cluster);
@@ -51,7 +51,7 @@ impl Writer {
                     "{code:?}"
                 ),
                 Some(other) => panic!("{other:?}"),
-                // The replica that it was sent to may have crashed.
+                // Stop waiting for the answer now and then, since the replica that got the produce may have crashed.
                 None if self.sent % 8 == 7 => {}
                 None => self.waiting = Some((token, value)),
             }
@@ -122,7 +122,7 @@ fn all_replicas_move_while_records_are_written() {
         writer.until(&mut cluster, "agreement", |cluster| cluster.are_members(&[3, 4, 5]));
         cluster.run_until("agreement", Cluster::agree);
         (3..6).for_each(|at| writer.check(&cluster, at));
-        // The hard state names the members: no replica begins with the first voters.
+        // After a restart the replicas must take the members from their hard state, not from the initial configuration.
         (3..6).for_each(|at| cluster.crash(at, CrashKind::Power));
         (3..6).for_each(|at| cluster.start(at));
         lead(&mut cluster);
@@ -163,7 +163,7 @@ fn a_move_that_is_called_off_goes_the_other_way() {
         let mut writer = Writer::default();
         writer.until(&mut cluster, "records", |cluster| cluster.values(0).len() > 10);
         cluster.move_to(&[3, 4, 5], 1);
-        // One new replica has its vote, and an old one may have lost its own.
+        // Wait until one new replica is a voter. An old voter may already have been removed.
         writer.until(&mut cluster, "a step", |cluster| cluster.votes(3));
         cluster.run(seed * 7);
         cluster.move_to(&[0, 1, 2], 2);
@@ -209,7 +209,7 @@ fn a_dead_voter_is_replaced_without_another_vote_in_between() {
     cluster.write("after");
     cluster.run_until("agreement", Cluster::agree);
     assert_eq!(cluster.values(3), ["before", "after"]);
-    // It returns when the move is over, and learns that it is not a member any more.
+    // The dead broker returns after the reassignment, and learns that it is no longer a member.
     cluster.start(dead);
     cluster.run_until("it is removed", |cluster| are_gone(cluster, &[dead]));
 }
@@ -261,7 +261,7 @@ fn a_replica_outside_the_first_voters_neither_leads_nor_votes() {
     assert!(cluster.values(4) == ["a"]);
 }
 
-/// Old metadata say that a replica is to retire while it is a member.
+/// Stale metadata tells a replica to retire while it is still a member.
 fn a_member_that_is_to_retire() {
     let mut cluster = scene(7, 0);
     cluster.write("a");
@@ -280,7 +280,7 @@ fn a_member_retires_only_when_it_is_no_member_any_more() {
     a_member_that_is_to_retire();
 }
 
-/// The leader is to retire: a replica of the target has to lead.
+/// The leader is reassigned away, so one of the target replicas must take over.
 fn the_leader_moves() {
     let mut cluster = scene(8, 1);
     cluster.write("a");
@@ -296,8 +296,8 @@ fn a_leader_that_retires_hands_over_first() {
     the_leader_moves();
 }
 
-/// A replica has left the partition and lost its records. It becomes a learner of the same leader again, in the same process. Its
-/// earlier acknowledgements must not count. With `lost` it cannot catch up.
+/// A replica has left the partition and lost its records. It becomes a learner of the same leader again, in the same
+/// process. Its earlier acknowledgements must not count. With `lost` it cannot catch up.
 fn a_replica_comes_back(lost: bool) {
     let mut cluster = scene(9, 1);
     cluster.write("a");
@@ -339,7 +339,8 @@ fn a_retired_replica_keeps_its_vote() {
     cluster.finish_move();
     cluster.run_until("the others are removed", |cluster| are_gone(cluster, &[0, 1, 2]));
     let epoch = cluster.view(cluster.leader().expect("a leader")).epoch();
-    // The first voters begin again, and no other replica can send them the present members.
+    // Recreate the replicas of the original voters, while no other replica is up to send them the current
+    // configuration.
     (3..6).for_each(|at| cluster.crash(at, CrashKind::Power));
     cluster.move_to(&[0, 1, 2], 2);
     cluster.run(5_000);

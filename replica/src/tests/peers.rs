@@ -124,7 +124,7 @@ fn uncommitted_records_are_truncated() {
     assert_eq!(cluster.values(old), ["common", "new"]);
     cluster.write("more");
     cluster.run_until("agreement", Cluster::agree);
-    // Truncated records do not return, even behind records that they would continue.
+    // Truncated records must not reappear after a power loss, even if their offsets would continue the log.
     cluster.crash(old, CrashKind::Power);
     cluster.start(old);
     cluster.run_until("agreement", |cluster| cluster.view(old).leader().is_some() && cluster.agree());
@@ -232,7 +232,7 @@ fn a_duplicate_is_acknowledged_when_the_first_is_committed() {
     cluster.lost.clear();
     cluster.run_until("an answer", |cluster| cluster.answers.contains_key(&again));
     assert_eq!((cluster.acknowledged(first), cluster.acknowledged(again)), (1, 1));
-    // The next leader knows the producer from the records.
+    // The next leader rebuilds the producer state from the replicated records.
     cluster.run_until("agreement", Cluster::agree);
     cluster.crash(leader, CrashKind::Process);
     cluster.run_until("another leader", |cluster| cluster.leader().is_some());
@@ -248,7 +248,7 @@ fn acks_of_all_need_enough_replicas() {
     cluster.write("a");
     let leader = cluster.leader().expect("a leader");
     let [b, c] = [(leader + 1) % 3, (leader + 2) % 3];
-    // The last follower still answers, so that the leader continues to lead, and leaves the in-sync set.
+    // The followers leave the in-sync set one after the other, while the leader continues to lead.
     cluster.crash(b, CrashKind::Process);
     cluster.run_until("one has left", |cluster| cluster.view(leader).in_sync() == 2);
     cluster.link(leader, c, false);
@@ -284,7 +284,7 @@ fn a_new_leader_reports_no_latest_offset_before_its_epoch_is_committed() {
     let mut cluster = Cluster::led(10, 3, durable(), 2);
     cluster.write("a");
     cluster.run_until("agreement", Cluster::agree);
-    // The others hold the second record, and do not know that it is committed.
+    // The followers hold the second record, but do not know yet that it is committed.
     cluster.write("b");
     let old = cluster.leader().expect("a leader");
     for from in 0..3 {
@@ -401,7 +401,7 @@ fn a_follower_stops_while_records_come_without_a_pause() {
     let follower = (leader + 1) % 3;
     cluster.write("a");
     cluster.run_until("agreement", Cluster::agree);
-    // More records arrive before each of its flushes ends.
+    // More records arrive before each of the follower's flushes completes.
     cluster.nodes[follower].hold = true;
     for n in 0..100 {
         if n == 20 {
@@ -485,7 +485,7 @@ fn a_follower_far_behind_is_served_when_its_records_are_read_in() {
         let leader = cluster.leader().expect("a leader");
         let late = (0..3).find(|at| *at != leader).expect("a follower");
         cluster.crash(late, CrashKind::Process);
-        // Records of the active segment count as in memory, so some segments have to be full.
+        // The active segment always counts as cached, so write enough to roll some segments.
         let value = "x".repeat(700_000);
         for _ in 0..3 {
             cluster.write(&value);
@@ -496,7 +496,7 @@ fn a_follower_far_behind_is_served_when_its_records_are_read_in() {
         cluster.start(late);
         cluster.run_until("the follower asks", |_| memory.warmed.load(Ordering::Relaxed) > 0);
         if !keeps {
-            // Pages that leave memory again at once delay this follower alone.
+            // Pages that are evicted right after they are read delay only this follower.
             assert!(cluster.values(late).is_empty());
             cluster.write("meanwhile");
             memory.cold.store(false, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! The topic settings of replication: each has its effect, and a change has it at once.
+//! Tests that each replication setting of a topic works, and that a change takes effect immediately.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ fn config(flush_messages: u64) -> LogConfig {
     LogConfig { segment_bytes: 1 << 20, retention_ms: -1, flush_messages, ..LogConfig::default() }
 }
 
-/// Three replicas in sync, of which two must have a record. One follower is reachable and takes no more records. A produce
-/// request waits for it.
+/// Three replicas in sync, of which two must have a record. One follower is reachable and takes no more records. A
+/// produce request waits for it.
 fn with_a_slow_follower(seed: u64, replication: Replication) -> (Cluster, u64) {
     let mut cluster = Cluster::led(seed, 3, config(1), 2);
     cluster.configure(replication);

@@ -1,5 +1,5 @@
-//! Random histories of three replicas. Flushed records of one of them at a time become corrupt, while it runs or is down, among
-//! crashes and blocked links. In the end all have the same bytes and every acknowledged record.
+//! Random histories of three replicas. Flushed records of one of them at a time become corrupt, while it runs or is
+//! down, among crashes and blocked links. In the end all have the same bytes and every acknowledged record.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ struct History {
     seed: u64,
     cluster: Cluster,
     upkeep: Upkeep,
-    /// The flushed offset that each replica's write-ahead log surely has: the one of its last start.
+    /// For each replica, the flushed offset at its last startup, which is certain to be in its write-ahead log.
     flushed: [Offset; 3],
     /// The replica that may be corrupt.
     victim: Option<usize>,
@@ -55,7 +55,7 @@ impl History {
         self.cluster.heal();
         self.revive();
         self.cluster.run_until("healed", is_healed);
-        // All corruption is found and repaired by then.
+        // Run long enough for all corruption to be found and repaired.
         self.cluster.run(12_000);
         self.cluster.run_until("healed", is_healed);
         self.receive();
@@ -84,7 +84,8 @@ impl History {
         self.cluster.start(at);
     }
 
-    /// A replica that has to truncate its log at a corrupt place takes no part until it starts again.
+    /// Restarts failed replicas. A replica that has to truncate its log at a corrupt position is inactive until it
+    /// restarts.
     fn revive(&mut self) {
         self.cluster.run(5_000);
         for at in (0..3).filter(|at| !self.cluster.replica(*at).consensus().is_taking_part()).collect::<Vec<_>>() {
@@ -219,7 +220,7 @@ fn no_acknowledged_record_is_lost_to_corruption_of_one_of_three() {
 /// `MILLRACE_SEEDS=first..end cargo test --release -p millrace-replica -- --ignored much_corruption`
 #[test]
 #[ignore = "takes minutes"]
-#[allow(clippy::disallowed_methods)] // A test's own setting.
+#[allow(clippy::disallowed_methods)] // Only this test reads the variable.
 fn much_corruption() {
     let seeds = std::env::var("MILLRACE_SEEDS").unwrap_or_else(|_| "0..2000".to_owned());
     let (first, end) = seeds.split_once("..").expect("first..end");

@@ -1,4 +1,4 @@
-//! A broker with a wiped disk returns: its replicas fetch all records, and count again.
+//! Tests a broker that returns with a wiped disk: its replicas refetch all records and become voters again.
 
 use millrace_raft::VoterRole;
 use millrace_storage::{CrashKind, LogConfig};
@@ -9,7 +9,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 1 << 20, retention_ms: -1, ..LogConfig::default() }
 }
 
-/// Whether all running replicas agree on the voters: every broker under its present directory.
+/// Whether all running replicas agree on the voters: every broker with its current directory id.
 fn are_members(cluster: &Cluster) -> bool {
     let keys: Vec<_> = cluster.nodes.iter().map(|node| node.storage.me().key).collect();
     let running = cluster.nodes.iter().filter_map(|node| {
@@ -43,7 +43,8 @@ fn a_wiped_replica_catches_up_and_counts_again() {
         cluster.write("while it catches up");
         cluster.run_until("it is a member", are_members);
         cluster.run_until("agreement", Cluster::agree);
-        // It counts: another replica is down, so it must have the acknowledged records.
+        // The rejoined replica counts towards the majority: with another replica down, it must hold the acknowledged
+        // records.
         cluster
             .run_until("it is in sync", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).in_sync() == 3));
         let leader = cluster.leader().expect("a leader");

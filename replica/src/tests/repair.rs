@@ -1,4 +1,5 @@
-//! Corruption of sealed segments while the replica runs. The scrub finds it, or a read for a follower. It is repaired in place.
+//! Corruption of sealed segments while the replica runs. The scrub finds it, or a read for a follower. It is repaired
+//! in place.
 
 use std::path::Path;
 
@@ -22,7 +23,7 @@ fn file(disk: &SimDisk, dir: &Path, base: Offset) -> Bytes {
     file.read(0, usize::try_from(file.len()).expect("small")).expect("read")
 }
 
-/// The corruption of the segment with this base offset.
+/// A function that corrupts the segment with the given base offset.
 type Harm = fn(&SimDisk, &Path, Offset);
 
 const HARMS: [(&str, Harm); 6] = [
@@ -103,7 +104,7 @@ fn a_follower_passes_corrupt_records_of_its_leader() {
     corrupt_records_that_a_follower_needs();
 }
 
-/// No replica can send the records that the leader lacks. Until one can, the leader does not lead.
+/// No replica can supply the records that are corrupt on the leader. Until one can, that leader gives up leadership.
 fn a_leader_that_cannot_be_repaired() {
     let (config, upkeep) = scrubbed();
     let mut cluster = written_with(23, 14, config);
@@ -185,7 +186,8 @@ fn delete_below(cluster: &mut Cluster, before: Offset) {
     );
 }
 
-/// The same records are corrupt on every replica. The others are served until the operator gives the corrupt ones up.
+/// The same records are corrupt on every replica. The intact records are served until the operator deletes the corrupt
+/// ones.
 fn the_same_records_corrupt_everywhere() {
     let (config, upkeep) = scrubbed();
     let mut cluster = written_with(29, 14, config);
@@ -254,7 +256,7 @@ fn corruption_below_a_truncation() {
     let mut cluster = written_with(30, 7, config);
     let leader = cluster.leader().expect("a leader");
     cluster.isolate(leader, false);
-    // Records of this replica alone fill the segment. It begins with records that all replicas have.
+    // Fill the segment with records that only this replica has. The segment begins with records that all replicas have.
     for n in 7..11 {
         cluster.produce(leader, batch(&[&format!("{n:0200}")]), Acks::All, Instant::NEVER);
     }
@@ -262,7 +264,7 @@ fn corruption_below_a_truncation() {
     let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
     let base = 6;
     assert!(bases(&disk, &dir).contains(&base) && bases(&disk, &dir).contains(&8), "{:?}", bases(&disk, &dir));
-    // No replica sends records before the truncation is over.
+    // Drop repair requests, so that nothing is repaired before the truncation is done.
     cluster.lost = (0..3).map(|other| (leader, other, "Repair")).collect();
     disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
     cluster.run_until("the corruption is found", |_| found(&upkeep.snapshot()) > 0);
@@ -316,7 +318,7 @@ fn consumers_get_an_error_for_corrupt_records_and_never_an_end() {
     let (config, upkeep) = scrubbed();
     let mut cluster = written_with(24, 14, config);
     let leader = cluster.leader().expect("a leader");
-    // Its requests are lost.
+    // Drop the leader's repair requests.
     cluster.lost = (0..3).map(|other| (leader, other, "Repair")).collect();
     let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
     let base = bases(&disk, &dir)[2];
@@ -390,7 +392,7 @@ fn a_repair_may_be_interrupted_anywhere() {
 
 #[test]
 fn a_second_fault_during_a_repair_is_survived() {
-    // The first replica that is asked has lost the same records. After a while the leader has, too.
+    // The first replica that is asked for a repair has lost the same records. Later the leader loses them too.
     for second_fault in 0..4 {
         let (config, upkeep) = scrubbed();
         let mut cluster = written_with(26, 14, config);

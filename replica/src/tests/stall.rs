@@ -16,7 +16,7 @@ fn other_leads(cluster: &Cluster, old: usize) -> bool {
     cluster.leader().is_some_and(|at| at != old && cluster.view(at).reports_latest())
 }
 
-/// A flush of the leader does not end.
+/// A flush on the leader never completes.
 fn a_hung_flush() {
     let mut cluster = Cluster::led(41, 3, small_segments(), 2);
     write(&mut cluster, 0);
@@ -100,7 +100,8 @@ fn a_replica_of_a_process_that_hangs_leaves_leading_to_others() {
         .run_until("one of the others", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
 }
 
-/// Writes to the leader every 100 ms for `ms` milliseconds. Returns how many writes were refused, and which replicas have led.
+/// Writes to the leader every 100 ms for `ms` milliseconds. Returns how many writes were refused, and which replicas
+/// have led.
 fn write_for(cluster: &mut Cluster, ms: u64) -> (usize, BTreeSet<usize>) {
     let (mut tokens, mut led) = (Vec::new(), BTreeSet::new());
     for n in 0..ms / 100 {
@@ -132,7 +133,7 @@ fn a_full_leader() {
     assert!(led.len() == 2 && cluster.view(old).is_full(), "{led:?}");
     let (refused, led) = write_for(&mut cluster, 10_000);
     assert!(refused == 0 && led.len() == 1 && !led.contains(&old), "{refused} were refused, {led:?} led");
-    // It does not lead again, unless all others are down. Then it leads and refuses.
+    // The replica with the full disk leads again only if all others are down, and then it refuses writes.
     let leader = cluster.leader().expect("a leader");
     let to = cluster.replica(old).consensus().me().key;
     cluster.step(leader, ReplicaEvent::Transfer { to });

@@ -1,4 +1,5 @@
-//! Checks of suspicious places: each goes on to the end of its segment, since a segment with one corrupt batch may have more.
+//! Checks of suspected corruption. Each check continues to the end of its segment, since a segment with one corrupt
+//! batch may have more.
 
 use std::ops::Range;
 
@@ -11,17 +12,17 @@ use crate::ReplicaEffect;
 use crate::lifecycle::Phase;
 use crate::state::State;
 
-/// A place where records may be corrupt.
+/// A pending check of records that may be corrupt.
 #[derive(Debug, Clone)]
 pub(super) struct Check {
-    /// The check begins here.
+    /// The offset at which the check begins.
     at: Offset,
-    /// The position that it has reached.
+    /// The position that the check has reached.
     next: Option<ScrubPosition>,
-    /// The offsets that are not served before they are checked.
+    /// The quarantined offsets, which are not served until they have been checked.
     hidden: Option<Range<Offset>>,
     cause: DetectedBy,
-    /// When the corruption was found, if the statistics count it already.
+    /// When the corruption was found. Set only if it has already been counted in the statistics.
     counted_since: Option<Instant>,
 }
 
@@ -30,13 +31,13 @@ pub(super) struct Check {
 pub(super) enum Checking {
     /// A step of the scrub.
     Scrub,
-    /// The first of the suspicious places.
+    /// A check of the first suspected corruption in the queue.
     Suspicious,
 }
 
 impl Upkeep {
-    /// A record that was read for another replica looks corrupt: checks its segment from there on. One such place is checked at a
-    /// time.
+    /// Queues a check of the segment from offset `at` on, after a record read for another replica looked corrupt. Only
+    /// one such check runs at a time.
     pub(crate) fn check_later(&mut self, at: Offset) {
         if self.checks.is_empty() {
             let cause = DetectedBy::Replication;
@@ -44,7 +45,7 @@ impl Upkeep {
         }
     }
 
-    /// Opening the log has found corrupt segments. Each is checked as a whole.
+    /// Queues a full check of each segment that was found corrupt when the log was opened.
     pub(crate) fn check_segments(&mut self, found: &[Corruption], log: &Log) {
         for corruption in found {
             tracing::error!(
@@ -67,7 +68,7 @@ impl Upkeep {
             match state.log.check_from(check.at, check.next.as_ref(), now) {
                 SegmentCheck::Ready(job) => self.begin_check(job, Checking::Suspicious, out),
                 SegmentCheck::NotFlushed => {
-                    // Its segment is sealed by now, and has to be flushed.
+                    // The segment to check is now sealed, but must be flushed first.
                     return state.log.allocate_ahead(out);
                 }
                 SegmentCheck::Gone => self.drop_check(state.log.log()),
@@ -75,7 +76,7 @@ impl Upkeep {
         }
     }
 
-    /// The log does not hold the first of the suspicious places any more.
+    /// Drops the first queued check, because the log no longer holds its records.
     fn drop_check(&mut self, log: &Log) {
         let Some(check) = self.checks.pop_front() else { return };
         if let Some(hidden) = check.hidden {
@@ -91,7 +92,7 @@ impl Upkeep {
         out.push(super::on_storage_thread(job));
     }
 
-    /// A check has reached the position `next`, at the offset `upto`.
+    /// Records that a check has advanced to position `next` and offset `upto`.
     pub(super) fn checked(
         &mut self,
         now: Now,
@@ -151,7 +152,7 @@ impl Upkeep {
             return self.checks.push_back(Check { at: corrupt.from, next: None, hidden: None, cause, counted_since });
         }
         let Some(segment) = log.begin_repair(corrupt) else {
-            // It was deleted or truncated meanwhile.
+            // The corrupt range has been deleted or truncated in the meantime.
             return;
         };
         if counted_since.is_none() {
@@ -171,7 +172,8 @@ impl Upkeep {
         self.repairs.push_back(Repair::new(segment, cause, counted_since.unwrap_or(now.instant)));
     }
 
-    /// The segment of the first repair was truncated or deleted. The records that the log still has are checked again.
+    /// The segment of the current repair was truncated or deleted. The records that the log still has are checked
+    /// again.
     pub(super) fn repair_is_late(&mut self, log: &Log) {
         let Some(repair) = self.repairs.pop_front() else { return };
         let corrupt = repair.corrupt();

@@ -1,4 +1,4 @@
-//! Records for other replicas, which repair their logs with them.
+//! Serves repair requests: reads records for other replicas whose logs are corrupt.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use super::Upkeep;
 use crate::ReplicaEffect;
 use crate::state::State;
 
-/// Most replicas that records are read for at the same time.
+/// The maximum number of replicas whose repair requests are served concurrently.
 const MAX_LENDING: usize = 4;
 
-/// The reads for other replicas, which storage threads do.
+/// The pending storage-thread reads for the repair requests of other replicas.
 #[derive(Debug, Default)]
 pub(super) struct Lending {
     reading: BTreeMap<u64, (ReplicaKey, RepairResponse)>,
@@ -25,7 +25,7 @@ impl Lending {
         self.reading.contains_key(&id)
     }
 
-    /// The records were read: sends them.
+    /// Sends the repair response once a storage thread has read its records.
     pub(super) fn read(&mut self, id: u64, records: Bytes, state: &State, out: &mut Vec<ReplicaEffect>) {
         let Some((to, response)) = self.reading.remove(&id) else { return };
         if state.lifecycle.is_running() {
@@ -35,8 +35,8 @@ impl Lending {
 }
 
 impl Upkeep {
-    /// Another replica asks for records to repair its log with. It gets them if they are committed, and not too many replicas
-    /// ask at once.
+    /// Another replica asks for records to repair its log with. It gets them if they are committed, and not too many
+    /// replicas ask at once.
     pub(crate) fn lend(
         &mut self,
         envelope: &Envelope,

@@ -1,7 +1,8 @@
 //! Repair: corrupt records are replaced by those of another replica.
 //!
-//! Only committed records are requested, and only those whose offset and epoch the log knows. Replicas that hold a record of
-//! the same offset and epoch hold the same bytes. So any replica may be asked, leader or not, and a late response does no harm.
+//! Only committed records are requested, and only those whose offset and epoch the log knows. Replicas that hold a
+//! record of the same offset and epoch hold the same bytes. So any replica may be asked, leader or not, and a late
+//! response does no harm.
 
 use std::time::Duration;
 
@@ -16,11 +17,11 @@ use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::state::State;
 
-/// How long a replica waits for the response of another one.
+/// The timeout of a repair request to another replica.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The pause while the records are not known to be committed.
+/// The retry interval of a repair whose records are not yet known to be committed.
 const UNTIL_COMMITTED: Duration = Duration::from_millis(500);
-/// The pause when no replica has sent the records, or the disk has refused them.
+/// The retry interval of a repair when no replica has sent the records, or writing them has failed.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// The repair of one range of records.
@@ -28,17 +29,17 @@ const PAUSE: Duration = Duration::from_secs(5);
 pub(super) struct Repair {
     segment: SegmentRepair,
     cause: DetectedBy,
-    /// Position and offset of the records that come next.
+    /// The file position and offset of the next records to repair.
     at: (u64, Offset),
-    /// The request under way: its number, and when it is given up.
+    /// The token and deadline of the pending repair request.
     asked: Option<(u64, Instant)>,
     /// Records of a response that are not written yet.
     received: Option<Bytes>,
     /// Whether it was already logged that no replica has sent the records.
     is_reported: bool,
-    /// Replicas in a row that have not sent the records.
+    /// The number of consecutive replicas that have failed to supply the records.
     refusals: usize,
-    /// When the next request may leave.
+    /// The earliest time for the next repair request.
     again_at: Instant,
     /// When the corruption was found.
     since: Instant,
@@ -80,7 +81,8 @@ impl Repair {
         log.remaining(self.corrupt()).is_none() || self.segment.is_late()
     }
 
-    /// Turns to the next replica, or pauses after the last of `others`. Returns whether it was the last.
+    /// Moves on to the next replica, or backs off once all `others` have been asked. Returns whether all have been
+    /// asked.
     fn refused(&mut self, now: Instant, others: usize) -> bool {
         self.asked = None;
         self.refusals += 1;
@@ -91,7 +93,7 @@ impl Repair {
         all
     }
 
-    /// Begins again, after a pause.
+    /// Restarts the repair after a backoff.
     fn begin_again(&mut self, now: Instant, segment: SegmentRepair) {
         let again_at = now.after(PAUSE);
         *self = Self { again_at, is_reported: self.is_reported, ..Self::new(segment, self.cause, self.since) };
@@ -131,7 +133,7 @@ impl Upkeep {
         out.push(ReplicaEffect::Send { to: *to, message, records: Bytes::new(), catch_up: false });
     }
 
-    /// Another replica has sent the requested records, or none if it does not have them.
+    /// Handles a repair response. It has no records if the other replica does not have them.
     pub(crate) fn borrowed(
         &mut self,
         now: Now,
@@ -152,7 +154,7 @@ impl Upkeep {
         }
     }
 
-    /// No other replica has sent the first of the corrupt records. The next repair takes its turn.
+    /// Called when no replica could supply the records for the current repair. Moves on to the next queued repair.
     fn all_refused(&mut self, now: Now, log: &Log) {
         let Some(mut repair) = self.repairs.pop_front() else { return };
         let CorruptRange { from, to, .. } = *repair.corrupt();
@@ -172,7 +174,7 @@ impl Upkeep {
         self.repairs.push_back(repair);
     }
 
-    /// A storage thread has written records of a repair, or could not.
+    /// Handles the result of a storage job that writes repaired records.
     pub(super) fn repair_step_done(
         &mut self,
         now: Now,
@@ -187,7 +189,7 @@ impl Upkeep {
             UpkeepResult::Checked { .. } | UpkeepResult::Lent { .. } => {}
             UpkeepResult::Filled { next } => (repair.at, repair.refusals) = (next, 0),
             UpkeepResult::Refused { reason } => {
-                tracing::warn!(%partition, offset = repair.at.1, reason, "the records of another replica do not repair the log");
+                tracing::warn!(%partition, offset = repair.at.1, reason, "the records sent by another replica cannot repair the log");
                 if repair.refused(now.instant, others) {
                     self.all_refused(now, log);
                 }

@@ -1,4 +1,4 @@
-//! The core of a witness: it delivers events to the consensus, and carries out its effects.
+//! The state machine of a witness: delivers events to Raft and carries out the resulting effects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::consensus::seed;
 use crate::core::Core;
 use crate::{ForceRefusal, HardState, ReplicaEffect, ReplicaEvent};
 
-/// The core of a witness.
+/// The state machine of a witness, a voter that stores no records.
 #[derive(Debug)]
 pub struct Witness {
     partition: TopicPartition,
@@ -24,11 +24,11 @@ pub struct Witness {
     /// The writes that are not durable yet, by token.
     pending: BTreeMap<u64, Purpose>,
     last_token: u64,
-    /// The timer that the host was last asked for.
+    /// The wake-up time last requested from the host.
     timer: Instant,
-    /// Whether the witness stops as soon as it is not a member any more.
+    /// Whether to stop as soon as the configuration no longer includes this member.
     retires: bool,
-    /// Whether it has stopped, or stops, for that reason.
+    /// Whether the witness is stopping or has stopped because it was removed from the partition.
     retired: bool,
 }
 
@@ -36,7 +36,7 @@ pub struct Witness {
 enum Phase {
     Opened,
     Running,
-    /// A write has failed: the witness takes no part until the process restarts.
+    /// A write has failed: the witness drops out of the consensus until the process restarts.
     Failed,
     Stopping,
     Stopped,
@@ -45,15 +45,16 @@ enum Phase {
 /// The purpose of a write.
 #[derive(Debug, Clone, Copy)]
 enum Purpose {
-    /// The consensus has asked for it, under this token.
+    /// A write that Raft requested with this token.
     Consensus(u64),
     /// The leader has deleted records below this offset.
     LogStart(Offset),
 }
 
 impl Witness {
-    /// The witness `me` of a partition. `hard_state` is its state in the write-ahead log, `first` the members where that state
-    /// has none yet, `session_timeout` how long another broker may be silent (`peer.session.timeout.ms`).
+    /// Creates the witness `me` of a partition. `hard_state` is its state in the write-ahead log. `first` is the
+    /// initial configuration, used if the hard state has none. `session_timeout` is how long another broker may be
+    /// silent (`peer.session.timeout.ms`).
     #[must_use]
     pub fn new(
         partition: TopicPartition,
@@ -82,14 +83,13 @@ impl Witness {
         self.partition
     }
 
-    /// Whether the witness has stopped, or stops, since its broker is meant to have none and it is not a member any
-    /// more.
+    /// Whether the witness is stopping or has stopped because it was reassigned away and is no longer a member.
     #[must_use]
     pub const fn is_retired(&self) -> bool {
         self.retired
     }
 
-    /// The consensus.
+    /// The Raft state machine of the witness.
     #[must_use]
     pub const fn consensus(&self) -> &Raft {
         &self.raft
@@ -219,7 +219,7 @@ impl Core for Witness {
             ReplicaEvent::Retire(retires) => self.retires = retires,
             ReplicaEvent::Timer => self.timer = Instant::NEVER,
             ReplicaEvent::Stop if self.phase != Phase::Stopped => self.phase = Phase::Stopping,
-            // These are about a log, or about leading.
+            // A witness ignores these events, which concern a log or leadership.
             ReplicaEvent::Start
             | ReplicaEvent::Cancel { .. }
             | ReplicaEvent::Flushed { .. }
@@ -239,19 +239,19 @@ impl Core for Witness {
     }
 }
 
-/// Hard state counts when it is durable.
+/// Whether a hard state write counts as done before it is durable. Always false, except under a mutation.
 #[mutation(WitnessBeforeDurable => true)]
 fn counts_at_once() -> bool {
     false
 }
 
-/// After a failed write the witness takes no part.
+/// Returns the error of a failed write, after which the witness drops out of the consensus.
 #[mutation(WitnessTrustsFailedWrite => None)]
 fn failure(write: Result<(), DiskError>) -> Option<DiskError> {
     write.err()
 }
 
-/// The log position of a witness is hard state, so it counts when it is durable.
+/// The Raft settings of a witness. Its log position is hard state, so it is acknowledged only once it is durable.
 fn settings(session_timeout: Duration) -> Settings {
     Settings { flush: FlushMode::Durable, session_timeout, ..Settings::default() }
 }

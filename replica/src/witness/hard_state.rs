@@ -7,7 +7,8 @@ use millrace_types::{Offset, TopicPartition};
 
 use crate::hard_state::{HardState, record as stored_record};
 
-/// The state that the consensus starts with. The witness has not learned yet of an epoch that begins above the end.
+/// Builds the initial Raft state of a witness. Epochs that begin above its log end offset are dropped as not yet
+/// learned.
 pub(super) fn restored(hard_state: &HardState, first: Configuration) -> Restored {
     let end = remembered_end(hard_state);
     let known = hard_state.epochs.iter().filter(|(epoch, start)| *epoch > 0 && *start <= end);
@@ -28,7 +29,7 @@ pub(super) fn restored(hard_state: &HardState, first: Configuration) -> Restored
     }
 }
 
-/// The end of the log that the witness votes for.
+/// The persisted log end offset, which the witness compares candidates against.
 #[mutation(ForgetWitnessEnd => 0)]
 fn remembered_end(hard_state: &HardState) -> Offset {
     hard_state.witness_end.unwrap_or(0)

@@ -1,4 +1,5 @@
-//! Two replicas and a witness: either replica may crash, and the records that the other one has acknowledged alone stay.
+//! Tests two replicas and a witness. Either replica may crash, and records acknowledged by the other one alone must
+//! survive.
 
 use millrace_storage::{CrashKind, DiskError, LogConfig};
 

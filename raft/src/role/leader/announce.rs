@@ -34,8 +34,8 @@ impl Leader {
     }
 }
 
-/// When the leader announces itself again: as planned, or else after a session timeout. No announcement is due while
-/// all reachable members have a pending fetch.
+/// Returns the time of the next `BeginEpoch` announcement: `planned` if set, otherwise one session timeout from now. No
+/// announcement is due while all reachable members have a pending fetch.
 #[mutation(AnnounceOnce => Instant::NEVER)]
 fn next_announcement(now: Instant, planned: Instant, has_absent: bool, state: &State) -> Instant {
     match planned {

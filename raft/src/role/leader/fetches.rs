@@ -75,7 +75,7 @@ impl Leader {
         Some(self.response(follower, request, body, state))
     }
 
-    /// The records up to `limit`, with the epochs that begin among them.
+    /// Builds the fetch response for the records up to `limit`, including the epochs that begin in that range.
     fn records(
         &self,
         follower: ReplicaInstance,
@@ -143,7 +143,7 @@ impl State {
         request.configuration < self.configuration().id && !self.members.is_changing()
     }
 
-    /// The answer to a fetch as far as it does not depend on the role.
+    /// Builds a fetch response with the fields that are the same for every role.
     pub(crate) fn response(
         &self,
         leader: Option<ReplicaKey>,
@@ -177,15 +177,15 @@ fn reset(log: &Log) -> FetchBody {
     FetchBody::Reset { start: log.start(), below: log.epochs().newest_below(log.start()) }
 }
 
-/// Whether the follower's log reaches down to `end`. Only the log of a forced leader can lack records that others have
-/// deleted (rule R15).
+/// Whether the follower can truncate to `end` without going below its log start offset. This fails only after a forced
+/// configuration, whose leader may lack records that other replicas have already deleted (rule R15).
 #[mutation(TruncateBelowStart => true)]
 fn can_truncate(request: &FetchRequest, end: Offset) -> bool {
     end >= request.log_start
 }
 
-/// The newest epoch that a replica may know, if it may know the log up to `limit`. A witness that learns nothing of
-/// this epoch learns of no earlier one either (rule R14).
+/// The newest epoch that may be sent to a replica that may receive the log up to `limit`. A witness that may receive
+/// nothing of the current epoch is sent no earlier epochs either (rule R14).
 #[mutation(WitnessEarlierEpochs => state.epoch() - LeaderEpoch::from(limit.is_none()))]
 fn newest_epoch_for(limit: Option<Offset>, state: &State) -> LeaderEpoch {
     if limit.is_some() { state.epoch() } else { 0 }

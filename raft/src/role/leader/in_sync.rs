@@ -29,12 +29,12 @@ impl InSync {
         Self { full: BTreeSet::from([state.key()]), provisional, provisional_until }
     }
 
-    /// All members, the provisional ones included.
+    /// All in-sync replicas, including provisional ones that have not acknowledged the leader's epoch yet.
     pub(crate) fn members(&self) -> impl Iterator<Item = ReplicaKey> + '_ {
         self.full.union(&self.provisional).copied()
     }
 
-    /// The members that have acknowledged the epoch.
+    /// The in-sync replicas that have acknowledged the leader's epoch.
     pub(crate) fn full(&self) -> impl Iterator<Item = ReplicaKey> + '_ {
         self.full.iter().copied()
     }

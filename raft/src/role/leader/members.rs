@@ -1,4 +1,4 @@
-//! Changing the members: one voter at a time, beside the log (rule R15; Raft thesis 4, logless reconfiguration).
+//! Membership changes: one voter at a time, stored outside the log (rule R15; Raft thesis 4, logless reconfiguration).
 
 use millrace_mutation::mutation;
 use millrace_types::Instant;
@@ -36,7 +36,7 @@ impl Leader {
         is_allowed.then_some(next)
     }
 
-    /// Why every change is refused now; `None` if some are possible.
+    /// Returns the reason why no membership change is possible right now, or `None` if changes are allowed.
     pub(crate) fn change_blocked(&self, state: &State) -> Option<ChangeBlocked> {
         if state.members.is_changing() || self.transfer.is_some() {
             return Some(ChangeBlocked::Busy);
@@ -59,20 +59,20 @@ impl Leader {
         self.commit.is_some_and(|commit| self.held_by_majority(state.configuration(), state) >= Some(commit))
     }
 
-    /// A majority of the next voters holds all committed records. Otherwise a replica could leave that has one of the
-    /// few copies.
+    /// Whether a majority of the voters in `next` holds all committed records. Otherwise the change could remove a
+    /// replica that has one of the few copies.
     #[mutation(ChangeBeforeCommit => true)]
     fn keeps_commit(&self, next: &Configuration, state: &State) -> bool {
         self.held_by_majority(next, state) >= self.commit
     }
 
-    /// The voter durably holds the marker of the epoch.
+    /// Whether the voter durably holds the start marker of the leader's epoch.
     #[mutation(ChangeBeforeEpoch => true)]
     fn is_in_epoch(&self, key: ReplicaKey, state: &State) -> bool {
         self.match_of(key, state).is_some()
     }
 
-    /// The voter durably has the present configuration, as far as it has reported one.
+    /// Whether the voter has persisted the current configuration. Also true if the voter has not reported one.
     #[mutation(ChangeBeforeConfiguration => true)]
     fn is_configured(&self, key: ReplicaKey, state: &State) -> bool {
         self.progress.get(&key).is_none_or(|progress| progress.configuration() == state.configuration().id)
@@ -85,8 +85,8 @@ impl Leader {
         voters.any(|voter| state.sessions.is_up(voter.key) && recovers(voter.key))
     }
 
-    /// A replica gets a vote when it is reachable and holds all committed records. A witness has nothing to catch up
-    /// with.
+    /// A replica may become a voter once it is reachable and holds all committed records. A witness has nothing to
+    /// catch up with.
     #[mutation(PromoteBehind => true)]
     pub(crate) fn has_caught_up(&self, voter: Voter, state: &State) -> bool {
         let holds_commit = || self.match_of(voter.key, state).is_some_and(|matched| Some(matched) >= self.commit);

@@ -30,9 +30,9 @@ use transfer::Transfer;
 /// The state of a leader.
 #[derive(Debug, Clone)]
 pub(crate) struct Leader {
-    /// The offset at which its epoch begins.
+    /// The offset at which this leader's epoch begins.
     start: Offset,
-    /// When it began to lead.
+    /// When this replica became the leader.
     since: Instant,
     /// The greatest offset that a majority was seen to hold in this epoch.
     commit: Option<Offset>,
@@ -45,7 +45,7 @@ pub(crate) struct Leader {
     /// After a unanimous election, its voters with their incarnations; else empty.
     electors: BTreeMap<ReplicaKey, Incarnation>,
     transfer: Option<Transfer>,
-    /// When it announces itself again to members that do not fetch.
+    /// When to resend `BeginEpoch` to members that are not fetching.
     announce_at: Instant,
 }
 
@@ -96,7 +96,7 @@ impl Leader {
         &self.progress
     }
 
-    /// Whether all voters elected this leader, since too few were clean.
+    /// Whether this leader needed a unanimous election, because too many voters may have lost records.
     pub(crate) fn is_unanimous(&self) -> bool {
         !self.electors.is_empty()
     }

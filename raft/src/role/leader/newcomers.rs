@@ -23,7 +23,7 @@ impl Newcomers {
         Self { joined, promoted: BTreeMap::new() }
     }
 
-    /// The members have changed. Returns those that have joined.
+    /// Records a configuration change. Returns the newly added members.
     pub(super) fn changed(&mut self, before: &Configuration, next: &Configuration) -> Vec<ReplicaKey> {
         self.promoted.retain(|key, _| next.is_data_voter(*key));
         let promoted = next.data_voters().filter(|key| !before.is_data_voter(*key));
@@ -34,22 +34,23 @@ impl Newcomers {
         joined
     }
 
-    /// Whether the leader counts the replica's acknowledgements, if the replica's configuration is `known`.
+    /// Whether the leader counts the replica's acknowledgements. `known` is the configuration that the replica
+    /// reported.
     #[mutation(CountBeforeJoining => true)]
     pub(super) fn counts(&self, key: ReplicaKey, known: ConfigurationId) -> bool {
         self.joined.get(&key).is_none_or(|joined| known >= *joined)
     }
 
-    /// Whether the replica knows that it votes, if its configuration is `known`.
+    /// Whether the replica knows that it is a voter. `known` is the configuration that the replica reported.
     #[mutation(JoinUnaware => true)]
     pub(super) fn knows_its_vote(&self, key: ReplicaKey, known: ConfigurationId) -> bool {
         self.promoted.get(&key).is_none_or(|promoted| known >= *promoted)
     }
 }
 
-/// The members that a new leader does not count before they know its configuration. They joined under another leader
-/// and may have missed that change. A learner may still act as the witness, or have discarded its log. The witness may
-/// still act as a data replica.
+/// The learners and the witness: a new leader ignores their acknowledgements until they have its configuration. They
+/// joined under another leader and may have missed that change. A learner may still act as the witness, or have
+/// discarded its log. The witness may still act as a data replica.
 #[mutation(TrustLearners => Vec::new())]
 fn untrusted(members: &Configuration) -> Vec<ReplicaKey> {
     members.members().filter(|key| !members.is_data_voter(*key)).collect()

@@ -1,4 +1,4 @@
-//! One replica as its leader sees it.
+//! The leader's record of each follower's replication progress.
 
 use std::time::Duration;
 
@@ -26,15 +26,15 @@ pub(crate) struct Progress {
     /// epoch's marker.
     matched: Option<Offset>,
     is_recovering: bool,
-    /// Whether it has asked that another replica lead.
+    /// Whether the replica has reported that it is unfit to lead.
     is_unfit: bool,
-    /// Its configuration, which is durable.
+    /// The id of the replica's durable configuration.
     configuration: ConfigurationId,
-    /// Its log start offset, which is durable.
+    /// The replica's durable log start offset.
     log_start: Offset,
     /// Whether the replica has fetched since the leader's last check.
     has_fetched: bool,
-    /// The fetch that waits for an update.
+    /// The replica's pending fetch, which the leader holds until it has something new to send.
     waiting: Option<FetchRequest>,
     lag: Option<Lag>,
 }
@@ -78,7 +78,7 @@ impl Progress {
         self.log_start
     }
 
-    /// The fetch that waits for an update.
+    /// The replica's pending fetch, which the leader holds until it has something new to send.
     pub(super) const fn waiting(&self) -> Option<&FetchRequest> {
         self.waiting.as_ref()
     }

@@ -1,4 +1,5 @@
-//! Whether a leader can still lead: it reaches a majority, and enough voters are clean to commit (rules R13, R17).
+//! Whether a leader can still lead: it reaches a majority, and enough voters with intact logs remain to commit (rules
+//! R13, R17).
 
 use millrace_mutation::mutation;
 use millrace_types::Instant;

@@ -11,7 +11,7 @@ use crate::identity::ReplicaKey;
 use crate::state::State;
 use crate::tally::End;
 
-/// A leadership that is being handed over.
+/// A leadership transfer in progress.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Transfer {
     to: ReplicaKey,
@@ -20,8 +20,8 @@ pub(super) struct Transfer {
 }
 
 impl Leader {
-    /// Begins to hand over. The leader refuses records until the successor holds everything, or the time is up. Returns
-    /// whether the transfer is allowed.
+    /// Starts a leadership transfer. The leader refuses records until the successor has caught up or the transfer times
+    /// out. Returns whether the transfer is allowed.
     pub(crate) fn begin_transfer(&mut self, now: Instant, to: ReplicaKey, state: &State) -> bool {
         let is_ready = to != state.key() && state.configuration().is_data_voter(to) && self.in_sync.contains(to);
         let may_begin = is_ready && self.is_fit(to) && self.transfer.is_none() && !state.members.is_changing();
@@ -31,7 +31,7 @@ impl Leader {
         may_begin
     }
 
-    /// Resigns when the successor holds everything.
+    /// Completes a leadership transfer: the leader resigns once its successor has caught up.
     pub(super) fn settle_transfer(
         &mut self,
         now: Instant,
@@ -60,15 +60,15 @@ impl Leader {
         !self.progress.get(&key).is_some_and(|progress| progress.is_unfit())
     }
 
-    /// A leader that hands over takes no records, which its successor would have to fetch first.
+    /// A leader accepts no records during a leadership transfer, since its successor would have to fetch them first.
     #[mutation(AppendWhileHandingOver => true)]
     pub(crate) fn takes_records(&self) -> bool {
         self.transfer.is_none()
     }
 
-    /// The in-sync replicas that could lead in this one's place. The one that holds most comes first, since nothing is
-    /// appended until the successor holds everything. Otherwise the order is that of the configuration, which differs
-    /// between partitions: so several brokers take over when this one stops.
+    /// The in-sync replicas that could take over as leader. The most caught-up one comes first, since appends pause
+    /// until the successor has the whole log. Ties keep the order of the configuration, which differs between
+    /// partitions, so a stopping broker spreads its partitions over several brokers.
     pub(crate) fn successors(&self, state: &State) -> Vec<ReplicaKey> {
         let others = state.configuration().data_voters().filter(|key| *key != state.key());
         let in_sync: Vec<ReplicaKey> = self.in_sync.full().collect();
@@ -77,8 +77,8 @@ impl Leader {
         successors
     }
 
-    /// The replicas that should lead after this one has resigned: `chosen` first, then the other in-sync voters, those
-    /// that hold most first.
+    /// The replicas that should lead after this one has resigned: `chosen` first, then the other in-sync voters, the
+    /// most caught-up first.
     pub(crate) fn next_leaders(&self, chosen: Option<ReplicaKey>, state: &State) -> Vec<ReplicaKey> {
         let held = |key: &ReplicaKey| -> Option<Offset> { self.progress.get(key)?.matched() };
         let is_other = |key: &ReplicaKey| *key != state.key() && Some(*key) != chosen;

@@ -11,7 +11,7 @@ use crate::quorum::nth_largest;
 use crate::settings::AckPolicy;
 use crate::state::State;
 
-/// The limit of a condition that does not apply.
+/// Returned by a condition that does not restrict the high watermark.
 const NO_LIMIT: Option<Offset> = Some(Offset::MAX);
 
 impl Leader {
@@ -53,7 +53,7 @@ impl Leader {
         self.commit
     }
 
-    /// An acknowledged record has `min.insync.replicas` copies (KIP-966).
+    /// Limits the high watermark so that every acknowledged record has `min.insync.replicas` copies (KIP-966).
     #[mutation(PassCopies => NO_LIMIT)]
     fn copies_limit(&self, state: &State) -> Option<Offset> {
         let copies = state.configuration().data_voters().map(|key| self.match_of(key, state)).collect();

@@ -1,4 +1,4 @@
-//! I13: without faults the first leader that commits stays. Votes may be split before it is elected.
+//! I13: without faults, the first leader that commits is never replaced. Split votes before its election are allowed.
 
 use super::Checked;
 use crate::world::World;

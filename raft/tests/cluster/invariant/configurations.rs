@@ -21,7 +21,8 @@ pub(super) fn check(world: &World) -> Checked {
     for (a, b) in active.iter().flat_map(|a| active.iter().map(move |b| (a, b))) {
         let common = a.voters.iter().filter(|voter| b.voter(voter.key).is_some()).count();
         let apart = a.voters.len() + b.voters.len() - common;
-        // Two majorities always share a voter if their sizes add up to more than the number of all voters of both.
+        // Two majorities always share a voter if their sizes add up to more than the number of distinct voters in both
+        // configurations.
         if a.id.generation == b.id.generation && a.majority() + b.majority() <= apart {
             return Err(format!("{:?} and {:?} can both elect", a.id, b.id));
         }

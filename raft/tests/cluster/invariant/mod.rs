@@ -64,7 +64,7 @@ pub(crate) struct Ghost {
 type Checked = Result<(), String>;
 
 impl Ghost {
-    /// The disk of the replica was restored from a snapshot, and its incarnations go on from there.
+    /// Forgets the replica's incarnations: its disk was restored from a snapshot, so they continue from an older value.
     pub(crate) fn forget_starts(&mut self, key: ReplicaKey) {
         self.incarnations.remove(&key);
     }
@@ -123,7 +123,7 @@ impl World {
         self.judge("I2", matching);
     }
 
-    /// Checks the state that a start of `at` has found.
+    /// Checks the state that host `at` has restored at startup.
     pub(crate) fn check_boot(&mut self, at: usize, restored: &Restored) {
         self.judge("I4", markers::check(restored));
         let grows = incarnation::check(&mut self.ghost, &self.hosts[at]);

@@ -1,4 +1,4 @@
-//! Links between brokers, and the sessions that follow them.
+//! Simulated links between brokers, and the sessions that depend on them.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ impl Cluster {
         self.update_sessions();
     }
 
-    /// Sessions follow processes and links.
+    /// Starts and ends sessions according to which processes run and which links are up.
     pub fn update_sessions(&mut self) {
         for by in 0..self.nodes.len() {
             for of in (0..self.nodes.len()).filter(|of| *of != by) {
