@@ -203,7 +203,7 @@ fn watch_arbiters(pulse: &Pulse, clock: Clock, after_check: impl Fn()) {
         }
         // An arbiter that resumes after a hang may briefly report finished flushes as overdue.
         let waits = pulse.hung() > 0;
-        match hung.note(now, waits && std::mem::replace(&mut waited, waits)) {
+        match hung.note(now, std::mem::replace(&mut waited, waits) && waits) {
             Some(None) => {
                 tracing::error!(replicas = pulse.hung(), "the disk hangs: a flush or a write has taken more than 3 s");
             }
