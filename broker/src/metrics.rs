@@ -71,7 +71,7 @@ metrics! {
     ARBITER_EVENTS = "millrace_arbiter_events", Gauge, Count, "arbiter",
         "Events that wait for the actors of an arbiter.";
     ARBITER_PARCELS = "millrace_arbiter_parcels", Gauge, Count, "arbiter",
-        "Messages from other arbiters that wait for an arbiter.";
+        "Calls from other arbiters that wait for an arbiter.";
     ARBITER_PARCELS_BOUND = "millrace_arbiter_parcels_bound", Gauge, Count, "",
         "Waiting calls above which further calls to an arbiter are refused.";
     ARBITER_TIMERS = "millrace_arbiter_timers", Gauge, Count, "arbiter",

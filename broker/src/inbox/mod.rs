@@ -106,9 +106,9 @@ impl Inbox {
         self.completions.try_recv().ok()
     }
 
-    /// Returns the numbers of queued parcels and queued completions.
+    /// Returns the numbers of waiting calls and completions, which are the two bounded kinds.
     pub(crate) fn depth(&self) -> (usize, usize) {
-        (self.parcels.lock().queue.len(), self.completions.len())
+        (self.parcels.lock().calls.min(PARCEL_BOUND), self.completions.len())
     }
 
     /// Wakes the arbiter's router.
