@@ -148,13 +148,13 @@ impl HostedMetadata {
             }
             MetadataEffect::CreateWitness { partition, voters } => self.start_witness(partition, voters, host),
             MetadataEffect::RetireReplica { partition, retire } => {
-                self.notify(partition, membership::retire(front, partition, retire), host);
+                self.send_events(partition, membership::retire(front, partition, retire), host);
             }
             MetadataEffect::RetargetReplica { partition } => {
-                self.notify(partition, membership::retarget(front, partition), host);
+                self.send_events(partition, membership::retarget(front, partition), host);
             }
             MetadataEffect::ConfigureReplica { partition, config } => {
-                self.notify(partition, configure(front, partition, Box::new(host.log_config(config))), host);
+                self.send_events(partition, configure(front, partition, Box::new(host.log_config(config))), host);
             }
             MetadataEffect::DeleteReplica { partition } => self.delete(partition, host),
             MetadataEffect::ForgetTopics(topics) => forget_offsets(&topics, host),
@@ -165,7 +165,12 @@ impl HostedMetadata {
 
     /// Sends events to a replica or a witness. A replica whose log is being opened gets the current metadata when it
     /// starts.
-    fn notify(&self, partition: TopicPartition, events: impl IntoIterator<Item = ReplicaEvent>, host: &mut impl Host) {
+    fn send_events(
+        &self,
+        partition: TopicPartition,
+        events: impl IntoIterator<Item = ReplicaEvent>,
+        host: &mut impl Host,
+    ) {
         if !self.opening.contains(&partition) {
             events.into_iter().for_each(|event| host.send(Message::Replica(partition, event)));
         }
@@ -208,8 +213,8 @@ impl HostedMetadata {
         parts.log.set_config(host.log_config(parts.log.config().clone()));
         let hosted = HostedPartition::replica(Replica::new(parts), &front.directory.image());
         host.send(Message::Supervisor(partition, SupervisorEvent::Start(Box::new(hosted))));
-        self.notify(partition, membership::retarget(&front, partition), host);
-        self.notify(partition, membership::retire_unless(&front, partition, Part::Replica), host);
+        self.send_events(partition, membership::retarget(&front, partition), host);
+        self.send_events(partition, membership::retire_unless(&front, partition, Part::Replica), host);
     }
 
     fn start_witness(&mut self, partition: TopicPartition, voters: Vec<Voter>, host: &mut impl Host) {
@@ -221,7 +226,7 @@ impl HostedMetadata {
         let timeout = context.front.settings.peer_session_timeout;
         let core = Witness::new(partition, context.me, &hard_state, Configuration::first(voters), timeout);
         host.send(Message::Supervisor(partition, SupervisorEvent::Start(Box::new(HostedPartition::witness(core)))));
-        self.notify(partition, membership::retire_unless(&host.context().front, partition, Part::Witness), host);
+        self.send_events(partition, membership::retire_unless(&host.context().front, partition, Part::Witness), host);
     }
 }
 

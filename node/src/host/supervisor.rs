@@ -6,6 +6,7 @@ use std::sync::Arc;
 use millrace_replica::{HardState, Part, PartitionView, ReplicaEvent};
 use millrace_types::TopicPartition;
 
+use super::wal_write::FULL_DISK_PAUSE;
 use super::{Host, HostedGroup, HostedPartition, Message, WalWrite};
 use crate::group::GroupEvent;
 
@@ -16,6 +17,8 @@ pub enum SupervisorEvent {
     Start(Box<HostedPartition>),
     /// The topic is deleted: stop the partition if it runs, then remove its data.
     Delete,
+    /// The disk was too full to remove the partition's files: repeat the removal after a pause.
+    RetryRemoval(WalWrite),
     /// The leadership handover is over: the replica no longer leads, or has no successor to hand over to.
     HandedOver,
     /// The replica or witness has stopped.
@@ -77,6 +80,7 @@ impl Supervisor {
                 host.send(Message::Replica(partition, ReplicaEvent::Stop));
             }
             SupervisorEvent::Delete => self.remove(partition, None, host),
+            SupervisorEvent::RetryRemoval(write) => host.retry_after(FULL_DISK_PAUSE, write),
             SupervisorEvent::HandedOver => {
                 self.handing_over.remove(&partition);
             }

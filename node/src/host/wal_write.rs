@@ -9,14 +9,14 @@ use millrace_storage::wal::{Record, ReportedStart, SeenStart};
 use millrace_storage::{DiskError, PartitionRemoval, StorageJob};
 use millrace_types::{BrokerId, TopicPartition};
 
-use super::{Host, Message};
+use super::{Host, Message, SupervisorEvent};
 use crate::metadata_store::MetadataEvent;
 
 /// The delay before retrying a failed write that records a peer's process start.
 const SEEN_START_PAUSE: Duration = Duration::from_secs(1);
 
 /// The delay before retrying the write that records a partition's removal, after the disk was full.
-const FULL_DISK_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const FULL_DISK_PAUSE: Duration = Duration::from_secs(5);
 
 /// Records for the write-ahead log, with their purpose.
 #[derive(Debug, Clone)]
@@ -104,6 +104,13 @@ fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, h
     let complete = host.completer();
     host.run(StorageJob::removal("remove a partition", move || {
         let Some(result) = removal.step() else { return true };
+        // On a copy-on-write file system, even the removal of a file needs space.
+        if result.as_ref().is_err_and(DiskError::is_full) {
+            tracing::warn!(%partition, "the disk is too full to remove the data of a partition; retrying");
+            let write = WalWrite::removal(partition, retired.take());
+            complete(Message::Supervisor(partition, SupervisorEvent::RetryRemoval(write)));
+            return false;
+        }
         if let Err(error) = result {
             tracing::error!(%partition, %error, "cannot remove the data of a partition; it stays until the next start");
             return false;
