@@ -12,9 +12,12 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, MetadataRequest, Requ
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::{ErrorCode, Instant};
 
-use super::cluster::RequestId;
 use crate::error::{ClientError, Result};
 use crate::wire::{ApiVersions, api_of, decode_response, encode_request, text};
+
+/// Identity of a request within one client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct RequestId(pub(crate) u64);
 
 /// State of a connection.
 #[derive(Debug)]

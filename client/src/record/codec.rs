@@ -77,14 +77,16 @@ impl Codec {
 }
 
 impl std::str::FromStr for Codec {
-    type Err = crate::ClientError;
+    type Err = crate::error::ClientError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd]
             .into_iter()
             .find(|codec| codec.name() == text)
             .ok_or_else(|| {
-                crate::ClientError::config(format!("unknown codec {text:?}, expected none, gzip, snappy, lz4 or zstd"))
+                crate::error::ClientError::config(format!(
+                    "unknown codec {text:?}, expected none, gzip, snappy, lz4 or zstd"
+                ))
             })
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
-use super::News;
 use super::campaigns::Campaigns;
+use super::event::News;
 use crate::sessions::settings::PeerSettings;
 
 /// A notification, and the partitions whose replicas receive it.

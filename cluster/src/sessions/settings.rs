@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_types::{BrokerId, DirectoryId};
 
-use super::Start;
+use super::codec::Start;
 
 /// The default number of partitions whose elections start together. Their votes share one frame, and one flush at each
 /// voter.

@@ -61,8 +61,9 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
         Command::SetConfigs(request) => set_configs::plan(image, request),
         Command::RegisterBroker(broker) => {
             let known = image.broker(broker.id) == Some(&broker);
-            let newer =
-                |other: &crate::Broker| other.directory == broker.directory && other.incarnation > broker.incarnation;
+            let newer = |other: &crate::broker::Broker| {
+                other.directory == broker.directory && other.incarnation > broker.incarnation
+            };
             if image.broker(broker.id).is_some_and(newer) {
                 return Planned::refused(ErrorCode::StaleBrokerEpoch, "A later process of this broker has registered.");
             }

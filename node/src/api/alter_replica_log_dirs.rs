@@ -65,7 +65,7 @@ mod tests {
     use millrace_types::{BrokerId, TopicPartition};
 
     use super::*;
-    use crate::api::metadata_call::testing::{Admin, text, topic};
+    use crate::testing::admin::{Admin, text, topic};
 
     fn to(path: &str, name: &str, partitions: &[i32]) -> AlterReplicaLogDir {
         let topic = AlterReplicaLogDirTopic::default().with_name(topic(name)).with_partitions(partitions.to_vec());

@@ -113,8 +113,8 @@ mod tests {
     use kafka_protocol::messages::describe_quorum_request;
 
     use super::*;
-    use crate::api::metadata_call::testing::{Admin, topic};
     use crate::testing::DIRECTORY;
+    use crate::testing::admin::{Admin, topic};
 
     fn request(wanted: &[(&str, &[i32])]) -> DescribeQuorumRequest {
         let one = |(name, numbers): &(&str, &[i32])| {

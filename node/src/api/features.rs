@@ -38,7 +38,7 @@ mod tests {
     use kafka_protocol::messages::ApiVersionsRequest;
 
     use super::*;
-    use crate::api::metadata_call::testing::{Admin, text};
+    use crate::testing::admin::{Admin, text};
 
     #[test]
     fn features_are_listed_from_version_3_on() {

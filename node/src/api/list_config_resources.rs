@@ -66,7 +66,7 @@ mod tests {
     use millrace_metadata::{Change, Entry};
 
     use super::*;
-    use crate::api::metadata_call::testing::Admin;
+    use crate::testing::admin::Admin;
 
     fn admin() -> Admin {
         let mut admin = Admin::new(&[]);

@@ -1,8 +1,5 @@
 //! A request that waits for one command of the metadata store.
 
-#[cfg(test)]
-pub(crate) mod testing;
-
 use millrace_metadata::{Command, CommandResult, ItemError};
 use millrace_types::{ErrorCode, Instant};
 

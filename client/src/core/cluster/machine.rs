@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::{ProduceResponse, RequestKind, ResponseKind};
 use kafka_protocol::protocol::StrBytes;
-use millrace_types::Instant;
+use millrace_types::{Instant, Random};
 
 use super::coordinators::{self, Coordinators};
 use super::doubt::Doubt;
@@ -15,7 +15,6 @@ use super::link::{Link, LinkKey, Queued, take_expired};
 use super::reach::Reach;
 use super::{Answer, ConnectionId, Metadata, NetOutput, Own, QUEUE_MAX, RequestId, Target};
 use crate::config::ClientConfig;
-use crate::core::Random;
 use crate::core::backoff::Backoff;
 use crate::core::connection::{Arrival, Connection};
 use crate::error::{ClientError, Result};

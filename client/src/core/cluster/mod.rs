@@ -20,6 +20,7 @@ use kafka_protocol::messages::ResponseKind;
 pub use self::machine::Cluster;
 pub(crate) use self::metadata::Metadata;
 pub(crate) use self::reach::{Finding, Goal};
+pub(crate) use crate::core::connection::RequestId;
 use crate::error::Result;
 
 /// Maximum requests that wait for one connection.
@@ -28,10 +29,6 @@ const QUEUE_MAX: usize = 1024;
 /// Identity of a connection within one client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
-
-/// Identity of a request within one client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct RequestId(pub(crate) u64);
 
 /// A network operation for the host to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,11 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::{Instant, LeaderEpoch, Offset, ProducerId};
+use millrace_types::{Instant, LeaderEpoch, Offset, ProducerId, Random};
 use uuid::Uuid;
 
 use crate::config::{ClientConfig, ConsumerConfig, Isolation};
-use crate::core::Random;
 use crate::core::backoff::Backoff;
 use crate::core::cluster::RequestId;
 use crate::core::lookup::LookupId;

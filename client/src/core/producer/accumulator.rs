@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_types::{Instant, Timestamp};
+use millrace_types::{Instant, Random, Timestamp};
 use uuid::Uuid;
 
 use super::partitioner::{Sticky, partition_of_key};
 use super::queue::{Batch, BatchId, PartitionQueue};
 use crate::config::ProducerConfig;
-use crate::core::Random;
 use crate::core::cluster::metadata::{Metadata, Topic};
 use crate::error::{ClientError, Result};
 use crate::model::ProducerRecord;

@@ -7,7 +7,7 @@ use millrace_types::ErrorCode;
 
 use super::*;
 use crate::api::config_resource::{BROKER, CLIENT_METRICS, TOPIC};
-use crate::api::metadata_call::testing::{Admin, Store, text};
+use crate::testing::admin::{Admin, Store, text};
 
 fn replace(kind: i8, name: &str, configs: &[(&str, Option<&str>)]) -> AlterConfigsResource {
     let configs = configs

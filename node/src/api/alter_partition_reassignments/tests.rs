@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use millrace_types::ErrorCode;
 
 use super::*;
-use crate::api::metadata_call::testing::{Admin, Store, topic};
+use crate::testing::admin::{Admin, Store, topic};
 
 fn numbers(ids: &[kafka_protocol::messages::BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.0).collect()

@@ -4,7 +4,7 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsAssignm
 use millrace_types::ErrorCode;
 
 use super::*;
-use crate::api::metadata_call::testing::{Admin, Store, topic};
+use crate::testing::admin::{Admin, Store, topic};
 
 fn wanted(name: &str, count: i32) -> CreatePartitionsTopic {
     CreatePartitionsTopic::default().with_name(topic(name)).with_count(count).with_assignments(None)

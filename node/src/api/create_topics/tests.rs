@@ -4,7 +4,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment
 use millrace_types::ErrorCode;
 
 use super::*;
-use crate::api::metadata_call::testing::{Admin, Store, text, topic};
+use crate::testing::admin::{Admin, Store, text, topic};
 
 fn wanted(name: &str, partitions: i32) -> CreatableTopic {
     CreatableTopic::default().with_name(topic(name)).with_num_partitions(partitions).with_replication_factor(1)

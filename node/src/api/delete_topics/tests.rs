@@ -4,7 +4,7 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use uuid::Uuid;
 
 use super::*;
-use crate::api::metadata_call::testing::{Admin, Store, topic};
+use crate::testing::admin::{Admin, Store, topic};
 
 fn by_name(version: i16, names: &[&str]) -> DeleteTopicsRequest {
     let request = DeleteTopicsRequest::default().with_timeout_ms(1_000);

@@ -1,7 +1,7 @@
 //! Tests of DescribeCluster over the wire, at every version.
 
 use super::*;
-use crate::api::metadata_call::testing::Admin;
+use crate::testing::admin::Admin;
 
 #[test]
 fn every_version_names_the_brokers() {

@@ -5,7 +5,7 @@ use millrace_metadata::{Change, Entry};
 
 use super::*;
 use crate::api::config_resource::{BROKER, CLIENT_METRICS, TOPIC};
-use crate::api::metadata_call::testing::{Admin, text};
+use crate::testing::admin::{Admin, text};
 
 fn resource(kind: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResource {
     DescribeConfigsResource::default()

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
 use super::*;
-use crate::api::metadata_call::testing::{Admin, topic};
+use crate::testing::admin::{Admin, topic};
 
 fn some(topics: &[(&str, &[i32])]) -> DescribeLogDirsRequest {
     let topics = topics

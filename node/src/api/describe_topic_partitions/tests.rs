@@ -5,7 +5,7 @@ use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_types::TopicPartition;
 
 use super::*;
-use crate::api::metadata_call::testing::{Admin, topic};
+use crate::testing::admin::{Admin, topic};
 
 fn request(names: &[&str], limit: i32) -> DescribeTopicPartitionsRequest {
     let topics = names.iter().map(|name| TopicRequest::default().with_name(topic(name))).collect();

@@ -5,8 +5,8 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use millrace_replica::ConnectionId;
 
 use super::*;
-use crate::api::metadata_call::testing::{Admin, topic};
 use crate::testing::World;
+use crate::testing::admin::{Admin, topic};
 
 fn request(version: i16, election: i8, topics: Option<&[(&str, &[i32])]>) -> ElectLeadersRequest {
     let one = |(name, numbers): &(&str, &[i32])| {

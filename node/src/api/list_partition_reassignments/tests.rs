@@ -1,7 +1,7 @@
 //! Tests of ListPartitionReassignments over the wire.
 
 use super::*;
-use crate::api::metadata_call::testing::Admin;
+use crate::testing::admin::Admin;
 
 #[test]
 fn the_list_is_empty_without_reassignments() {

@@ -9,8 +9,8 @@ use uuid::Uuid;
 use super::*;
 use crate::api::answer::LARGE;
 use crate::api::authorized;
-use crate::api::metadata_call::testing::{Admin, Store, topic};
 use crate::testing::World;
+use crate::testing::admin::{Admin, Store, topic};
 
 fn named(name: &str) -> MetadataRequestTopic {
     MetadataRequestTopic::default().with_name(Some(topic(name)))
