@@ -5,7 +5,7 @@
 //! loss of records is always logged.
 
 use metrics::Counter;
-use millrace_raft::{RoleKind, Status, Tally};
+use millrace_raft::{Counters, RoleKind, Status};
 use millrace_types::{Instant, TopicPartition};
 use parking_lot::Mutex;
 
@@ -100,7 +100,14 @@ impl Replication {
     }
 
     /// Compares a replica's consensus counters `before` and `after`, and reports the changes as metrics and log lines.
-    pub(crate) fn tell(&self, now: Instant, of: (&str, TopicPartition), before: &Tally, after: &Tally, state: &Status) {
+    pub(crate) fn tell(
+        &self,
+        now: Instant,
+        of: (&str, TopicPartition),
+        before: &Counters,
+        after: &Counters,
+        state: &Status,
+    ) {
         let (topic, TopicPartition { partition, .. }) = of;
         self.begun.increment(after.elections_begun - before.elections_begun);
         self.won.increment(after.elections_won - before.elections_won);
@@ -130,7 +137,7 @@ impl Replication {
             let why = after.ended.map_or("", millrace_raft::End::name);
             tracing::info!(topic, partition, epoch, why, "leadership has ended");
         }
-        let changes = |tally: &Tally| tally.in_sync_shrinks + tally.in_sync_expansions;
+        let changes = |counters: &Counters| counters.in_sync_shrinks + counters.in_sync_expansions;
         if changes(after) > changes(before) && state.role == RoleKind::Leader && self.may_log(Kind::InSync, now) {
             tracing::info!(topic, partition, epoch, ?in_sync, "the in-sync replicas have changed");
         }

@@ -58,7 +58,7 @@
 //! | part | holds |
 //! | --- | --- |
 //! | `receive.rs`, `liveness.rs` | checks that every message passes; sessions that begin and end |
-//! | `election.rs`, `campaign.rs` | answers to requests for votes; asking for votes |
+//! | `voting.rs`, `campaign.rs` | answers to requests for votes; asking for votes |
 //! | `follow.rs` | a follower's handling of fetch responses |
 //! | `membership.rs` | adoption of new configurations |
 //! | `transitions.rs` | the changes of role |
@@ -72,8 +72,8 @@
 
 mod campaign;
 mod configuration;
+mod counters;
 mod effect;
-mod election;
 mod event;
 mod follow;
 mod identity;
@@ -90,10 +90,11 @@ mod role;
 mod settings;
 mod state;
 mod status;
-mod tally;
 mod transitions;
+mod voting;
 
 pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole};
+pub use counters::{Begin, Counters, End};
 pub use effect::{Effect, Record};
 pub use event::Event;
 pub use identity::{ReplicaInstance, ReplicaKey};
@@ -108,4 +109,3 @@ pub use role::{ChangeBlocked, RoleKind};
 pub use settings::{AckPolicy, FlushMode, Settings, UncleanRecovery};
 pub use state::Restored;
 pub use status::{Refusal, Status};
-pub use tally::{Begin, End, Tally};

@@ -3,13 +3,13 @@
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
+use crate::counters::End;
 use crate::effect::{Effect, Record};
 use crate::event::Event;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::role::{Resignation, Role, RoleKind};
 use crate::settings::Settings;
 use crate::state::{Continuation, Restored, State};
-use crate::tally::End;
 
 /// The Raft state machine of one replica of a partition.
 #[derive(Debug, Clone)]
@@ -166,7 +166,7 @@ impl Raft {
             self.state.election.leader_found();
         }
         if from == RoleKind::Leader && to == RoleKind::Unattached {
-            self.state.tally.leadership_ended(End::Superseded);
+            self.state.counters.leadership_ended(End::Superseded);
         }
         self.role = next;
     }
@@ -196,7 +196,7 @@ impl Raft {
             out.push(Effect::Leadership { epoch, leader });
         }
         if next.in_sync != before.in_sync {
-            self.state.tally.in_sync_changed(&before.in_sync, &next.in_sync);
+            self.state.counters.in_sync_changed(&before.in_sync, &next.in_sync);
             out.push(Effect::InSync(next.in_sync.clone()));
         }
         if next.high_watermark != before.high_watermark {

@@ -3,12 +3,12 @@
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
 use crate::configuration::{Configuration, Voter, VoterRole};
+use crate::counters::Counters;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::FetchRequest;
 use crate::position::{Acknowledged, EpochStart, Position};
 use crate::raft::Raft;
 use crate::role::{ChangeBlocked, Role, RoleKind, fetch_request};
-use crate::tally::Tally;
 
 /// The reason why a replica refuses an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,8 +107,8 @@ impl Raft {
 
     /// The counters for metrics.
     #[must_use]
-    pub const fn tally(&self) -> Tally {
-        self.state.tally
+    pub const fn counters(&self) -> Counters {
+        self.state.counters
     }
 
     /// The position up to which the log is as durable as the topic requires. A produce with acks=1 waits only for this.

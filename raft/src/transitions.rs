@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant};
 
+use crate::counters::{Begin, End};
 use crate::effect::{Effect, Record};
 use crate::identity::ReplicaKey;
 use crate::message::{EndEpoch, Message};
 use crate::raft::Raft;
 use crate::role::{Candidate, Follower, Leader, Prospective, Resigned, Role, Unattached};
 use crate::state::Continuation;
-use crate::tally::{Begin, End};
 
 impl Raft {
     /// Switches to the unattached role. The replica waits until `leader` is reachable or its election delay expires.
@@ -54,7 +54,7 @@ impl Raft {
 
     /// Asks for pre-votes. `transfer` is the leader that has named this replica its successor.
     pub(crate) fn campaign(&mut self, now: Instant, transfer: Option<ReplicaKey>, out: &mut Vec<Effect>) {
-        self.state.tally.asked_for_votes(match transfer {
+        self.state.counters.asked_for_votes(match transfer {
             Some(_) => Begin::HandedOver,
             None if self.state.election.was_never_led() => Begin::First,
             None => Begin::NoLeader,
@@ -76,7 +76,7 @@ impl Raft {
     pub(crate) fn become_candidate(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let until = now.after(self.state.election_timeout());
         self.transition(Role::Candidate(Candidate::new(until)));
-        self.state.tally.epoch_begun();
+        self.state.counters.epoch_begun();
         let epoch = self.state.next_epoch();
         self.state.enter_epoch(epoch, Some(self.state.key()), out);
         self.state.writes.then(Continuation::SelfVote(epoch));
@@ -98,7 +98,7 @@ impl Raft {
         state.writes.then(Continuation::Markers(epoch));
         state.writes.then(Continuation::Configure(members.clone()));
         let is_unanimous = !electors.is_empty();
-        state.tally.elected(is_unanimous.then_some((state.log.high_watermark(), marker.start)));
+        state.counters.elected(is_unanimous.then_some((state.log.high_watermark(), marker.start)));
         if is_unanimous && state.is_recovering() {
             state.recovery.end();
             out.push(Effect::Recovered);
@@ -118,7 +118,7 @@ impl Raft {
             // `EndEpoch` is sent even after a disk failure, since it depends on no durable state.
             out.push(Effect::Send { to, message: Message::EndEpoch(end) });
         }
-        state.tally.leadership_ended(why);
+        state.counters.leadership_ended(why);
         let until = now.after(state.settings().session_timeout);
         self.transition(Role::Resigned(Resigned::new(until)));
     }

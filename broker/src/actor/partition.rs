@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use millrace_node::host::{HostedPartition, Message, Undeliverable};
-use millrace_raft::Tally;
+use millrace_raft::Counters;
 use millrace_replica::ReplicaEvent;
 use millrace_types::Now;
 
@@ -19,13 +19,13 @@ pub(super) fn start(local: &Rc<Local>, hosted: HostedPartition) {
     if hosted.view().is_none() {
         local.shared.meters.witnesses.increment(1);
     }
-    turn::start(PartitionActor { hosted, tally: Tally::default(), disk: (false, false) }, mail, local);
+    turn::start(PartitionActor { hosted, counters: Counters::default(), disk: (false, false) }, mail, local);
 }
 
 struct PartitionActor {
     hosted: HostedPartition,
     /// The consensus counters as last reported to the metrics.
-    tally: Tally,
+    counters: Counters,
     /// The last reported state of the replica's disk: whether it hangs, and whether it is full.
     disk: (bool, bool),
 }
@@ -35,12 +35,12 @@ impl PartitionActor {
     fn report(&mut self, local: &Local) {
         let (shared, consensus) = (&local.shared, self.hosted.consensus());
         let Some(view) = self.hosted.view() else { return };
-        let before = std::mem::replace(&mut self.tally, consensus.tally());
-        if before != self.tally {
+        let before = std::mem::replace(&mut self.counters, consensus.counters());
+        if before != self.counters {
             let image = shared.node.directory.image();
             let name = image.topic_by_id(view.partition.topic).map_or("", |topic| &*topic.name);
             let now = shared.clock.instant();
-            shared.replication.tell(now, (name, view.partition), &before, &self.tally, &consensus.status());
+            shared.replication.tell(now, (name, view.partition), &before, &self.counters, &consensus.status());
         }
         let disk = if self.hosted.is_stopped() { (false, false) } else { (view.is_hung(), view.is_full()) };
         shared.pulse.replica(std::mem::replace(&mut self.disk, disk), disk);

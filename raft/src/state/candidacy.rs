@@ -16,12 +16,12 @@ impl State {
     pub(crate) fn may_campaign(&self) -> bool {
         let can_lead = self.takes_part() && !self.is_unfit && !self.is_busy();
         let may_have_lost = self.is_recovering() && !self.may_give_up_records();
-        can_lead && !may_have_lost && self.has_vote() && self.has_epochs_left() && self.reaches_majority()
+        can_lead && !may_have_lost && self.is_data_voter() && self.has_epochs_left() && self.reaches_majority()
     }
 
     /// A replica starts an election only if its own configuration lists it as a data voter (rule R15).
     #[mutation(CampaignOutside => true)]
-    fn has_vote(&self) -> bool {
+    fn is_data_voter(&self) -> bool {
         self.configuration().is_data_voter(self.me.key)
     }
 

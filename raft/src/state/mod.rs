@@ -20,11 +20,11 @@ pub use restored::Restored;
 pub(crate) use sessions::Fence;
 pub(crate) use writes::Continuation;
 
+use crate::counters::Counters;
 use crate::effect::{Effect, Record};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::Message;
 use crate::settings::Settings;
-use crate::tally::Tally;
 use election::ElectionState;
 use members::Members;
 use recovery::Recovery;
@@ -51,7 +51,7 @@ pub(crate) struct State {
     pub(crate) recovery: Recovery,
     pub(crate) sessions: Sessions,
     pub(crate) writes: Writes,
-    pub(crate) tally: Tally,
+    pub(crate) counters: Counters,
 }
 
 impl State {
@@ -73,7 +73,7 @@ impl State {
             recovery: Recovery::new(found.recovering),
             sessions: Sessions::default(),
             writes: Writes::default(),
-            tally: Tally::default(),
+            counters: Counters::default(),
         }
     }
 

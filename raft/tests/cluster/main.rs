@@ -9,6 +9,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod counters;
 mod dice;
 mod faults;
 mod golden;
@@ -21,7 +22,6 @@ mod print;
 mod script;
 mod seeds;
 mod store;
-mod tally;
 mod world;
 
 /// A setting from the environment.

@@ -47,8 +47,8 @@ impl Stage {
     }
 
     /// The counters of a broker's core.
-    pub(crate) fn tally(&self, word: usize) -> Option<millrace_raft::Tally> {
-        self.world.hosts.get(word - 1)?.raft.as_ref().map(Raft::tally)
+    pub(crate) fn counters(&self, word: usize) -> Option<millrace_raft::Counters> {
+        self.world.hosts.get(word - 1)?.raft.as_ref().map(Raft::counters)
     }
 
     fn cluster(words: &[&str], broken: Option<Mutation>) -> World {

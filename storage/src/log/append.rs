@@ -54,7 +54,7 @@ impl Log {
         let base_offset = self.log_end();
         let header = BatchHeader { base_offset, leader_epoch: epoch, ..*batches.header() };
         self.write(&[&header.to_bytes(), batches.payload()], size)?;
-        self.commit(&header, batches.payload(), now);
+        self.publish_appended(&header, batches.payload(), now);
         let log_append_time = if batches.is_stamped() { now.wall } else { -1 };
         Ok(Appended { base_offset, last_offset: header.last_offset(), log_append_time, duplicate: false })
     }
@@ -88,7 +88,7 @@ impl Log {
                 self.make_room(header, size, now)?;
                 self.write(&[batch], size)?;
             }
-            self.commit(header, batch.get(HEADER_LEN..).unwrap_or_default(), now);
+            self.publish_appended(header, batch.get(HEADER_LEN..).unwrap_or_default(), now);
             last_offset = header.last_offset();
         }
         Ok(Appended { base_offset, last_offset, log_append_time: -1, duplicate: false })
@@ -163,7 +163,7 @@ impl Log {
     }
 
     /// Updates the state in memory for a written batch and publishes the new log end offset.
-    fn commit(&mut self, header: &BatchHeader, payload: &[u8], now: Now) {
+    fn publish_appended(&mut self, header: &BatchHeader, payload: &[u8], now: Now) {
         self.active.content().write().add(header);
         self.published.add_size(header.size() as u64);
         self.ahead.pace.appended(header.size() as u64, now.instant);

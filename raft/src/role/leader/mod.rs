@@ -17,10 +17,10 @@ use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant, Offset};
 
 use crate::configuration::Configuration;
+use crate::counters::End;
 use crate::effect::Effect;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::state::State;
-use crate::tally::End;
 use in_sync::InSync;
 pub use members::ChangeBlocked;
 use newcomers::Newcomers;

@@ -6,10 +6,10 @@ use millrace_mutation::mutation;
 use millrace_types::{Instant, Offset};
 
 use super::{Leader, Resignation};
+use crate::counters::End;
 use crate::effect::Effect;
 use crate::identity::ReplicaKey;
 use crate::state::State;
-use crate::tally::End;
 
 /// A leadership transfer in progress.
 #[derive(Debug, Clone, Copy)]

@@ -61,7 +61,7 @@ impl End {
 
 /// Monotonic counters of Raft events, and the reasons for the latest election and the latest loss of leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Tally {
+pub struct Counters {
     /// The number of elections that this replica has started.
     pub elections_begun: u64,
     /// The number of elections that this replica has won.
@@ -83,7 +83,7 @@ pub struct Tally {
     pub recovered: Option<(Offset, Offset)>,
 }
 
-impl Tally {
+impl Counters {
     pub(crate) const fn asked_for_votes(&mut self, why: Begin) {
         self.began = Some(why);
     }

@@ -49,7 +49,7 @@ impl Raft {
                 self.check_vote_is_free(candidate)?;
             }
         }
-        if self.has_longer_log(request) { Err(Denial::Position) } else { Ok(()) }
+        if self.has_more_recent_log(request) { Err(Denial::Position) } else { Ok(()) }
     }
 
     /// A candidate with an older configuration may have been removed (rule R15).
@@ -61,7 +61,7 @@ impl Raft {
     /// A leader holds everything that is committed, since a majority votes only for logs that are not behind their own
     /// (rule R1).
     #[mutation(VoteForAnyPosition => false)]
-    fn has_longer_log(&self, request: &VoteRequest) -> bool {
+    fn has_more_recent_log(&self, request: &VoteRequest) -> bool {
         self.state.log.vote_position() > request.position
     }
 
