@@ -8,7 +8,7 @@
 //!
 //! After each [`Core::step`] the host carries out the effects **in the order they were pushed**:
 //!
-//! 1. *Persist.* `Write` records go to the write-ahead log and `Flush` work to the storage threads; both complete
+//! 1. *Persist.* `WriteWal` records go to the write-ahead log and `Flush` work to the storage threads; both complete
 //!    later, as events. A core never pushes an effect that depends on data that is not yet durable: it keeps the answer
 //!    until the completion comes back.
 //! 2. *Answer and call.* `Answer`, `Call` and `Send` leave in the order pushed; two calls to one callee arrive in that

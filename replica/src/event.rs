@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_raft::{Change, Envelope, Message, ReplicaInstance, ReplicaKey, Voter};
 use millrace_storage::wal;
-use millrace_storage::{DiskError, FlushWork, LogConfig, Prepared, StorageJob, TruncationDone, UpkeepResult};
+use millrace_storage::{DiskError, FlushWork, LogConfig, StorageJob};
 use millrace_types::{BrokerId, DirectoryId, Instant, LeaderEpoch, Offset};
 use thiserror::Error;
 
 use crate::call::{PartitionAnswer, PartitionOp, ReplyTo};
-use crate::job::DiskJob;
+use crate::job::{DiskJob, JobResult};
 use crate::settings::Replication;
 
 /// The intended voters of a partition.
@@ -57,22 +57,13 @@ pub enum ReplicaEvent {
     },
     /// Records of the write-ahead log are durable, or could not be written.
     WriteDone {
-        /// The token of the `Write` effect.
+        /// The token of the `WriteWal` effect.
         token: u64,
         /// The outcome.
         result: Result<(), DiskError>,
     },
-    /// A storage thread has truncated the log, or has failed to.
-    Truncated(TruncationDone),
-    /// A storage thread has read the records for a fetch response into the page cache.
-    Warmed {
-        /// Identifies the fetch response that waits for these records.
-        token: u64,
-    },
-    /// A storage thread has finished preallocating space for the log.
-    Prepared(Prepared),
-    /// A check or repair job is done.
-    UpkeepDone(UpkeepResult),
+    /// A storage thread has finished a [`ReplicaEffect::Job`].
+    JobDone(JobResult),
     /// The timer set by the latest `Timer` effect has fired.
     Timer,
     /// The topic's settings changed.
@@ -144,20 +135,20 @@ pub enum ReplicaEffect {
     /// Make the records durable in the write-ahead log, in the order of the effects; completes as
     /// [`ReplicaEvent::WriteDone`]. A host whose queue is full keeps them until there is room: a reported failure would
     /// poison the log.
-    Write {
+    WriteWal {
         /// Identifies the write in its `WriteDone` event.
         token: u64,
         /// The records.
         records: Vec<wal::Record>,
     },
     /// Make appended data durable; completes as [`ReplicaEvent::Flushed`]. A replica has at most one flush under way. A
-    /// host whose queue is full holds the flush until there is room, as it does for a `Write`.
+    /// host whose queue is full holds the flush until there is room, as it does for a `WriteWal`.
     Flush(FlushWork),
-    /// Run a job on a storage thread, and deliver the event that it returns. A replica has only a few jobs in progress.
-    /// A host whose queue is full keeps them until there is room.
-    Job(DiskJob<ReplicaEvent>),
+    /// Run a job on a storage thread; completes as [`ReplicaEvent::JobDone`]. A replica has only a few jobs in
+    /// progress. A host whose queue is full keeps them until there is room.
+    Job(DiskJob),
     /// Do a job on a storage thread, such as the removal of files. No event reports its end.
-    Run(StorageJob),
+    DetachedJob(StorageJob),
     /// Send the answer to a call.
     Answer {
         /// The caller.

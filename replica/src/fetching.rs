@@ -6,7 +6,7 @@ use millrace_protocol::BatchHeader;
 use millrace_raft::{Event, FetchBody, FetchResponse, Span};
 use millrace_types::{Instant, Now, Offset};
 
-use crate::ReplicaEffect;
+use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
 use crate::log::{LogFailed, LogWriter};
 use crate::state::State;

@@ -1,31 +1,67 @@
-//! Slow disk work of a replica, whose result comes back as an event.
+//! The slow disk work of a replica, which runs on storage threads.
 //!
-//! A new kind of job needs code in two places: the part of the replica that creates the [`DiskJob`], and a variant of
-//! `ReplicaEvent` for its result, which `replica.rs` routes. Hosts run all jobs alike.
+//! A new kind of job is added in two places: here, as a constructor of [`DiskJob`] with a variant of [`JobResult`], and
+//! in `Replica::job_done`, which handles the result. Hosts run all jobs alike.
 
 use std::fmt;
 
-use millrace_storage::StorageJob;
+use millrace_storage::{
+    PrepareJob, Prepared, StorageJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
+};
 
-/// Work for a storage thread, with a result of type `E`.
-pub struct DiskJob<E> {
-    name: &'static str,
-    is_background: bool,
-    work: Box<dyn FnOnce() -> E + Send>,
+/// The result of a [`DiskJob`].
+#[derive(Debug)]
+pub enum JobResult {
+    /// Space for future appends was allocated, or sealed segments were finished.
+    Prepared(Prepared),
+    /// A sealed segment was checked, repaired, or read for another replica's repair.
+    Upkeep(UpkeepResult),
+    /// The log was truncated, or the truncation has failed.
+    Truncated(TruncationDone),
+    /// Records for a follower were read into the page cache.
+    Warmed {
+        /// Identifies the fetch response that waits for the records.
+        token: u64,
+    },
 }
 
-impl<E: 'static> DiskJob<E> {
-    /// Creates a foreground job, which requests may be waiting for. `name` describes the job in log messages.
-    pub(crate) fn new(name: &'static str, work: impl FnOnce() -> E + Send + 'static) -> Self {
+/// Work for a storage thread, whose result goes back to the replica.
+pub struct DiskJob {
+    name: &'static str,
+    /// Whether it runs on a background thread, where it may take seconds without delaying a request.
+    is_background: bool,
+    work: Box<dyn FnOnce() -> JobResult + Send>,
+}
+
+impl DiskJob {
+    /// Returns one job for each part of `job`, so that growing the active segment does not wait for the slower parts.
+    pub(crate) fn prepare(job: PrepareJob) -> impl Iterator<Item = Self> {
+        let part = |name, job: PrepareJob| Self::new(name, move || JobResult::Prepared(job.run()));
+        let (growth, others) = job.split();
+        let others = others.map(move |job| Self { is_background: true, ..part("finish segments", job) });
+        growth.map(|job| part("allocate ahead", job)).into_iter().chain(others)
+    }
+
+    pub(crate) fn upkeep(job: UpkeepJob) -> Self {
+        Self::new("upkeep", move || JobResult::Upkeep(job.run()))
+    }
+
+    pub(crate) fn truncate(job: TruncationJob) -> Self {
+        Self::new("truncate", move || JobResult::Truncated(job.run()))
+    }
+
+    pub(crate) fn warm(token: u64, job: WarmJob) -> Self {
+        Self::new("warm", move || {
+            job.run();
+            JobResult::Warmed { token }
+        })
+    }
+
+    fn new(name: &'static str, work: impl FnOnce() -> JobResult + Send + 'static) -> Self {
         Self { name, is_background: false, work: Box::new(work) }
     }
 
-    /// A job that may take seconds on a busy disk. It runs on a background thread, so that it delays no request.
-    pub(crate) fn background(name: &'static str, work: impl FnOnce() -> E + Send + 'static) -> Self {
-        Self { is_background: true, ..Self::new(name, work) }
-    }
-
-    /// Returns the purpose of the job.
+    /// Returns the purpose of the job, for logs.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         self.name
@@ -33,19 +69,19 @@ impl<E: 'static> DiskJob<E> {
 
     /// Does the work on the calling thread.
     #[must_use]
-    pub fn run(self) -> E {
+    pub fn run(self) -> JobResult {
         (self.work)()
     }
 
     /// Returns a job for the storage threads that does the work and passes its result to `done`.
-    pub fn then(self, done: impl FnOnce(E) + Send + 'static) -> StorageJob {
+    pub fn then(self, done: impl FnOnce(JobResult) + Send + 'static) -> StorageJob {
         let (name, is_background) = (self.name, self.is_background);
         let work = move || done(self.run());
         if is_background { StorageJob::background(name, work) } else { StorageJob::new(name, work) }
     }
 }
 
-impl<E> fmt::Debug for DiskJob<E> {
+impl fmt::Debug for DiskJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("DiskJob").field(&self.name).finish()
     }

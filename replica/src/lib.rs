@@ -65,7 +65,7 @@ pub use self::core::Core;
 pub use call::{Acks, Caller, ConnectionId, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo};
 pub use event::{FORCE_PATIENCE, ForceRefusal, Forced, ReplicaEffect, ReplicaEvent, TargetVoters};
 pub use hard_state::{HardState, Part};
-pub use job::DiskJob;
+pub use job::{DiskJob, JobResult};
 pub use replica::{Replica, ReplicaParts};
 pub use room::{ROOM_BOUND, Room};
 pub use settings::{MAX_BATCH, Replication, log_config};

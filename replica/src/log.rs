@@ -23,19 +23,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::ValidBatches;
-use millrace_storage::{
-    AppendError, Appended, DiskError, FlushWork, Log, LogConfig, PrepareJob, Prepared, Recovery, StorageJob,
-};
+use millrace_storage::{AppendError, Appended, DiskError, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob};
 use millrace_types::{Instant, LeaderEpoch, Now, Offset};
 
 use self::disk_health::DiskHealth;
-use self::recovery::Lost;
+use self::recovery::Findings;
 use self::retention::Retention;
 use self::truncation::Truncating;
 use self::writes::Writes;
 pub(crate) use self::writes::Written;
+use crate::event::ReplicaEffect;
 use crate::flush::Flushing;
-use crate::{DiskJob, PartitionView, ReplicaEffect, ReplicaEvent};
+use crate::job::DiskJob;
+use crate::view::PartitionView;
 
 /// A write or flush failed, or the log cannot be truncated. The log takes no more writes, and the replica must drop out
 /// of the consensus.
@@ -53,12 +53,7 @@ pub(crate) struct LogWriter {
     truncating: Truncating,
     retention: Retention,
     health: DiskHealth,
-    /// The result of log recovery, kept until the replica starts.
-    recovery: Option<Recovery>,
-    /// Whether the log contains epochs that are missing from the write-ahead log.
-    lacks_epochs: bool,
-    /// The offsets that were lost to corruption when the log was opened, until they have been fetched again.
-    lost: Option<Lost>,
+    findings: Findings,
 }
 
 impl LogWriter {
@@ -79,9 +74,7 @@ impl LogWriter {
             truncating: Truncating::default(),
             retention: Retention::new(check_interval),
             health: DiskHealth::default(),
-            recovery: Some(recovery),
-            lacks_epochs,
-            lost: None,
+            findings: Findings::new(recovery, lacks_epochs),
         }
     }
 
@@ -154,10 +147,7 @@ impl LogWriter {
 
     /// Requests preallocation of disk space for upcoming appends, if too little is left.
     pub(crate) fn allocate_ahead(&mut self, out: &mut Vec<ReplicaEffect>) {
-        let Some((growth, others)) = self.log.prepare().map(PrepareJob::split) else { return };
-        let work = |job: PrepareJob| move || ReplicaEvent::Prepared(job.run());
-        out.extend(growth.map(|job| ReplicaEffect::Job(DiskJob::new("allocate ahead", work(job)))));
-        out.extend(others.map(|job| ReplicaEffect::Job(DiskJob::background("finish segments", work(job)))));
+        out.extend(self.log.prepare().into_iter().flat_map(DiskJob::prepare).map(ReplicaEffect::Job));
     }
 
     /// Called when a storage thread has finished preallocating space for the log.

@@ -11,9 +11,9 @@ use millrace_mutation::mutation;
 use millrace_raft::{Change, Configuration, ConfigurationId, Event, ReplicaKey, Voter, VoterRole};
 use millrace_types::{Instant, Now};
 
+use crate::event::{ReplicaEffect, TargetVoters};
 use crate::lifecycle::Phase;
 use crate::state::State;
-use crate::{ReplicaEffect, TargetVoters};
 
 /// The interval for retrying a membership change, and for repeating the report that the target is reached.
 const RETRY: Duration = Duration::from_millis(500);

@@ -14,20 +14,24 @@ use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use self::invariants::Before;
 use crate::call::{PartitionOp, ReplyTo};
+use crate::consensus;
 use crate::core::Core;
+use crate::event::{ReplicaEffect, ReplicaEvent};
 use crate::fetching::Fetching;
 use crate::fitness::Fitness;
 use crate::force::Force;
+use crate::hard_state::HardState;
+use crate::job::JobResult;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::{LogWriter, Written};
 use crate::members::Members;
 use crate::requests::{Next, Requests};
+use crate::room::Room;
 use crate::serving::Serving;
 use crate::settings::Replication;
 use crate::state::State;
 use crate::upkeep::Upkeep;
 use crate::view::PartitionView;
-use crate::{HardState, ReplicaEffect, ReplicaEvent, Room, consensus};
 
 /// The arguments for creating a replica.
 #[derive(Debug)]
@@ -171,18 +175,7 @@ impl Replica {
             ReplicaEvent::Cancel { from } => self.requests.cancel(from),
             ReplicaEvent::Flushed { upto, result, .. } => self.flushed(now, upto, result, out),
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
-            ReplicaEvent::Prepared(prepared) => self.state.log.allocated(prepared),
-            ReplicaEvent::UpkeepDone(result) => {
-                if let Err(failed) = self.upkeep.done(now, result, &mut self.state, out) {
-                    self.give_up(failed, out);
-                }
-            }
-            ReplicaEvent::Truncated(done) => match self.state.log.truncated(now, done, out) {
-                Ok(Some(start)) => self.deliver_running(now, Event::LogStart { start }, out),
-                Ok(None) => {}
-                Err(failed) => self.give_up(failed, out),
-            },
-            ReplicaEvent::Warmed { token } => self.serving.warmed(token, &self.state, &mut self.upkeep, out),
+            ReplicaEvent::JobDone(result) => self.job_done(now, result, out),
             ReplicaEvent::Timer => self.timer = Instant::NEVER,
             ReplicaEvent::Configure { log, replication } => self.configure(now, *log, replication, out),
             ReplicaEvent::Peer { envelope, records } => self.receive(now, *envelope, records, out),
@@ -218,6 +211,24 @@ impl Replica {
                 self.state.log.allocate_ahead(out);
             }
             Next::GiveUp(failed) => self.give_up(failed, out),
+        }
+    }
+
+    /// Passes the result of a disk job to the component that has started it.
+    fn job_done(&mut self, now: Now, result: JobResult, out: &mut Vec<ReplicaEffect>) {
+        match result {
+            JobResult::Prepared(prepared) => self.state.log.allocated(prepared),
+            JobResult::Upkeep(result) => {
+                if let Err(failed) = self.upkeep.done(now, result, &mut self.state, out) {
+                    self.give_up(failed, out);
+                }
+            }
+            JobResult::Truncated(done) => match self.state.log.truncated(now, done, out) {
+                Ok(Some(start)) => self.deliver_running(now, Event::LogStart { start }, out),
+                Ok(None) => {}
+                Err(failed) => self.give_up(failed, out),
+            },
+            JobResult::Warmed { token } => self.serving.warmed(token, &self.state, &mut self.upkeep, out),
         }
     }
 

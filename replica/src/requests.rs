@@ -25,8 +25,8 @@ use self::deletions::Deletions;
 use self::early::Early;
 use self::purgatory::{Purgatory, Waiting};
 use self::watchers::Watchers;
-use crate::ReplicaEffect;
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo};
+use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::state::State;
@@ -53,9 +53,9 @@ pub(crate) enum Next {
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     /// Produces with acks=all.
-    committed: Purgatory,
+    awaiting_commit: Purgatory,
     /// Produces with acks=1.
-    own: Purgatory,
+    awaiting_flush: Purgatory,
     deletions: Deletions,
     watchers: Watchers,
     early: Early,
@@ -113,7 +113,7 @@ impl Requests {
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) -> Next {
-        if self.committed.is_full() || self.own.is_full() {
+        if self.awaiting_commit.is_full() || self.awaiting_flush.is_full() {
             refuse(out, from, ErrorCode::RequestTimedOut);
             return Next::Nothing;
         }
@@ -152,8 +152,8 @@ impl Requests {
         };
         match acks {
             Acks::None => produced(&waiting, state, out),
-            Acks::Leader => self.own.push(waiting),
-            Acks::All => self.committed.push(waiting),
+            Acks::Leader => self.awaiting_flush.push(waiting),
+            Acks::All => self.awaiting_commit.push(waiting),
         }
         if appended.duplicate { Next::Repeated } else { Next::Appended }
     }
@@ -191,10 +191,10 @@ impl Requests {
     /// Answers the waiting requests whose records are now committed or, for acks=1, durable on this replica.
     pub(crate) fn advance(&mut self, state: &State, out: &mut Vec<ReplicaEffect>) {
         let high_watermark = state.high_watermark();
-        while let Some(request) = self.committed.release(high_watermark) {
+        while let Some(request) = self.awaiting_commit.release(high_watermark) {
             produced(&request, state, out);
         }
-        while let Some(request) = self.own.release(state.raft.acknowledged().offset) {
+        while let Some(request) = self.awaiting_flush.release(state.raft.acknowledged().offset) {
             produced(&request, state, out);
         }
         self.deletions.advance(state, out);
@@ -205,10 +205,13 @@ impl Requests {
 
     /// Gives up on requests that have waited too long. Their records stay and may still be committed.
     pub(crate) fn expire(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
-        for requests in [&mut self.committed, &mut self.own, self.deletions.replicating()] {
+        for requests in [&mut self.awaiting_commit, &mut self.awaiting_flush] {
             while let Some(request) = requests.expire(now.instant) {
                 refuse(out, request.from, ErrorCode::RequestTimedOut);
             }
+        }
+        while let Some(from) = self.deletions.expire_replicating(now.instant) {
+            refuse(out, from, ErrorCode::RequestTimedOut);
         }
         let writing = self.deletions.expire_writing(now.instant);
         for from in self.early.expire(now.instant).into_iter().chain(writing) {
@@ -218,14 +221,14 @@ impl Requests {
 
     /// The earliest deadline of a request.
     pub(crate) fn deadline(&self) -> Instant {
-        let produced = self.committed.deadline().min(self.own.deadline());
+        let produced = self.awaiting_commit.deadline().min(self.awaiting_flush.deadline());
         produced.min(self.deletions.deadline()).min(self.early.deadline())
     }
 
     /// Fails the waiting acks=all produces when too few replicas are in sync, since their records may not commit for a
     /// long time.
     pub(crate) fn refuse_uncommitted(&mut self, out: &mut Vec<ReplicaEffect>) {
-        for request in self.committed.take() {
+        for request in self.awaiting_commit.take() {
             refuse(out, request.from, ErrorCode::NotEnoughReplicasAfterAppend);
         }
     }
@@ -255,7 +258,7 @@ impl Requests {
     /// Answers every request with `error`.
     pub(crate) fn refuse_all(&mut self, error: ErrorCode, out: &mut Vec<ReplicaEffect>) {
         let early = self.early.take().into_iter().map(|(from, _)| from);
-        let produced = self.committed.take().chain(self.own.take()).map(|request| request.from);
+        let produced = self.awaiting_commit.take().chain(self.awaiting_flush.take()).map(|request| request.from);
         for from in early.chain(produced).chain(self.deletions.take()).chain(self.watchers.take()) {
             refuse(out, from, error);
         }
@@ -264,18 +267,19 @@ impl Requests {
     /// Checks the requests after a step, in debug builds.
     pub(crate) fn check(&self, state: &State) {
         let high_watermark = state.high_watermark();
-        for requests in [&self.committed, &self.own] {
+        for requests in [&self.awaiting_commit, &self.awaiting_flush] {
             debug_assert!(requests.is_empty() || state.leads(), "only a leader's producers wait");
         }
         debug_assert!(
-            self.committed.first_end().is_none_or(|first| high_watermark < first),
+            self.awaiting_commit.first_end().is_none_or(|first| high_watermark < first),
             "purgatory: high watermark < end of each request"
         );
         debug_assert!(
             self.watchers.lowest().is_none_or(|beyond| high_watermark <= beyond),
             "watchers: high watermark <= beyond of each registration"
         );
-        let idle = self.committed.is_empty() && self.own.is_empty() && self.watchers.lowest().is_none();
+        let idle =
+            self.awaiting_commit.is_empty() && self.awaiting_flush.is_empty() && self.watchers.lowest().is_none();
         let is_dead = matches!(state.lifecycle.phase(), Phase::Failed | Phase::Stopped);
         debug_assert!(idle || !is_dead, "no request waits for a replica that has failed or stopped");
     }

@@ -17,9 +17,11 @@ use millrace_raft::{Envelope, FetchBody, FetchResponse, Message, ReplicaKey};
 use millrace_storage::ReadError;
 use millrace_types::{Instant, Now, Offset};
 
+use crate::event::ReplicaEffect;
+use crate::job::DiskJob;
+use crate::room::Room;
 use crate::state::State;
 use crate::upkeep::Upkeep;
-use crate::{DiskJob, ReplicaEffect, ReplicaEvent, Room};
 
 /// How long to wait before checking a full send queue again.
 const ROOM_PAUSE: Duration = Duration::from_millis(50);
@@ -124,10 +126,7 @@ impl Serving {
                     self.last_token += 1;
                     let token = self.last_token;
                     self.warming.insert(token, response);
-                    return out.push(ReplicaEffect::Job(DiskJob::new("warm", move || {
-                        job.run();
-                        ReplicaEvent::Warmed { token }
-                    })));
+                    return out.push(ReplicaEffect::Job(DiskJob::warm(token, job)));
                 }
                 // Send no records. The follower will fetch again.
                 Some(_) => (Bytes::new(), from),

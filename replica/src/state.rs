@@ -5,9 +5,9 @@ use std::sync::Arc;
 use millrace_raft::{Raft, RoleKind};
 use millrace_types::{Offset, TopicPartition};
 
-use crate::PartitionView;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::LogWriter;
+use crate::view::PartitionView;
 
 /// The shared state of a replica.
 #[derive(Debug)]

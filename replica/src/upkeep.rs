@@ -14,15 +14,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_storage::{Log, ScrubTurn, UpkeepJob, UpkeepResult, intact_prefix};
+use millrace_storage::{Log, ScrubTurn, UpkeepResult, intact_prefix};
 use millrace_types::{Instant, Now, Offset};
 
 use self::checks::{Check, Checking};
 use self::lending::Lending;
 use self::repair::Repair;
+use crate::event::ReplicaEffect;
 use crate::log::LogFailed;
 use crate::state::State;
-use crate::{DiskJob, ReplicaEffect, ReplicaEvent};
 
 /// The maximum number of queued repairs. Any further corruption is found again by a later scrub.
 const MAX_REPAIRS: usize = 64;
@@ -172,9 +172,4 @@ impl Upkeep {
         self.check_later(next);
         (records.slice(..len), next)
     }
-}
-
-/// Returns the effect that runs `job`; [`Upkeep::done`] gets its result.
-fn on_storage_thread(job: UpkeepJob) -> ReplicaEffect {
-    ReplicaEffect::Job(DiskJob::new("upkeep", move || ReplicaEvent::UpkeepDone(job.run())))
 }

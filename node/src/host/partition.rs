@@ -60,14 +60,21 @@ impl HostedPartition {
         }
         for effect in self.effects.drain(..) {
             match effect {
-                ReplicaEffect::Write { token, records } => host.write_wal(WalWrite::replica(partition, token, records)),
+                ReplicaEffect::WriteWal { token, records } => {
+                    host.write_wal(WalWrite::replica(partition, token, records))
+                }
                 ReplicaEffect::Flush(work) => host.flush(partition, work),
                 ReplicaEffect::Job(job) => {
                     let complete = host.completer();
-                    host.run(job.then(move |event| complete(Message::Replica(partition, event))));
+                    host.run(
+                        job.then(move |result| complete(Message::Replica(partition, ReplicaEvent::JobDone(result)))),
+                    );
                 }
-                ReplicaEffect::Run(job) => host.run(job),
+                ReplicaEffect::DetachedJob(job) => host.run(job),
                 ReplicaEffect::Answer { to, answer } => reply(to, Answer::Partition(answer), host),
+                ReplicaEffect::Send { to, .. } if !host.context().has_peers => {
+                    tracing::error!(%partition, %to, "a replica has a message for another broker, but this broker has no cluster");
+                }
                 ReplicaEffect::Send { to, message, records, catch_up } => {
                     host.context().room.leave(to.broker, records.len());
                     host.send(Message::Sessions(SessionsEvent::Send { partition, to, message, records, catch_up }));

@@ -15,11 +15,11 @@ use millrace_types::{LeaderEpoch, Now, Offset};
 
 use super::writes::Purpose;
 use super::{LogFailed, LogWriter};
-use crate::ReplicaEffect;
+use crate::event::ReplicaEffect;
 
 /// The records that were lost to corruption found when the log was opened.
 #[derive(Debug)]
-pub(super) struct Lost {
+struct Lost {
     /// The offsets of the lost records. All of them had been flushed.
     range: Range<Offset>,
     /// An upper bound on the leader epochs of the lost records.
@@ -28,10 +28,32 @@ pub(super) struct Lost {
     kept: u64,
 }
 
+/// The findings from opening the log, each kept until the replica has dealt with it.
+#[derive(Debug)]
+pub(super) struct Findings {
+    /// The result of log recovery, kept until the replica starts.
+    recovery: Option<Recovery>,
+    /// Whether the log contains epochs that are missing from the write-ahead log.
+    lacks_epochs: bool,
+    /// The offsets that were lost to corruption when the log was opened, until they have been fetched again.
+    lost: Option<Lost>,
+}
+
+impl Findings {
+    pub(super) const fn new(recovery: Recovery, lacks_epochs: bool) -> Self {
+        Self { recovery: Some(recovery), lacks_epochs, lost: None }
+    }
+
+    /// Records that the write-ahead log now has all epochs of the log.
+    pub(super) const fn epochs_written(&mut self) {
+        self.lacks_epochs = false;
+    }
+}
+
 impl LogWriter {
     /// Returns the result of log recovery, and logs anything unusual in it.
     pub(crate) fn start(&mut self, now: Now) -> Recovery {
-        let recovery = self.recovery.take().unwrap_or_default();
+        let recovery = self.findings.recovery.take().unwrap_or_default();
         let partition = self.log.partition();
         self.retention.start(now, partition);
         if let Some(tail) = &recovery.truncated {
@@ -58,7 +80,7 @@ impl LogWriter {
     /// records. When those records are deleted, a leader must still know which epoch came before its first record (duty
     /// 9).
     fn write_missing_epochs(&mut self, out: &mut Vec<ReplicaEffect>) {
-        if !self.lacks_epochs {
+        if !self.findings.lacks_epochs {
             return;
         }
         let tp = self.log.partition();
@@ -100,7 +122,8 @@ impl LogWriter {
             return;
         };
         self.log.upkeep().found(DetectedBy::Start, 0);
-        self.lost = Some(Lost { range: corruption.offset..corruption.flushed, epoch, kept: self.log.size_bytes() });
+        self.findings.lost =
+            Some(Lost { range: corruption.offset..corruption.flushed, epoch, kept: self.log.size_bytes() });
         let records = self.records_before(&truncation);
         self.truncating.begin(truncation);
         self.write(records, Purpose::TruncateToCorruption, out);
@@ -134,7 +157,7 @@ impl LogWriter {
     /// replica still had them.
     pub(crate) fn recovered(&mut self) {
         let (partition, end) = (self.log.partition(), self.log.log_end());
-        let Some(Lost { range, epoch, kept }) = self.lost.take() else {
+        let Some(Lost { range, epoch, kept }) = self.findings.lost.take() else {
             tracing::info!(%partition, end, "lost records have been fetched again");
             return;
         };

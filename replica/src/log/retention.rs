@@ -7,7 +7,7 @@ use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use super::LogWriter;
 use super::writes::Purpose;
-use crate::ReplicaEffect;
+use crate::event::ReplicaEffect;
 
 /// The shortest time between two checks for old files and idle producers.
 const MIN_CHECK: Duration = Duration::from_millis(100);
@@ -65,7 +65,7 @@ impl LogWriter {
         };
         let next = due.next.map_or(retention.next_retention, |next| next.min(retention.next_retention));
         retention.next_check = next.max(now.instant.after(MIN_CHECK));
-        out.extend(due.jobs.into_iter().map(ReplicaEffect::Run));
+        out.extend(due.jobs.into_iter().map(ReplicaEffect::DetachedJob));
         if let Some((start, record)) = due.start {
             self.write(vec![record], Purpose::LogStart { start }, out);
         }

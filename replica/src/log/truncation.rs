@@ -8,7 +8,8 @@ use millrace_types::{ErrorCode, Now, Offset};
 
 use super::writes::Purpose;
 use super::{LogFailed, LogWriter};
-use crate::{DiskJob, ReplicaEffect, ReplicaEvent};
+use crate::event::ReplicaEffect;
+use crate::job::DiskJob;
 
 /// The truncation under way.
 #[derive(Debug, Default)]
@@ -102,7 +103,7 @@ impl LogWriter {
         };
         self.truncating.step = Step::Running;
         let job = self.log.begin_truncation(truncation);
-        out.push(ReplicaEffect::Job(DiskJob::new("truncate", move || ReplicaEvent::Truncated(job.run()))));
+        out.push(ReplicaEffect::Job(DiskJob::truncate(job)));
     }
 
     /// Handles the result of a truncation job. The WAL record of the completion becomes durable before the next append.

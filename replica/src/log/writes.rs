@@ -9,7 +9,8 @@ use millrace_storage::wal;
 use millrace_types::Offset;
 
 use super::{LogFailed, LogWriter};
-use crate::{ReplicaEffect, hard_state};
+use crate::event::ReplicaEffect;
+use crate::hard_state;
 
 /// The purpose of a write.
 #[derive(Debug)]
@@ -65,13 +66,13 @@ impl Writes {
         if hold || !self.held.is_empty() {
             self.held.push_back((token, records));
         } else {
-            out.push(ReplicaEffect::Write { token, records });
+            out.push(ReplicaEffect::WriteWal { token, records });
         }
         token
     }
 
     fn release(&mut self, out: &mut Vec<ReplicaEffect>) {
-        out.extend(self.held.drain(..).map(|(token, records)| ReplicaEffect::Write { token, records }));
+        out.extend(self.held.drain(..).map(|(token, records)| ReplicaEffect::WriteWal { token, records }));
     }
 
     /// Drops the held writes: another write has failed, and none may follow it.
@@ -151,7 +152,7 @@ impl LogWriter {
             }
             Purpose::TruncateToCorruption => Written::TruncateToCorruption,
             Purpose::Epochs => {
-                self.lacks_epochs = false;
+                self.findings.epochs_written();
                 Written::Other
             }
             Purpose::LogStart { start } => Written::LogStart { start },

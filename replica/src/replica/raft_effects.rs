@@ -9,7 +9,7 @@ use millrace_raft::{Effect, Envelope, Event, Message, Record, Refusal};
 use millrace_types::{Instant, Now, Offset};
 
 use super::Replica;
-use crate::ReplicaEffect;
+use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
 use crate::serving::{self, Response};
 

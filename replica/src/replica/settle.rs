@@ -6,8 +6,9 @@ use millrace_raft::{Event, Refusal};
 use millrace_types::{ErrorCode, Now};
 
 use super::Replica;
+use crate::event::ReplicaEffect;
+use crate::leadership;
 use crate::lifecycle::Phase;
-use crate::{ReplicaEffect, leadership};
 
 /// The shortest time that a timer is set to.
 const MIN_TIMER: Duration = Duration::from_millis(1);

@@ -5,10 +5,11 @@ use millrace_storage::{Corruption, FlushWork};
 use millrace_types::{ErrorCode, Now};
 
 use super::Replica;
+use crate::event::ReplicaEffect;
+use crate::leadership;
 use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::view::Leadership;
-use crate::{ReplicaEffect, leadership};
 
 impl Replica {
     /// Starts the consensus, which first records how recovery has changed the log. A corrupt log is truncated before
@@ -128,7 +129,7 @@ impl Replica {
                 return false;
             }
         }
-        out.extend(self.state.log.clean_stop().map(ReplicaEffect::Run));
+        out.extend(self.state.log.clean_stop().map(ReplicaEffect::DetachedJob));
         true
     }
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use millrace_types::{ErrorCode, Instant, Offset};
 
 use super::{Purgatory, Waiting, answer, refuse};
-use crate::ReplicaEffect;
 use crate::call::{PartitionAnswer, ReplyTo};
+use crate::event::ReplicaEffect;
 use crate::state::State;
 
 /// The `before` of a `DeleteRecords` that means the high watermark.
@@ -72,9 +72,9 @@ impl Deletions {
         }
     }
 
-    /// The deletions that wait for other replicas.
-    pub(super) const fn replicating(&mut self) -> &mut Purgatory {
-        &mut self.replicating
+    /// Returns the next caller whose deadline has passed while its deletion waits for other replicas.
+    pub(super) fn expire_replicating(&mut self, now: Instant) -> Option<ReplyTo> {
+        self.replicating.expire(now).map(|request| request.from)
     }
 
     /// Returns the callers whose deadline has passed before their deletion is durable. The deletion goes on.

@@ -27,7 +27,7 @@ pub enum Work {
     /// Write records into the write-ahead log.
     Write(TopicPartition, u64, Vec<wal::Record>),
     /// Work whose result is an event.
-    Job(TopicPartition, DiskJob<ReplicaEvent>),
+    Job(TopicPartition, DiskJob),
     /// Work that produces no completion event.
     Run(StorageJob),
     /// Storage work of a component other than a replica. The test host stores it under this id.
@@ -167,10 +167,10 @@ impl Storage {
     /// Queues the storage work that `effect` requests. Any other effect is returned to the caller.
     pub fn take(&mut self, partition: TopicPartition, effect: ReplicaEffect) -> Option<ReplicaEffect> {
         self.work.push_back(match effect {
-            ReplicaEffect::Write { token, records } => Work::Write(partition, token, records),
+            ReplicaEffect::WriteWal { token, records } => Work::Write(partition, token, records),
             ReplicaEffect::Flush(work) => Work::Flush(partition, work),
             ReplicaEffect::Job(job) => Work::Job(partition, job),
-            ReplicaEffect::Run(job) => Work::Run(job),
+            ReplicaEffect::DetachedJob(job) => Work::Run(job),
             effect => return Some(effect),
         });
         None
@@ -209,7 +209,7 @@ impl Storage {
                 let result = self.wal.write(&records).and_then(|()| self.wal.flush());
                 Done::Replica(partition, ReplicaEvent::WriteDone { token, result })
             }
-            Work::Job(partition, job) => Done::Replica(partition, job.run()),
+            Work::Job(partition, job) => Done::Replica(partition, ReplicaEvent::JobDone(job.run())),
             Work::Run(job) => {
                 job.run();
                 Done::Nothing

@@ -8,7 +8,8 @@ use millrace_storage::{CorruptRange, Corruption, DetectedBy, Log, ScrubPosition,
 use millrace_types::{Instant, Now, Offset};
 
 use super::{MAX_REPAIRS, Repair, Upkeep};
-use crate::ReplicaEffect;
+use crate::event::ReplicaEffect;
+use crate::job::DiskJob;
 use crate::lifecycle::Phase;
 use crate::state::State;
 
@@ -89,7 +90,7 @@ impl Upkeep {
 
     pub(super) fn begin_check(&mut self, job: UpkeepJob, checking: Checking, out: &mut Vec<ReplicaEffect>) {
         (self.is_busy, self.checking) = (true, Some(checking));
-        out.push(super::on_storage_thread(job));
+        out.push(ReplicaEffect::Job(DiskJob::upkeep(job)));
     }
 
     /// Records that a check has advanced to position `next` and offset `upto`.

@@ -7,7 +7,8 @@ use millrace_raft::{Envelope, Message, RepairRequest, RepairResponse, ReplicaKey
 use millrace_storage::UpkeepJob;
 
 use super::Upkeep;
-use crate::ReplicaEffect;
+use crate::event::ReplicaEffect;
+use crate::job::DiskJob;
 use crate::state::State;
 
 /// The maximum number of replicas whose repair requests are served concurrently.
@@ -55,7 +56,7 @@ impl Upkeep {
             lending.last_id += 1;
             lending.reading.insert(lending.last_id, (to, RepairResponse { token, from }));
             let job = UpkeepJob::lend(lending.last_id, state.view.log.clone(), from, upto);
-            out.push(super::on_storage_thread(job));
+            out.push(ReplicaEffect::Job(DiskJob::upkeep(job)));
         } else {
             respond(to, RepairResponse { token, from }, Bytes::new(), out);
         }

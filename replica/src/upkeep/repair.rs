@@ -12,7 +12,8 @@ use millrace_storage::{CorruptRange, DetectedBy, Log, SegmentRepair, UpkeepJob, 
 use millrace_types::{Instant, Now, Offset};
 
 use super::Upkeep;
-use crate::ReplicaEffect;
+use crate::event::ReplicaEffect;
+use crate::job::DiskJob;
 use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::state::State;
@@ -113,7 +114,7 @@ impl Upkeep {
         let Some(repair) = self.repairs.front_mut() else { return };
         if let Some(records) = repair.received.take() {
             self.is_busy = true;
-            return out.push(super::on_storage_thread(UpkeepJob::fill(&repair.segment, repair.at, records)));
+            return out.push(ReplicaEffect::Job(DiskJob::upkeep(UpkeepJob::fill(&repair.segment, repair.at, records))));
         }
         if repair.asked.is_some_and(|(_, until)| until <= now.instant) && repair.refused(now.instant, others.len()) {
             return self.all_refused(now, state.log.log());

@@ -13,7 +13,8 @@ use super::hard_state::{restored, stored};
 use crate::call::PartitionAnswer;
 use crate::consensus::seed;
 use crate::core::Core;
-use crate::{ForceRefusal, HardState, ReplicaEffect, ReplicaEvent};
+use crate::event::{ForceRefusal, ReplicaEffect, ReplicaEvent};
+use crate::hard_state::HardState;
 
 /// The state machine of a witness, a voter that stores no records.
 #[derive(Debug)]
@@ -144,7 +145,7 @@ impl Witness {
     fn write(&mut self, records: Vec<wal::Record>, purpose: Purpose, out: &mut Vec<ReplicaEffect>) {
         self.last_token += 1;
         self.pending.insert(self.last_token, purpose);
-        out.push(ReplicaEffect::Write { token: self.last_token, records });
+        out.push(ReplicaEffect::WriteWal { token: self.last_token, records });
     }
 
     fn write_done(&mut self, now: Now, token: u64, result: Result<(), DiskError>, out: &mut Vec<ReplicaEffect>) {
@@ -223,10 +224,7 @@ impl Core for Witness {
             ReplicaEvent::Start
             | ReplicaEvent::Cancel { .. }
             | ReplicaEvent::Flushed { .. }
-            | ReplicaEvent::Prepared(_)
-            | ReplicaEvent::UpkeepDone(_)
-            | ReplicaEvent::Warmed { .. }
-            | ReplicaEvent::Truncated(_)
+            | ReplicaEvent::JobDone(_)
             | ReplicaEvent::Configure { .. }
             | ReplicaEvent::Transfer { .. }
             | ReplicaEvent::Target(_)

@@ -137,6 +137,7 @@ fn note(port: &mut Port<'_>, partition: TopicPartition, event: &ReplicaEvent) {
                 "{partition} Produce of {producer_id}/{producer_epoch} at {base_sequence}, {records} records"
             ));
         }
+        ReplicaEvent::JobDone(result) => port.note(format_args!("{partition} {}", name(result))),
         other => port.note(format_args!("{partition} {}", name(other))),
     }
 }
