@@ -39,7 +39,7 @@ impl Front for AdminFront {
     }
 
     fn deliver(&mut self, event: AdminEvent) {
-        // An error means that the caller has dropped its future, so the result is not needed.
+        // `send` fails only if the caller has dropped its future and no longer needs the result.
         match event {
             AdminEvent::Call(id, result) => {
                 if let Some(waiting) = self.calls.remove(&id) {
@@ -203,8 +203,8 @@ impl Admin {
         let mut groups = Vec::new();
         for broker in brokers {
             let listed = self.call(Target::Broker(broker), AdminRequest::ListGroups).await;
-            // Another broker has just listed this one, so the cluster is up and only this broker is unreachable. Its
-            // groups remain unknown.
+            // The metadata request above succeeded, so the cluster is up and only `broker` is unreachable. Replace the
+            // misleading `NoBroker` by an error that says that this broker's groups are unknown.
             let listed = listed.map_err(|error| match error {
                 ClientError::NoBroker { reason, .. } => {
                     let message = format!(
@@ -332,7 +332,7 @@ impl Admin {
         Ok(cluster.brokers.iter().map(|broker| broker.id).collect())
     }
 
-    /// Groups items by the broker that is responsible for their resources.
+    /// Groups items by request target: a resource that names a broker goes to that broker, all others to any broker.
     async fn by_target<'a, T>(&self, items: impl Iterator<Item = (&'a Resource, T)>) -> Result<Vec<(Target, Vec<T>)>> {
         let mut any = Vec::new();
         let mut brokers: BTreeMap<i32, Vec<T>> = BTreeMap::new();

@@ -139,7 +139,7 @@ pub struct ProducerConfig {
     pub client: ClientConfig,
     /// `acks`. Idempotence requires [`Acks::All`].
     pub acks: Acks,
-    /// `compression.type`.
+    /// `compression.type`: the codec that compresses each batch.
     pub codec: Codec,
     /// `linger.ms`: time that a batch waits for more records. Default 5 ms, as in Kafka since 4.0.
     pub linger: Duration,
@@ -269,36 +269,36 @@ pub struct ConsumerConfig {
     pub client_rack: Option<String>,
     /// `partition.assignment.strategy`, in the order of preference. All members of a group must have one in common.
     pub assignors: Vec<Assignor>,
-    /// `auto.offset.reset`.
+    /// `auto.offset.reset`: where to start in a partition without a valid committed offset.
     pub offset_reset: OffsetReset,
-    /// `isolation.level`.
+    /// `isolation.level`: whether the consumer also gets records of open and aborted transactions.
     pub isolation: Isolation,
     /// `enable.auto.commit`: regularly commit the offsets of the records that earlier calls of `poll` have returned.
     pub auto_commit: bool,
-    /// `auto.commit.interval.ms`.
+    /// `auto.commit.interval.ms`: time between automatic commits.
     pub auto_commit_interval: Duration,
-    /// `session.timeout.ms`.
+    /// `session.timeout.ms`: time without a heartbeat after which the coordinator removes the member from the group.
     pub session_timeout: Duration,
-    /// `heartbeat.interval.ms`.
+    /// `heartbeat.interval.ms`: time between heartbeats to the coordinator.
     pub heartbeat_interval: Duration,
     /// `max.poll.interval.ms`: maximum time between two calls of `poll`. After that, the consumer leaves its group.
     pub max_poll_interval: Duration,
-    /// `max.poll.records`.
+    /// `max.poll.records`: maximum number of records that one `poll` returns.
     pub max_poll_records: usize,
-    /// `fetch.min.bytes`.
+    /// `fetch.min.bytes`: bytes of records that the broker waits for before it answers a fetch.
     pub fetch_min_bytes: i32,
-    /// `fetch.max.wait.ms`.
+    /// `fetch.max.wait.ms`: maximum time that the broker waits for `fetch_min_bytes`.
     pub fetch_max_wait: Duration,
     /// `fetch.max.bytes`: maximum bytes of one response.
     pub fetch_max_bytes: i32,
-    /// `max.partition.fetch.bytes`.
+    /// `max.partition.fetch.bytes`: maximum bytes per partition in one response.
     pub max_partition_fetch_bytes: i32,
     /// Maximum bytes of fetched records that `poll` has not returned yet. Above it, the consumer sends no further
     /// fetch. Records of paused partitions do not count; each of these holds at most the records of two responses.
     pub prefetch_max_bytes: usize,
-    /// `check.crcs`.
+    /// `check.crcs`: whether to verify the checksum of each fetched batch.
     pub check_crcs: bool,
-    /// `allow.auto.create.topics`.
+    /// `allow.auto.create.topics`: whether the consumer's metadata requests may create missing topics.
     pub allow_auto_create_topics: bool,
 }
 

@@ -56,7 +56,7 @@ impl Front for ConsumerFront {
     }
 
     fn deliver(&mut self, event: ConsumerEvent) {
-        // An error means that the caller has dropped its future, so the result is not needed.
+        // `send` fails only if the caller has dropped its future and no longer needs the result.
         match event {
             ConsumerEvent::Changed => self.changed.notify_waiters(),
             ConsumerEvent::Committed(id, result) => {
@@ -228,8 +228,8 @@ impl Consumer {
         };
         let mut report = begin();
         loop {
-            // Check the report deadline in every iteration: empty fetch responses wake this task before its timer
-            // fires.
+            // At the time `report`, tell the core again that the application is still polling. Check this in every
+            // iteration, because empty fetch responses wake this task before its timer fires.
             if report <= Instant::now() {
                 report = begin();
             }

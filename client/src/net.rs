@@ -52,8 +52,8 @@ struct Link {
     tasks: Vec<AbortHandle>,
 }
 
-/// A running core. The application's client and the tasks of the connections share it. The tasks have weak references,
-/// so they end when the application drops its client.
+/// The host of a running client state machine, shared by the application's handle and the connection tasks. The tasks
+/// hold weak references, so they end when the application drops its handle.
 pub(crate) struct Host<F: Front> {
     inner: Mutex<Inner<F>>,
     clock: Clock,
@@ -145,7 +145,7 @@ impl<F: Front> Host<F> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner<F>> {
-        // After a panic in the core, its state is still valid for the next call.
+        // Ignore lock poisoning: after a panic in the core, its state is still valid for the next call.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -66,7 +66,7 @@ impl Front for ProducerFront {
     }
 
     fn deliver(&mut self, event: ProducerEvent) {
-        // An error means that the caller has dropped its future, so the result is not needed.
+        // `send` fails only if the caller has dropped its future and no longer needs the result.
         match event {
             ProducerEvent::Batch(id, result) => {
                 if let Some((waiting, _)) = self.batches.remove(&id) {

@@ -14,7 +14,7 @@ pub(crate) async fn resolve((host, port): &(Arc<str>, u16)) -> std::io::Result<V
     let (send, receive) = oneshot::channel();
     let (host, port) = (Arc::clone(host), *port);
     let look_up = move || {
-        // An error means that the connection attempt was given up, so the result is not needed.
+        // `send` fails only if the connection attempt was cancelled and no longer needs the addresses.
         let _ignored = send.send((&*host, port).to_socket_addrs().map(Iterator::collect));
     };
     std::thread::Builder::new().name("resolver".to_owned()).spawn(look_up)?;

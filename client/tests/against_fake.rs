@@ -199,7 +199,7 @@ async fn a_poll_that_waits_longer_than_max_poll_interval_stays_in_the_group() {
 #[tokio::test]
 async fn the_error_contains_the_address_of_an_unreachable_cluster() {
     within(async {
-        // A port that was free a moment ago.
+        // Bind a port and release it at once, to get an address on which nothing listens.
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let mut config = ClientConfig::new(&format!("127.0.0.1:{port}"));
         config.api_timeout = Duration::from_millis(300);

@@ -73,8 +73,7 @@ async fn records_are_read_with_every_codec_and_acks() {
                 let values: Vec<String> = (0..500).map(|n| format!("{codec:?} {acks:?} {n}")).collect();
                 send(&producer, &topic, values.clone()).await;
                 sent.extend(values);
-                // Without acknowledgements, closing the producer could lose records that are still on their way to the
-                // socket.
+                // With acks=0, leak the producer: closing it could lose records that have not reached the socket yet.
                 if acks != Acks::None {
                     producer.close().await.unwrap();
                 } else {

@@ -189,8 +189,7 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
         ResponseKind::CreateTopics(response) => first(uniform(response.topics.iter().map(|topic| topic.error_code))),
         ResponseKind::DeleteTopics(response) => {
             let codes = response.responses.iter().map(|topic| topic.error_code);
-            // The first attempt may have deleted the topics. So only a change of the controller justifies another
-            // attempt.
+            // Retry only after NOT_CONTROLLER. After other errors, the first attempt may have deleted the topics.
             first(uniform(codes).filter(|code| *code == ErrorCode::NotController.code()))
         }
         ResponseKind::CreatePartitions(response) => first(
@@ -200,7 +199,7 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
         _ => 0,
     };
     let code = ErrorCode::from_code(code);
-    // During a rebalance the member has to join again. Repeating the commit would not help.
+    // REBALANCE_IN_PROGRESS is not retried: repeating an OffsetCommit cannot help until the member has rejoined.
     (code != ErrorCode::None && code != ErrorCode::RebalanceInProgress && code_is_retriable(code)).then_some(code)
 }
 

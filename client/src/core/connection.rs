@@ -245,7 +245,8 @@ impl Connection {
         }
     }
 
-    /// Makes the connection ready, unless the broker reports another cluster. A broker need not report a cluster id.
+    /// Makes the connection ready, unless the broker's cluster id `found` differs from the expected one. A missing or
+    /// empty id is accepted.
     fn identified(&mut self, found: Option<&str>) -> Result<Arrival> {
         if let (Some(expected), Some(found)) = (&self.expected_cluster, found)
             && !found.is_empty()
@@ -314,7 +315,7 @@ fn waits(request: &RequestKind) -> Duration {
 /// Returns the newest version that can express `request`.
 fn ceiling(request: &RequestKind) -> i16 {
     match request {
-        // Since version 13 the request identifies topics only by their ids (KIP-516).
+        // From version 13 on, these requests identify topics only by id (KIP-516). Use 12 at most if an id is unknown.
         RequestKind::Fetch(fetch) if fetch.topics.iter().any(|topic| topic.topic_id.is_nil()) => 12,
         RequestKind::Produce(produce) if produce.topic_data.iter().any(|topic| topic.topic_id.is_nil()) => 12,
         _ => i16::MAX,

@@ -31,7 +31,7 @@ pub struct LookupId(pub u64);
 /// A request about one partition. All partitions of one lookup have the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ask {
-    /// Look up the offset for a timestamp of ListOffsets.
+    /// Look up the offset for this ListOffsets timestamp (-2 means earliest, -1 latest).
     Offset(i64),
     /// Look up the end of this leader epoch (KIP-320).
     EpochEnd(LeaderEpoch),
@@ -182,7 +182,7 @@ impl Lookup {
             cluster.metadata.want(now, &partition.topic);
             match locate(cluster, partition, cluster.metadata.version >= self.metadata_version + DENIALS) {
                 Ok(Some(leader)) => leaders.entry(leader).or_default().push(partition.clone()),
-                // The client calls this again after the next metadata response.
+                // The leader is unknown, so request metadata. `by_leader` runs again after the response.
                 Ok(None) if cluster.metadata.asking.is_none() => cluster.metadata.look_again(),
                 Ok(None) => {}
                 Err(error) => impossible.push((partition.clone(), error)),
@@ -297,8 +297,8 @@ impl Lookup {
     }
 }
 
-/// Returns the leader of `partition`, or `None` while it is unknown. Returns an error if the topic or partition does
-/// not exist.
+/// Returns the leader of `partition`, or `None` while it is unknown. A topic or partition that is missing from the
+/// metadata is an error only with `believe_denial`, since the metadata may be stale.
 pub(crate) fn locate(cluster: &Cluster, partition: &TopicPartition, believe_denial: bool) -> Result<Option<i32>> {
     let Some(topic) = cluster.metadata.topics.get(&partition.topic) else { return Ok(None) };
     match topic.error {

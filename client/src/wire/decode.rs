@@ -15,8 +15,8 @@ use crate::error::{ClientError, Result};
 pub(crate) fn decode_response(api: ApiKey, name: &'static str, version: i16, mut frame: Bytes) -> Result<ResponseKind> {
     let failed = |error: &dyn std::fmt::Display| ClientError::protocol(name, format!("version {version}: {error}"));
     ResponseHeader::decode(&mut frame, api.response_header_version(version)).map_err(|error| failed(&error))?;
-    // If the broker does not support the version of an ApiVersions request, it responds with version 0 and an error
-    // code (KIP-511).
+    // If the broker does not support the version of an ApiVersions request, it responds in version 0 with error code
+    // 35, UNSUPPORTED_VERSION (KIP-511).
     let version = if api == ApiKey::ApiVersions && frame.get(..2).is_some_and(|mut code| code.get_i16() == 35) {
         0
     } else {

@@ -24,7 +24,7 @@ impl FrameReader {
 
     /// Returns the buffer for received bytes, with space for at least one read.
     pub fn buffer(&mut self) -> &mut BytesMut {
-        // Reserving space for the rest of an incomplete frame, within the limit, avoids copies while it arrives.
+        // Reserve space for the rest of an incomplete frame, up to 4 MiB at a time, to avoid copies while it arrives.
         let wanted = self.announced().map_or(READ_BYTES, |total| total.saturating_sub(self.buffer.len()));
         self.buffer.reserve(wanted.clamp(READ_BYTES, self.max_bytes.max(READ_BYTES)).min(4 << 20));
         &mut self.buffer

@@ -1,5 +1,5 @@
-//! The check of lengths agrees with the codec, requests can be encoded for every version, and hostile bytes are
-//! refused.
+//! Tests that the length check of responses agrees with the codec, that requests can be encoded in every version, and
+//! that malformed bytes are refused.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
@@ -209,9 +209,9 @@ fn the_check_of_lengths_accepts_the_responses_of_the_codec() {
 
 #[test]
 fn a_length_that_the_frame_cannot_hold_is_refused() {
-    // Metadata version 1 starts with the number of brokers.
+    // A Metadata response of version 1 starts with the number of brokers. This one claims `i32::MAX` and has none.
     assert!(lengths::check_response(ApiKey::Metadata as i16, 1, &i32::MAX.to_be_bytes()).is_err());
-    // Version 9: throttle time, then a compact length of nearly 2^32.
+    // The same in version 9: four bytes of throttle time, then a varint that claims nearly 2^32 brokers.
     assert!(lengths::check_response(ApiKey::Metadata as i16, 9, &[0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f]).is_err());
 }
 

@@ -155,8 +155,8 @@ async fn the_client_waits_for_a_broker_that_is_starting() {
             producer.send(ProducerRecord::to("t").value("v")).await.unwrap().await.unwrap();
         };
         let start = async {
-            // The client tries its addresses in turn, so between these two connections it has tried the broker's
-            // address and was refused.
+            // Start the broker only after the client has failed to reach it. The client tries its two bootstrap
+            // addresses in turn, so between two connections to `second` it was refused at the broker's address.
             for _ in 0..2 {
                 drop(second.accept().await.unwrap());
             }

@@ -49,7 +49,7 @@ struct State {
     logs: BTreeMap<(String, i32), Partition>,
     committed: BTreeMap<(String, i32), i64>,
     generation: i32,
-    /// How often the broker was wiped.
+    /// Number of calls of `wipe`, each of which drops all data and changes the cluster id.
     wipes: u32,
 }
 
@@ -74,7 +74,7 @@ impl Broker {
         Self::serve_at(listener, port)
     }
 
-    /// Starts a broker that advertises another port.
+    /// Starts a broker on `listener` that reports the port `advertised` in its Metadata responses.
     pub fn serve_at(listener: TcpListener, advertised: u16) -> Arc<Self> {
         let broker = Arc::new(Self {
             port: listener.local_addr().expect("bound").port(),

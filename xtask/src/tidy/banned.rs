@@ -13,7 +13,7 @@ const CLOCKS: &[&str] =
 /// Paths whose code may print to the terminal.
 const TERMINALS: &[&str] =
     &["broker/src/main.rs", "broker/src/life/serve.rs", "broker/src/cli/", "bench/", "sim/src/main.rs", "xtask/"];
-/// Code that has to poll other processes, because they send no events.
+/// Folders whose code may sleep: it has to poll other processes, which send no events.
 const POLLS: &[&str] = &["broker/tests/common/", "bench/", "xtask/"];
 
 /// The files in which a ban applies.
@@ -82,7 +82,7 @@ pub(crate) fn check(source: &Source) -> Vec<Violation> {
 fn holds(place: &Place, source: &Source) -> bool {
     match place {
         Place::Everywhere => true,
-        // An example is a program of its own, which may use a terminal and a clock.
+        // Examples are exempt from these bans: they are standalone programs, which may print and read the clock.
         Place::Except(prefixes) => !source.is_below(prefixes) && !source.path.contains("/examples/"),
         Place::Below(prefixes) => source.is_below(prefixes),
     }

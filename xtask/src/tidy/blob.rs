@@ -1,4 +1,4 @@
-//! No file is larger than 200 kB, since the repository holds sources and no build products.
+//! Checks that no file is larger than 200 kB, since the repository holds sources and no build products.
 
 use super::Violation;
 use crate::tree::Tree;

@@ -1,4 +1,4 @@
-//! CHANGELOG.md exists, and its first section is for unreleased changes.
+//! Checks that CHANGELOG.md exists, and that its first section is for unreleased changes.
 
 use super::{Project, Violation};
 

@@ -1,4 +1,4 @@
-//! The top-level modules of a crate do not import each other in a cycle. Tests may.
+//! Checks that the top-level modules of a crate do not import each other in a cycle. Test code is exempt.
 //!
 //! An import is any path that begins at the root of the crate, in a `use` or elsewhere. A name that the root re-exports
 //! counts as an import of the module that the root takes it from.

@@ -1,4 +1,5 @@
-//! Pins the dependencies of each crate: the workspace's crates that it may use, and for a core all other crates too.
+//! Checks each crate's dependencies against an allow list. The list covers workspace crates, and for a deterministic
+//! core also external crates.
 
 use std::collections::BTreeMap;
 

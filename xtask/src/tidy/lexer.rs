@@ -94,7 +94,7 @@ impl Lexer {
         }
     }
 
-    /// Skips a raw string, from its first `#` or quote. It ends at a quote that is followed by as many `#`.
+    /// Blanks a raw string, starting at its first `#` or quote. The string ends at a quote followed by `hashes` `#`s.
     fn raw_string(&mut self, hashes: usize) {
         self.keep(hashes + 1);
         while self.at < self.chars.len() {
@@ -123,7 +123,7 @@ impl Lexer {
         }
     }
 
-    /// Copies an identifier or keyword. It may be the prefix of a literal, which is skipped.
+    /// Copies an identifier or keyword. If it is the prefix of a literal, as in `b"..."`, also blanks that literal.
     fn word(&mut self) {
         let mut length = 0;
         while self.peek(length).is_alphanumeric() || self.peek(length) == '_' {

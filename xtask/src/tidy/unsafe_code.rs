@@ -33,7 +33,7 @@ pub(crate) fn check(source: &Source) -> Vec<Violation> {
     found
 }
 
-/// Whether a comment on this line or in the block above it starts with `SAFETY:` or is a `# Safety` section.
+/// Whether line `index` or one of the `REACH_LINES` lines above it contains `SAFETY:` or `# Safety`.
 fn has_reason(source: &Source, index: usize) -> bool {
     let first = index.saturating_sub(REACH_LINES);
     source.lines.iter().take(index + 1).skip(first).any(|line| line.contains("SAFETY:") || line.contains("# Safety"))

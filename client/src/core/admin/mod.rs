@@ -108,8 +108,8 @@ impl Machine for AdminCore {
     }
 
     fn advance(&mut self, now: Now) {
-        // A response may make further calls due, and the cluster may complete these at once. So the loop runs until no
-        // response is left.
+        // Handling a response can trigger new requests, and `Cluster` may complete those at once, for example with an
+        // error. So loop until no response is left.
         loop {
             self.cluster.advance(now.instant);
             self.lookups.advance(now.instant, &mut self.cluster);

@@ -113,8 +113,8 @@ pub(crate) fn configs(requested: &[Resource], response: ResponseKind) -> Result<
         let entry = |config: m::describe_configs_response::DescribeConfigsResourceResult| ConfigEntry {
             name: config.name.to_string(),
             value: config.value.map(|value| value.to_string()),
-            // Values from the sources 1, 2, 3 and 8 were set for a topic, a broker, all brokers or a group. Others are
-            // defaults.
+            // Kafka's config sources for dynamically set values: 1 topic, 2 one broker, 3 all brokers, 8 group. A value
+            // from any other source counts as a default.
             is_default: !matches!(config.config_source, 1 | 2 | 3 | 8),
             read_only: config.read_only,
             sensitive: config.is_sensitive,

@@ -12,9 +12,9 @@ use crate::model::TopicPartition;
 /// KIP-792). Readers of an older version ignore the additional fields.
 const VERSION: i16 = 2;
 
-/// Magic bytes before the partition counts that this client adds to the user data. They follow the generation that
-/// Java's cooperative-sticky assignor stores there. Other clients ignore extra user data, but some reject bytes after
-/// the last field of the message.
+/// Magic bytes that mark the partition counts which this client adds to the user data. The magic bytes follow the
+/// generation that Java's cooperative-sticky assignor stores there. The counts go into the user data because other
+/// clients ignore extra bytes there, while some reject bytes after the last field of the message.
 const SEEN: [u8; 4] = *b"seen";
 
 /// Number of partitions that each topic had when a member of the group first subscribed to it.
@@ -232,7 +232,8 @@ mod tests {
         let bytes = write_subscription_and_seen(&subscription(), true, &seen);
         assert_eq!(read_subscription_and_seen(bytes.clone()), Ok((subscription(), seen.clone())));
         assert_eq!(read_subscription(bytes.clone()), Ok(subscription()));
-        // The generation must be the last field, because sarama refuses a byte after it.
+        // Removing one byte must break decoding. This shows that nothing follows the last field, the generation: the Go
+        // client sarama refuses trailing bytes.
         assert!(read_subscription(bytes.slice(..bytes.len() - 1)).is_err());
         let owned = subscription().owned;
         let bytes = write_assignment_and_seen(&owned, &seen);

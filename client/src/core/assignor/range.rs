@@ -9,7 +9,7 @@ pub(super) fn assign(members: &[&Member], counts: &PartitionCounts) -> Assignmen
         if wanting.is_empty() {
             continue;
         }
-        // The first `count % n` members get one more partition than the others.
+        // If the partitions do not divide evenly, the first `more` members get one extra partition each.
         let (share, more) = (count / wanting.len(), count % wanting.len());
         let mut partitions = partitions_of(topic, *count);
         for (at, member) in wanting.into_iter().enumerate() {

@@ -84,7 +84,8 @@ impl Plan<'_> {
             .filter(|partition| !held.contains(partition))
             .map(|partition| ((0..self.members.len()).filter(|at| self.wants(*at, &partition)).count(), partition))
             .collect();
-        // Partitions with the fewest subscribed members come first. The others can then restore the balance.
+        // Assign the partitions with the fewest subscribers first. Partitions with more possible owners come later, and
+        // can even out the members' counts.
         free.sort();
         for (_, partition) in free {
             let wanting = (0..self.members.len()).filter(|at| self.wants(*at, &partition));

@@ -107,7 +107,8 @@ fn sticky_prefers_the_owner_of_the_later_generation() {
 }
 
 proptest! {
-    /// Random subscriptions, owners and numbers of partitions.
+    /// With random subscriptions, owners and partition counts, the sticky assignor reaches a complete, balanced and
+    /// stable assignment.
     #[test]
     fn sticky_becomes_complete_balanced_and_stable(
         topics in proptest::collection::vec(0usize..7, 1..4),

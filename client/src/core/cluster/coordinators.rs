@@ -115,7 +115,8 @@ impl Coordinators {
         times.min().unwrap_or(Instant::NEVER)
     }
 
-    /// Removes and returns the requests that have timed out, with the error of the broker if there is one.
+    /// Removes and returns the waiting requests that have timed out. Each comes with the error of its group's last
+    /// FindCoordinator request, if a broker answered that with an error code.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<(RequestId, Option<ClientError>)> {
         let (groups, mut late) = (&mut self.groups, Vec::new());
         self.waited_for.retain(|name| {
@@ -136,9 +137,9 @@ impl Coordinators {
         }
     }
 
-    /// Stores the coordinator of `group`, and returns the requests that no longer have to wait. All are released if the
-    /// coordinator is known or the error is `fatal`. Otherwise none are, and the coordinator is requested again after
-    /// `pause`.
+    /// Stores the result of a FindCoordinator request for `group`. If `broker` is known or the error is `fatal`,
+    /// returns all requests that waited for the coordinator. Otherwise they keep waiting, and the lookup is repeated
+    /// after `pause`.
     pub(super) fn found(
         &mut self,
         now: Instant,

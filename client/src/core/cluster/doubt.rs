@@ -22,9 +22,9 @@ use crate::error::{ClientError, Result};
 /// Retry state for asking other brokers whether an unresponsive broker has been replaced.
 #[derive(Debug, Default)]
 pub(super) struct Doubt {
-    /// Number of requests so far.
+    /// How often the client has asked other brokers so far.
     attempts: u32,
-    /// Time of the next request.
+    /// When the client asks other brokers next.
     next: Instant,
 }
 
@@ -67,8 +67,8 @@ impl Cluster {
         self.links.get(&LinkKey::Data(broker)).is_some_and(|link| link.connection.is_none() && link.retry_at > now)
     }
 
-    /// Whether the client knows no other broker to ask. If it knows fewer than two brokers, there may still be one
-    /// behind another bootstrap address.
+    /// Whether the client has no second broker to ask: it knows at most one broker and one bootstrap address. A second
+    /// bootstrap address could lead to a broker that is not in the metadata yet.
     fn is_only(&self) -> bool {
         self.metadata.nodes.len() < 2 && self.config.bootstrap.len() < 2
     }

@@ -192,7 +192,8 @@ impl Cluster {
         let count = self.config.bootstrap.len();
         let bootstrap =
             (0..count).map(|step| LinkKey::Bootstrap((self.bootstrap_at + step) % count)).find(|key| free(key));
-        // Brokers that have failed may be gone permanently, so bootstrap addresses come before them.
+        // Order of preference: responsive brokers whose last connection has not failed, then bootstrap addresses, then
+        // the remaining brokers, which may be gone permanently.
         let fresh: Vec<LinkKey> = brokers.iter().copied().filter(|key| self.is_promising(now, *key)).collect();
         if let Some(key) = fresh.get(self.random.below(fresh.len())) {
             return Some(*key);

@@ -232,7 +232,7 @@ impl Cluster {
         if let LinkKey::Group(broker) = key {
             self.coordinators.forget_broker(broker);
         }
-        // A closed connection is often the first sign of a new leader.
+        // Refresh the metadata, because a closed connection is often the first sign of a leader change.
         if connection.is_ready() && self.metadata.asking.is_none() {
             self.metadata.invalidate_now(now);
         } else {
@@ -329,7 +329,7 @@ impl Cluster {
             let error = if is_ready { ClientError::timeout(what, None) } else { self.no_answer(key, connection) };
             self.close(now, id, &error);
             if is_ready && let Some(link) = self.links.get_mut(&key) {
-                // Closing an idle connection is not an error of the broker.
+                // If the connection was closed only for being idle, clear the link's error: the broker has not failed.
                 link.error = link.error.take().filter(|_| what != "idle");
             }
         }

@@ -92,7 +92,7 @@ pub(crate) struct Metadata {
     auto_create: bool,
     needed: bool,
     next_try: Instant,
-    /// Earliest time of the next Metadata request if the cache turns out to be out of date; `soonest <= next_try`.
+    /// The time to which `invalidate` may bring the next Metadata request forward; `soonest <= next_try`.
     soonest: Instant,
     expires: Instant,
     failures: u32,
@@ -235,8 +235,8 @@ impl Metadata {
         self.leaderless.saturating_sub(STEADY_ATTEMPTS)
     }
 
-    /// Delays the next Metadata request for missing leaders by `pause`, unless the cache turns out to be out of date
-    /// before.
+    /// Backs off by `pause` before the next Metadata request while a leader or topic is missing. `invalidate` cancels
+    /// this backoff.
     pub(crate) fn rest(&mut self, now: Instant, pause: Duration) {
         self.next_try = self.soonest.max(now.after(pause));
     }
@@ -286,14 +286,15 @@ impl Metadata {
         let known = self.topics.remove(&**name);
         if error != ErrorCode::None {
             self.needed |= crate::error::code_is_retriable(error);
-            // The known leaders stay in the cache while the cluster has a temporary error for the topic.
+            // After a retriable error other than "unknown topic", keep the cached topic and its leaders.
             let topic =
                 known.filter(|_| crate::error::code_is_retriable(error) && error != ErrorCode::UnknownTopicOrPartition);
             let topic = topic.unwrap_or(Topic { id: Uuid::nil(), internal: false, error, partitions: Vec::new() });
             self.topics.insert(Arc::clone(name), topic);
             return;
         }
-        // The epochs of a deleted and a recreated topic are not comparable.
+        // If the topic id has changed, the topic was recreated and its leader epochs have restarted. Discard the cached
+        // partitions then, since their epochs cannot be compared with the new ones.
         let known = known.filter(|known| known.id == described.topic_id).map(|known| known.partitions);
         let known = known.unwrap_or_default();
         let mut partitions = Vec::new();
@@ -320,8 +321,8 @@ impl Metadata {
         self.topics.insert(Arc::clone(name), topic);
     }
 
-    /// Returns the newer state of a partition, by leader epoch, because the broker's metadata may be out of date
-    /// (KIP-320).
+    /// Merges a partition of a Metadata response with its cached state. The cached state wins if it has the higher
+    /// leader epoch, because the responding broker's metadata may be out of date (KIP-320).
     fn merge(
         &mut self,
         topic: &Arc<str>,

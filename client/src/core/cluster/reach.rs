@@ -88,8 +88,9 @@ impl Cluster {
         }
     }
 
-    /// Returns the addresses that accept connections, but send no response of the Kafka protocol. With `hang_up` it
-    /// closes the connections that are waiting there, since a server may accept only one at a time.
+    /// Returns the addresses that accept connections, but send no Kafka response. With `hang_up`, also closes the
+    /// client's pending connections to them. A server that handles one connection at a time could not answer the
+    /// protocol probe otherwise.
     pub(crate) fn mutes(&mut self, now: Instant, hang_up: bool) -> Vec<(Arc<str>, u16)> {
         let silent = self.connections.iter().filter(|(_, (_, connection))| connection.is_negotiating());
         let silent: Vec<(ConnectionId, LinkKey)> = silent.map(|(id, (key, _))| (*id, *key)).collect();
@@ -186,7 +187,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the error for a connection that is not ready, although nothing has failed.
+    /// Returns the error for a connection that is stuck in connecting or in the handshake, without a socket error.
     pub(super) fn no_answer(&self, key: LinkKey, connection: &Connection) -> ClientError {
         let is_name = self.address(key).is_some_and(|(host, _)| host.parse::<IpAddr>().is_err());
         let reason = if !connection.is_opening() {

@@ -36,7 +36,7 @@ impl ConsumerCore {
 
     /// The offset of the first record that is buffered but not yet returned to the application, by partition.
     pub(super) fn not_returned(&self) -> BTreeMap<TopicPartition, (Offset, LeaderEpoch)> {
-        // In reverse order the first record of a partition comes last, so it stays in the map.
+        // `collect` keeps the last value per key, so iterating in reverse keeps the first record of each partition.
         self.ahead.iter().rev().map(|record| (partition(record), (record.offset, record.leader_epoch))).collect()
     }
 

@@ -130,8 +130,8 @@ impl ConsumerCore {
         let phase = self.group.as_ref().map(|group| &group.phase);
         let joining = matches!(phase, Some(Phase::Joining(_) | Phase::Planning(..) | Phase::Syncing(_)));
         if joining || self.commits.next.is_some() {
-            // Requeue a commit that waits for a retry. Otherwise it would be sent after the join, or after a later
-            // commit.
+            // If the current commit is backing off before a retry, cancel the retry and requeue its offsets. Otherwise
+            // the old request would be sent after the join, or after a later commit.
             let refused = self.commits.under_way.take_if(|(call, _)| !self.calls.is_running(*call));
             if let Some((call, commit)) = refused {
                 self.calls.cancel(call);
@@ -215,7 +215,7 @@ impl ConsumerCore {
 
     fn commit_ended(&mut self, commit: PendingCommit, result: &Result<()>) {
         for Waiter { id, reason, .. } in commit.waiters {
-            // The partitions are revoked even if the commit failed.
+            // A revocation that waits for this commit goes ahead even if the commit failed.
             self.committed_before_revoking(id);
             match (reason, result) {
                 (Reason::Requested, _) => self.events.push_back(ConsumerEvent::Committed(id, result.clone())),
@@ -226,7 +226,7 @@ impl ConsumerCore {
     }
 }
 
-/// The error that a coordinator would return.
+/// Builds an OffsetCommit error locally, as if the coordinator had answered with `code`.
 pub(super) fn refusal(code: ErrorCode) -> ClientError {
     ClientError::broker("OffsetCommit", code)
 }

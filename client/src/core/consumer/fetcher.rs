@@ -114,7 +114,8 @@ impl ConsumerCore {
                 topic.partitions.push(row);
             }
         }
-        // Without a rack the leader answers the fetch itself and recommends no follower.
+        // Omit the rack if any partition must be read from its leader for now. Without a rack, the leader answers the
+        // fetch itself and recommends no follower.
         let stays = |partition| self.readers.get(partition).is_some_and(|reader| reader.stays_at_leader(now));
         let rack = self.config.client_rack.as_deref().filter(|_| !partitions.iter().any(stays));
         let wait = self.config.fetch_max_wait;
@@ -183,7 +184,7 @@ impl ConsumerCore {
 
     fn fetch_row(&mut self, now: Instant, id: RequestId, partition: &TopicPartition, row: PartitionData) {
         let Some(reader) = self.readers.get_mut(partition) else { return };
-        // After a seek or a change of leaders, the response belongs to another position or to an earlier leader.
+        // Ignore a stale response: a seek or a leader change has abandoned this fetch since it was sent.
         if reader.fetching != Some(id) || reader.stage != Stage::Reading {
             return;
         }
@@ -195,7 +196,8 @@ impl ConsumerCore {
         if row.preferred_read_replica.0 >= 0 {
             let (broker, client) = (row.preferred_read_replica.0, &self.config.client);
             if reader.stays_at_leader(now) {
-                // The leader got no rack in the request but still recommends a follower.
+                // The leader recommends a follower although the request had no rack. Ignore that, and back off so that
+                // the consumer does not refetch in a tight loop.
                 reader.pause(now, client, &mut self.cluster.random);
             } else if self.cluster.metadata.nodes.contains_key(&broker) {
                 reader.preferred = Some((broker, now.after(client.metadata_max_age.min(FOLLOWER_STAY))));
@@ -226,14 +228,15 @@ impl ConsumerCore {
         let client = &self.config.client;
         let Some(reader) = self.readers.get_mut(partition).filter(|reader| reader.fetching == Some(id)) else { return };
         reader.fetching = None;
-        // Only the leader can tell whether an offset is out of range.
+        // After any error from a follower, retry at the leader. This includes OFFSET_OUT_OF_RANGE, because only the
+        // leader can tell whether an offset is really out of range.
         if reader.preferred.is_some() {
             reader.stay_at_leader(now, client);
             self.cluster.metadata.invalidate();
             return;
         }
         if error.code() == Some(ErrorCode::OffsetOutOfRange) {
-            // The application first gets the records that were fetched before the out-of-range offset.
+            // Delay the offset reset until the application has taken the buffered records: the reset would drop them.
             if reader.is_ahead() {
                 reader.pause(now, client, &mut self.cluster.random);
                 return;

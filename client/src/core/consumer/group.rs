@@ -57,8 +57,8 @@ pub(super) enum Phase {
     Out,
     Unjoined,
     Joining(RequestId),
-    /// This consumer leads the group and computes the assignment. Without an assignor the group keeps its assignment
-    /// (KIP-814).
+    /// This consumer leads the group and computes the assignment. The assignor is `None` if the coordinator has set
+    /// `skip_assignment`, so that the group keeps its current assignment (KIP-814).
     Planning(Vec<Member>, Option<Assignor>),
     Syncing(RequestId),
     Received(Vec<TopicPartition>),
@@ -179,8 +179,8 @@ impl ConsumerCore {
         self.group.as_ref()?.fatal.clone()
     }
 
-    /// Confirms that the application knows about a [`Polled::Rebalance`](super::Polled::Rebalance). If the membership
-    /// has ended meanwhile, the next poll reports the loss.
+    /// Confirms that the application has handled a [`Polled::Rebalance`](super::Polled::Rebalance). If the membership
+    /// has ended meanwhile, the next poll reports the partitions as lost.
     pub fn rebalanced(&mut self, now: Now, rebalance: &Rebalance) {
         if self.pending_rebalance().as_ref() != Some(rebalance) {
             return;
@@ -340,7 +340,8 @@ impl ConsumerCore {
         self.changed = true;
     }
 
-    /// Forces a new check of the group's assignment against the metadata that has arrived since it was computed.
+    /// Resets the last seen metadata version, so that the next step checks whether topics or partition counts have
+    /// changed since the group's assignment was computed.
     fn compare_topics_again(&mut self) {
         self.metadata_version = 0;
     }

@@ -160,7 +160,8 @@ impl ConsumerCore {
             return self.join_failed(now, &error);
         }
         if let Selection::Topics(topics) = &self.selection {
-            // Drop the partition counts of unsubscribed topics, which may come from members that have left.
+            // Keep only the partition counts of this consumer's own topics; the rest may come from members that have
+            // left. The loop below adds the counts of the current members.
             self.topics_seen.keep(topics);
         }
         let mut members = Vec::with_capacity(response.members.len());
@@ -232,7 +233,7 @@ impl ConsumerCore {
 fn member(row: m::join_group_response::JoinGroupResponseMember) -> (Member, protocol::Seen) {
     let read = protocol::read_subscription_and_seen(row.metadata);
     if let Err(error) = &read {
-        tracing::warn!(member = row.member_id.as_str(), %error, "a member's subscription cannot be read");
+        tracing::warn!(member = row.member_id.as_str(), %error, "unreadable subscription: member gets no partitions");
     }
     let (subscription, seen) = read.unwrap_or_default();
     let instance_id = row.group_instance_id.map(|id| id.to_string());

@@ -206,7 +206,7 @@ impl ConsumerCore {
             match reader.take(&partition, &self.config, max, &mut records) {
                 Ok(()) => self.turn = Some(partition),
                 Err(error) if records.is_empty() => return Err(error),
-                // The next poll reports the error, after these records.
+                // Return the records collected so far, and queue the error for the next poll.
                 Err(error) => {
                     self.report_error(error);
                     break;
@@ -288,7 +288,7 @@ impl ConsumerCore {
         self.end_commits(&ClientError::Closed);
     }
 
-    /// Updates the partition counts of the topics that this consumer reads.
+    /// Records the initial partition count of each topic that this consumer reads, to recognise partitions added later.
     fn count_partitions(&mut self) {
         let metadata = &self.cluster.metadata;
         match &self.selection {
@@ -300,7 +300,7 @@ impl ConsumerCore {
         }
     }
 
-    /// The reason why a partition cannot be read, if the cluster client knows one.
+    /// Why a partition cannot be read, if known: no broker is reachable, or the partition has no usable leader.
     pub(crate) fn obstacle(&self, partition: &TopicPartition) -> Option<ClientError> {
         let leader_error = self.cluster.leader_error(&partition.topic, partition.partition);
         self.cluster.trouble().or(leader_error)

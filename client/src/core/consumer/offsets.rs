@@ -47,7 +47,8 @@ impl ConsumerCore {
         self.begin_commit(now.instant, offsets, Reason::Requested)
     }
 
-    /// Begins to commit the processed records. Returns `None` without processed records, a group or automatic commits.
+    /// Begins an automatic commit of the processed offsets. Returns `None` if no commit was started, for example
+    /// because `auto_commit` is off, there is no group, or nothing has been processed.
     pub(super) fn commit_processed(&mut self, now: Instant) -> Option<CallId> {
         if !self.config.auto_commit || self.group.is_none() {
             return None;

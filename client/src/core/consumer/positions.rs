@@ -49,7 +49,7 @@ impl ConsumerCore {
             tracing::warn!(%partition, "the topic was deleted and created again");
             let stage = match &reader.stage {
                 Stage::Reading | Stage::Validating(_) => reset_stage(reset, partition),
-                // An offset lookup that began in the old log restarts in the new one.
+                // Repeat a pending offset lookup: its answer may refer to the deleted topic.
                 Stage::Reset(spec, _) => Stage::Reset(*spec, None),
                 stage @ (Stage::Committed | Stage::Failed(_)) => stage.clone(),
             };
@@ -162,8 +162,8 @@ impl ConsumerCore {
         for (partition, reader) in &mut self.readers {
             let leader = self.cluster.metadata.leader(&partition.topic, partition.partition);
             if reader.switched_back && leader.is_some_and(|(_, epoch)| epoch < reader.leader_epoch) {
-                // The consumer has read a later epoch of this log, so the metadata is stale. The leader that it names
-                // may lack records that were read, and would report the position as out of range.
+                // The metadata is stale: its leader epoch is older than that of records already read. Its leader may
+                // lack those records and report the position as out of range, so wait for newer metadata.
                 if reader.wrong_metadata.is_none_or(|wrong| wrong < version) {
                     reader.wrong_metadata = Some(version);
                     self.cluster.metadata.invalidate();
@@ -174,10 +174,10 @@ impl ConsumerCore {
             if reader.stage != Stage::Reading || reader.fetching.is_some() || reader.retry_at > now {
                 continue;
             }
-            // Without an epoch the position cannot be checked. With the current epoch no check is necessary.
+            // Skip the validation if the position has no leader epoch to check (-1), or already has the current one.
             if reader.leader_epoch < 0 || reader.leader_epoch >= epoch {
                 reader.checked_epoch = epoch;
-                // The records that were fetched from the old leader cannot be checked either.
+                // Without an epoch, records buffered from the old leader cannot be validated, so fetch them again.
                 if reader.leader_epoch < 0 {
                     reader.refetch();
                 }
@@ -226,7 +226,7 @@ impl ConsumerCore {
             return;
         }
         match row {
-            // No record has this timestamp or a later one, so reading begins with the next record.
+            // Offset -1 means that no record has the requested timestamp or a later one. Start at the end of the log.
             Ok(found) if found.offset < 0 => reader.stage = Stage::Reset(OffsetSpec::Latest, None),
             Ok(found) => reader.start_at(found.offset, found.leader_epoch),
             Err(error) => {
@@ -258,10 +258,10 @@ impl ConsumerCore {
                     reader.start_at(found.offset, found.leader_epoch);
                 }
             }
-            // The position is valid, but some fetched records after it may not be.
+            // The position is valid, but records buffered beyond it may have been truncated, so fetch them again.
             Ok(found) if found.offset < reader.next_fetch || reader.has_fetched_later_epoch() => reader.refetch(),
             Ok(_) => {}
-            // An old broker cannot check the position, so the consumer keeps it.
+            // The broker is too old for this OffsetForLeaderEpoch request, so keep the position without validation.
             Err(ClientError::UnsupportedVersion { .. }) => {}
             Err(error) if error.is_retriable() => return,
             Err(error) => self.report_error(error),

@@ -84,7 +84,7 @@ pub(super) struct Reader {
     /// version.
     pub(super) wrong_metadata: Option<u64>,
     pub(super) failures: u32,
-    /// The offset of a corrupt batch. Fetches count as successful only after the position has passed it.
+    /// The offset of a corrupt batch. Until the position has passed it, a successful fetch does not reset the backoff.
     corrupt_at: Option<Offset>,
     /// Whether a corrupt batch was found and the next fetch has to wait.
     found_corruption: bool,
@@ -186,14 +186,14 @@ impl Reader {
         self.chunks.clear();
         self.records = None;
         self.buffered = 0;
-        // The response to the current fetch is then dropped, since its request id no longer matches.
+        // Forget the fetch in flight, so that its response is ignored when it arrives.
         self.fetching = None;
         self.retry_at = Instant::ZERO;
         self.corrupt_at = None;
         self.found_corruption = false;
     }
 
-    /// Notes a fetch with valid batches.
+    /// Resets the backoff after a fetch with valid batches, unless the position has yet to pass a corrupt batch.
     pub(super) fn fetch_succeeded(&mut self) {
         self.corrupt_at = self.corrupt_at.filter(|at| self.position <= *at);
         if self.corrupt_at.is_none() {
@@ -266,7 +266,8 @@ impl Reader {
                     break;
                 }
             };
-            // A fetch from the middle of a batch returns the whole batch.
+            // Compare the last offset, not the base offset: the broker returns whole batches, so the first one may
+            // start before the fetch offset.
             if batch.header.last_offset() >= self.next_fetch {
                 self.next_fetch = batch.header.last_offset().saturating_add(1);
                 batches.push_back(batch);
@@ -288,10 +289,11 @@ impl Reader {
         Ok(())
     }
 
-    /// Refuses a batch with impossible offsets, since the checksum does not cover them. A partition returns no records
-    /// at or after its high watermark. Accepting such an offset would make the consumer skip all records below it. But
-    /// Kafka determines the high watermark before it reads, so a batch without a gap to the previous one is valid even
-    /// beyond the high watermark.
+    /// Refuses a batch with impossible offsets, since the checksum does not cover the base offset.
+    ///
+    /// A batch that starts after a gap and reaches the high watermark counts as corrupt. Accepting it would make the
+    /// consumer skip all records in the gap. A batch without a gap is valid even beyond the high watermark, because
+    /// Kafka determines the high watermark before it reads the log.
     fn in_place(&self, batch: Batch) -> std::result::Result<Batch, RecordError> {
         let last = batch.header.last_offset();
         let follows = batch.header.base_offset <= self.next_fetch;
@@ -335,7 +337,7 @@ impl Reader {
                 Some(Err(error)) => return Err(self.corrupt(partition, &error)),
                 None => {
                     self.records = None;
-                    // Compaction may have removed the last records of a batch.
+                    // Move past the last offset in the batch's header: compaction may have removed the last records.
                     self.position = self.position.max(last_offset.saturating_add(1));
                     self.leader_epoch = leader_epoch;
                 }

@@ -42,7 +42,7 @@ impl TopicsSeen {
             let Some(known) = metadata.topics.get(&topic).filter(|_| !self.0.contains_key(&topic)) else { continue };
             let count = match known.error {
                 ErrorCode::None => known.partitions.len(),
-                // The topic does not exist yet, or is being created.
+                // The topic does not exist yet, or is being created. With 0, all its partitions count as added later.
                 ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable => 0,
                 code if crate::error::code_is_retriable(code) => continue,
                 _ => usize::MAX,

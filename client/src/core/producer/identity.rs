@@ -32,8 +32,8 @@ impl Identities {
         self.enabled
     }
 
-    /// Bumps the producer epoch, because a partition can no longer use `spent`. If the epoch is at its maximum, the
-    /// producer requests a new id.
+    /// Bumps the producer epoch if `spent`, the id and epoch that a partition can no longer use, is still current. If
+    /// the epoch is at its maximum, the producer requests a new id.
     pub(super) fn raise(&mut self, spent: Option<Identity>) {
         if spent.is_none() || self.current != spent {
             return;

@@ -264,8 +264,8 @@ impl PartitionQueue {
         self.waiting.insert(at, batch);
     }
 
-    /// Handles a batch that has failed permanently. If it was the last one and was not written, its sequence numbers
-    /// are reused. Otherwise the partition's sequence numbers must restart.
+    /// Handles a batch that has failed permanently. If it has the newest sequence numbers and was certainly not
+    /// written, the next batch reuses them. Otherwise the partition's sequence numbers must restart.
     pub(super) fn gave_up(&mut self, batch: &Batch) {
         let Some((identity, sequence)) = batch.stamp else { return };
         if self.identity != Some(identity) {

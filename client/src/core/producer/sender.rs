@@ -20,8 +20,8 @@ use crate::core::cluster::RequestId;
 use crate::error::{ClientError, Result};
 use crate::wire::text;
 
-/// Maximum size of a request with several batches. In a larger one, the first batch would have to wait long for the
-/// last one.
+/// Maximum size of a request with several batches. The limit bounds latency: no batch is acknowledged until the broker
+/// has received and handled the whole request.
 const REQUEST_BYTES: usize = 8 << 20;
 
 /// A batch that was taken from its queue for the next Produce request.
@@ -61,8 +61,8 @@ impl ProducerCore {
         }
     }
 
-    /// Sends requests to `broker` as long as it accepts them. The first one also contains batches that are still
-    /// lingering.
+    /// Sends Produce requests to `broker` while its connection has room. The first request also takes batches whose
+    /// linger time has not expired yet.
     fn drain_broker(&mut self, now: Instant, broker: i32, mut places: Vec<Place>) {
         if let Some(last) = self.turn.get(&broker) {
             let behind = places.partition_point(|place| place <= last).min(places.len());
@@ -78,7 +78,7 @@ impl ProducerCore {
                 self.turn.insert(broker, last.place);
             }
             self.send(now, broker, loaded);
-            // Partitions that did not fit come first, then those with another batch that is due.
+            // The next request takes the partitions that did not fit into this one, then those with another batch due.
             let mut next = left;
             for place in places {
                 let again = self
@@ -231,7 +231,7 @@ impl ProducerCore {
             _ if is_about_records(code) => self.refused_for_records(place, batch, row),
             ErrorCode::OutOfOrderSequenceNumber if idempotent => {
                 let Some(queue) = self.accumulator.queue(place) else { return };
-                // The leader refuses a batch until it has all earlier ones.
+                // This error is expected while an older batch is unacknowledged, so retry after that batch.
                 if queue.has_older(&batch) {
                     return self.retry(now, place, batch, error);
                 }
@@ -359,7 +359,7 @@ impl ProducerCore {
             || head.bytes() >= self.batch_bytes()
             || head.created.after(self.config.linger) <= now
             || head.id < self.flush_below
-            // The buffer is more than half full, and this batch would free memory.
+            // Stop lingering once the buffer is more than half full, so that memory is freed sooner.
             || self.accumulator.used.saturating_mul(2) > self.config.buffer_memory
     }
 

@@ -107,8 +107,8 @@ fn join(parts: &[Part]) -> Result<Written> {
     let start = |part: &Part| part.result.as_ref().map_or(-1, |written| written.base_offset - i64::from(part.first));
     let first = parts.first().and_then(|part| part.result.as_ref().ok().copied());
     let first = first.unwrap_or(Written { base_offset: -1, log_append_time: -1 });
-    // If there are records of other producers between the parts, a single offset cannot describe the position of the
-    // batch.
+    // Report the base offset as -1 unless the parts are contiguous in the log. Records of other producers may lie
+    // between them.
     let base_offset = if parts.iter().all(|part| start(part) == first.base_offset) { first.base_offset } else { -1 };
     Ok(Written { base_offset, ..first })
 }

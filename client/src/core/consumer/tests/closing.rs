@@ -23,7 +23,7 @@ fn closing_ends_all_lookups() {
         ResponseKind::OffsetFetch(m::OffsetFetchResponse::default().with_groups(vec![loading])),
     );
     net.run(&mut core);
-    // One lookup waits for a leader, the other for its next attempt.
+    // Close with two calls pending: the offset lookup waits for a leader, and the OffsetFetch for its retry.
     core.close(net.now);
     core.advance(net.now);
     let (mut offsets, mut found) = (None, None);
@@ -90,7 +90,7 @@ fn a_commit_without_response_delays_leaving_only_for_a_limited_time() {
     commit(&mut core, &mut net, 100);
     core.leave(net.now);
     net.stopped = vec![9001, 9002];
-    // The commit fails after api_timeout, and the request to leave after its own timeout.
+    // 64 s cover both timeouts: the commit fails after `api_timeout` (60 s), and LeaveGroup after 3 s more.
     net.pass(&mut core, Duration::from_secs(64));
     assert!(has_left(&mut core));
 }
@@ -117,7 +117,7 @@ fn a_new_subscription_ends_leaving_before_the_coordinator_answers() {
     core.leave(net.now);
     net.run(&mut core);
     assert!(!has_left(&mut core), "the coordinator has not answered");
-    // A new subscription ends the wait for the coordinator.
+    // Subscribing again emits `Left` at once, without waiting for the LeaveGroup response.
     core.subscribe(net.now, &["t"]).expect("there is a group");
     assert!(has_left(&mut core));
 }

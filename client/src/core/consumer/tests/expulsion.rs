@@ -55,7 +55,7 @@ fn an_expulsion_during_a_revocation_is_reported_afterwards() {
     heartbeat(&mut core, &mut net, ErrorCode::RebalanceInProgress);
     let Ok(Polled::Rebalance(revoked)) = poll(&mut core, &mut net) else { panic!("no rebalance") };
     assert_eq!(revoked, Rebalance::Revoked(vec![partition(0)]));
-    // The application handles the revocation for longer than the coordinator waits.
+    // The coordinator removes the member while the application is still handling the revocation.
     heartbeat(&mut core, &mut net, ErrorCode::UnknownMemberId);
     core.rebalanced(net.now, &revoked);
     net.run(&mut core);

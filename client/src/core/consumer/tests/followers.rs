@@ -58,7 +58,7 @@ fn a_follower_in_the_same_rack_is_read_until_it_fails() {
         sent = net.next();
         assert_eq!(sent.port, 9002);
     }
-    // The consumer also goes back to the leader if the follower is stopped.
+    // The follower hangs. The consumer returns to the leader after `fetch_max_wait` plus `silence_timeout` (1 s).
     net.stopped = vec![9002];
     net.pass(&mut core, Duration::from_millis(1_100));
     let asked = net.next();
@@ -84,7 +84,7 @@ fn a_follower_that_refuses_connections_is_not_used() {
     let asked = net.next();
     let RequestKind::Fetch(request) = &asked.request else { panic!("{asked:?}") };
     assert_eq!((asked.port, &*request.rack_id), (9001, ""), "the next fetch goes to the leader without a pause");
-    // If the leader recommends the follower nevertheless, the next fetch is delayed by a backoff.
+    // The leader recommends the unreachable broker 2 again, so the consumer backs off before its next fetch.
     net.answer(&mut core, &asked, redirect(2));
     net.run(&mut core);
     assert!(net.sent.is_empty(), "{:?}", net.sent);

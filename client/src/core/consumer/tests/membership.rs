@@ -419,7 +419,7 @@ fn a_member_without_partitions_or_polls_leaves_and_stays_idle() {
     let mut core = subscribed(config, &mut net);
     join(&mut core, &mut net, 1, &[]);
     assert_eq!(poll(&mut core, &mut net), Ok(Polled::Nothing));
-    // The simulated network fails the test if the consumer sets a deadline that is not in the future.
+    // Exceed `max_poll_interval` (2 s). `pass` also catches a busy loop: it fails on a deadline that is already due.
     net.pass(&mut core, Duration::from_secs(4));
     assert!(net.next_of(ApiKey::LeaveGroup).is_some() && net.next_of(ApiKey::JoinGroup).is_none());
     poll(&mut core, &mut net).expect("no error");

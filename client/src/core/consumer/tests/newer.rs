@@ -70,7 +70,8 @@ fn join_one_that_saw(seen: usize, leader: bool) -> Vec<(i32, i64)> {
     let sent = net.next_of(ApiKey::SyncGroup).expect("a sync");
     let mut assignment = protocol::write_assignment_and_seen(&[partition(1)], &seen);
     if leader {
-        // The leader already knows the partition counts, so its own assignment need not contain them.
+        // As the group's leader, the consumer must send the counts to every member. Its own SyncGroup response omits
+        // them, because it has already learned them from JoinGroup.
         let RequestKind::SyncGroup(sync) = &sent.request else { panic!("{sent:?}") };
         let rows = sync.assignments.iter().map(|row| protocol::read_assignment_and_seen(row.assignment.clone()));
         assert!(rows.into_iter().all(|row| row.expect("readable").1 == seen), "all members get the same counts");

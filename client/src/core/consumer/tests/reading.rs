@@ -32,7 +32,7 @@ fn records_come_in_order_and_further_ones_are_prefetched() {
 fn a_batch_with_an_impossible_offset_is_refused_and_earlier_ones_are_kept() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut core = reading(config(), &mut net);
-    // The high watermark is 100, so no record can have a higher offset.
+    // The second batch's base offset, 2^40, is impossible: the response reports a high watermark of 100.
     let records = [batch(10, &["a"]), batch(1 << 40, &["b"])].concat();
     let sent = net.next();
     net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::None, records));
@@ -48,7 +48,8 @@ fn a_batch_with_an_impossible_offset_is_refused_and_earlier_ones_are_kept() {
 fn batches_before_the_position_are_an_error_and_fetched_again_with_a_backoff() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut core = reading(config(), &mut net);
-    // No checksum covers the base offset, so a broker can return the batch at offset 10 with a corrupt base offset.
+    // The broker answers each fetch at offset 10 with the corrupt base offset 3, which no checksum covers. Each `pause`
+    // is just above the backoff: 100, 200 and 400 ms, plus up to 20 % jitter.
     for pause in [130, 250, 490] {
         let sent = net.next();
         assert_eq!(fetch_offsets(&sent), [(0, 10)]);
@@ -122,7 +123,8 @@ fn a_corrupt_batch_is_reported_and_fetched_again() {
     *broken.last_mut().expect("bytes") ^= 1;
     net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::None, [batch(10, &["a"]), broken.clone()].concat()));
     assert_eq!(values(poll(&mut core, &mut net).expect("the good batch")), [(10, "a".to_owned())]);
-    // The consumer fetches the corrupt batch again after a growing pause.
+    // The consumer fetches the corrupt batch again after a backoff. Each `pause` is just above that backoff: 100, 200
+    // and 400 ms, plus up to 20 % jitter.
     for pause in [130, 250, 490] {
         let error = poll(&mut core, &mut net).expect_err("the corrupt batch");
         assert!(matches!(error, ClientError::Corrupt { offset: 11, .. }), "{error}");
@@ -188,7 +190,7 @@ fn a_lookup_without_a_leader_waits_for_new_metadata() {
         .with_partitions(vec![row]);
     let response = ResponseKind::ListOffsets(m::ListOffsetsResponse::default().with_topics(vec![topic]));
     net.answer(&mut core, &sent, response);
-    // The simulated network fails the test if the consumer sets a deadline that is not in the future.
+    // The partition has no leader for 3 s. `pass` catches a busy loop: it fails on a deadline that is already due.
     net.pass(&mut core, Duration::from_secs(3));
     net.topics = vec![("t", vec![(1, 2)])];
     net.pass(&mut core, Duration::from_secs(3));
@@ -203,7 +205,8 @@ fn records_after_the_high_watermark_of_the_response_are_accepted() {
     net.run(&mut core);
     answer_lookups(&mut core, &mut net, 98);
     let sent = net.next();
-    // The broker determined the high watermark, 100, before it read the log, which had grown meanwhile.
+    // The records reach offset 101 although the response's high watermark is 100. This happens if the log grows after
+    // the broker has determined the high watermark, and before it reads.
     let records = [batch(98, &["a", "b", "c"]), batch(101, &["d"])].concat();
     net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::None, records));
     assert_eq!(values(poll(&mut core, &mut net).expect("no error")).len(), 4);

@@ -18,8 +18,8 @@ fn read_committed_skips_aborted_records_and_markers() {
         (config.isolation, config.check_crcs) = (isolation, false);
         let mut core = reading(config, &mut net);
         let sent = net.next();
-        // Producer 7 writes a record at 10 and aborts it with a marker at 14. The record at 15 belongs to its next
-        // transaction.
+        // Producer 7 writes a record at offset 10 and aborts it with a marker at 14. The record at 15 belongs to its
+        // next transaction. 0x10 is the batch attribute "transactional".
         let records = [
             transactional(batch(10, &["undone"]), 7, 0x10),
             batch(12, &["plain"]),

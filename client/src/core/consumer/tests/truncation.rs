@@ -55,7 +55,7 @@ fn a_recreated_topic_is_read_from_its_beginning() {
         assert_eq!(values(poll(&mut core, &mut net).expect("records")).len(), 2);
         let sent = net.next();
         assert_eq!(fetch_offsets(&sent), [(0, 12)]);
-        // The epochs of the new log start again, so only the topic id differs.
+        // Recreate the topic on the same broker. Its leader epoch restarts at 0, so only the new topic id reveals that.
         (net.topics, net.recreated) = (vec![("t", vec![(1, 0)])], 1);
         net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::UnknownTopicId, Vec::new()));
         net.pass(&mut core, 300 * MILLI);
@@ -75,15 +75,16 @@ fn a_recreated_topic_is_read_from_its_beginning() {
     }
 }
 
-/// A consumer that has read a topic up to 12, then a new topic of the same name. Now the metadata names the old topic
-/// again, and a leader with this epoch.
+/// Returns a consumer that has read a topic up to offset 12, and then switched to a recreated topic of the same name.
+/// Stale metadata now shows the old topic id again, with the leader epoch `epoch`.
 fn back_at_the_old_topic(epoch: i32) -> (Net, ConsumerCore) {
     let mut net = Net::new(&[("t", &[(1, 5)])]);
     let mut core = reading(config(), &mut net);
     let sent = net.next();
     net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::None, batch(10, &["a", "b"])));
     assert_eq!(values(poll(&mut core, &mut net).expect("records")).len(), 2);
-    // Each row: the current topic id, then the recreation count and leader epoch of the topic that replaces it.
+    // Switch the metadata to the recreated topic, then back to the old one. `id` is the topic id before the switch.
+    // `next` is the new value of `net.recreated`, which forms the upper 64 bits of the topic id.
     for (id, next, epoch) in [(1, 1, 5), ((1 << 64) + 1, 0, epoch)] {
         (net.topics, net.recreated) = (vec![("t", vec![(1, epoch)])], next);
         let sent = std::iter::from_fn(|| net.next_of(ApiKey::Fetch)).last().expect("a fetch of the current topic");

@@ -118,7 +118,8 @@ fn a_hanging_leader_at_the_bootstrap_address_gets_no_metadata_request() {
 fn a_metadata_request_to_a_silent_broker_is_repeated_at_another() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let (mut core, _unanswered) = three_in_flight(&mut net);
-    // The bootstrap connection has the fewest requests in flight.
+    // Broker 1 (port 9001) and the bootstrap address (7001) hang. The Metadata request goes to the bootstrap
+    // connection, which has the fewest requests in flight.
     net.stopped = vec![9001, 7001];
     core.cluster().metadata.invalidate();
     net.pass(&mut core, 200 * MILLI);
@@ -132,7 +133,7 @@ fn a_metadata_request_to_a_silent_broker_is_repeated_at_another() {
 fn batches_in_flight_to_a_deleted_topic_are_sent_to_the_recreated_one() {
     let mut net = Net::new(&[("t", &[(1, 5)])]);
     let (mut core, _unanswered) = three_in_flight(&mut net);
-    // The old leader never responds again, and the leader epochs start again.
+    // Broker 1, the old leader, hangs for good. The topic is recreated on broker 2, with leader epoch 0 instead of 5.
     net.stopped = vec![9001];
     (net.topics, net.recreated) = (vec![("t", vec![(2, 0)])], 1);
     let (first, took) = sent_to_the_new_leader(&mut core, &mut net);
@@ -153,7 +154,8 @@ fn batches_that_may_be_in_the_recreated_topic_are_not_duplicated() {
     net.stopped = vec![9001];
     (net.topics, net.recreated) = (vec![("t", vec![(2, 0)])], 1);
     let (first, _) = sent_to_the_new_leader(&mut core, &mut net);
-    // The second or third batch was in flight when the topic was recreated, and is already in the new log.
+    // The new leader refuses the first batch as out of order. It would do so if the second or third batch, in flight
+    // when the topic was recreated, had already reached the new log.
     net.answer(&mut core, &first, reply(&first, ErrorCode::OutOfOrderSequenceNumber, -1));
     net.run(&mut core);
     let outcomes = outcomes(&mut core);

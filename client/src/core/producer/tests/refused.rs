@@ -42,7 +42,7 @@ fn a_batch_that_is_too_large_is_sent_in_smaller_ones() {
     let reported = outcomes(&mut core);
     assert_eq!(reported, [(0, Ok(Written { base_offset: 0, log_append_time: -1 }))]);
     assert_eq!((core.buffered_bytes(), core.accumulator.outstanding.len()), (0, 0));
-    // Later batches keep to the size that the topic accepts.
+    // Send the same records again. The producer remembers the refused size, and builds smaller batches from the start.
     for text in &texts {
         send(&mut core, &net, 0, text);
     }
