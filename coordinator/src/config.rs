@@ -35,8 +35,9 @@ pub struct GroupConfig {
 }
 
 impl Default for GroupConfig {
-    /// Apache Kafka 4's defaults, plus Millrace's own limits, sized for one of 50 shards. Within these limits a hostile
-    /// client can use a few gigabytes across all shards. The largest known Kafka clusters need far less.
+    /// Apache Kafka 4's defaults, plus Millrace's own per-shard limits, which assume 50 shards. Within these limits a
+    /// hostile client can occupy a few gigabytes of memory across all shards. The largest known Kafka clusters need far
+    /// less.
     fn default() -> Self {
         Self {
             min_session_timeout: Duration::from_millis(6_000),

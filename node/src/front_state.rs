@@ -51,7 +51,8 @@ impl FrontState {
         self.responses.sweep();
     }
 
-    /// Warns, once a minute at most, that groups have no coordinator. Their members only wait and report no error.
+    /// Warns, at most once a minute, that `__consumer_offsets` cannot be created. Consumers just keep waiting for a
+    /// coordinator and report no error, so the operator needs this warning.
     pub(crate) fn warn_of_offsets(&self, now: Now, why: &str) {
         let last = self.warned.load(Relaxed);
         let due = now.wall.saturating_sub(last) >= WARNING_INTERVAL_MS || now.wall < last;

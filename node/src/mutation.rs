@@ -8,7 +8,8 @@ pub enum Mutation {
     TargetOfFirstDirectories,
     /// Replicas are not notified that a broker has another data directory.
     RetargetNobody,
-    /// A replica retires when a target is set that does not name its broker, and not when that target is reached.
+    /// A replica is told to retire as soon as a reassignment away from its broker starts, instead of when the
+    /// reassignment completes.
     RetireBeforeDone,
     /// A replica is told to retire only once, even if it could not yet find out that it is no longer a member.
     RetireOnce,

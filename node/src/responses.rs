@@ -179,7 +179,8 @@ mod tests {
         assert!(responses.find(&question(1), responses.ask(5)).is_some());
         assert!(responses.find(&question(1), responses.ask(6)).is_none());
         let early = responses.ask(6);
-        // The directory has changed again before the build started.
+        // The request arrived at generation 6, but its response is built at generation 7, so it also serves requests of
+        // generation 7.
         assert!(builds(&responses, &question(1), early, Some(7)));
         assert!(responses.find(&question(1), responses.ask(7)).is_some());
     }

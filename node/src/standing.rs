@@ -66,8 +66,8 @@ impl Standing {
 /// partition has. Kafka has the same cap since version 3.7, so that a larger value does not block topics with few
 /// replicas.
 pub(crate) fn min_in_sync(topic: &Topic, number: i32) -> usize {
-    // During a reassignment the partition has at least the smaller of its current and target replica counts. Only the
-    // replica knows the exact number.
+    // During a reassignment, use the smaller of the current and the target replica count as a lower bound. Only the
+    // local replica knows the exact count at this moment.
     let least = |one: &Assignment| one.replicas.len().min(one.target_replicas().len());
     let replicas = topic.assignment(number).map_or(0, least);
     usize::try_from(topic.settings.min_insync_replicas).unwrap_or(usize::MAX).min(replicas)

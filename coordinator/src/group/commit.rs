@@ -25,8 +25,8 @@ impl Group {
             return Err(ErrorCode::IllegalGeneration);
         }
         match self.state {
-            // The member does not have its assignment in this generation yet, so the offsets belong to the previous
-            // one.
+            // The member has not received its assignment for the new generation yet, so the offsets that it commits
+            // stem from the previous generation's assignment.
             GroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
             GroupState::Empty | GroupState::PreparingRebalance | GroupState::Stable | GroupState::Dead => Ok(()),
         }

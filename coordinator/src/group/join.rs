@@ -99,8 +99,9 @@ impl Group {
         let skips = request.supports_skipping_assignment;
         let mut response = self.joined(&new_id, is_leader && skips, is_leader && skips);
         if let (GroupResponse::Join(joined), false) = (&mut response, skips) {
-            // A client that cannot skip the assignment must not learn that it is the leader: it would assign the
-            // partitions of a generation that already has an assignment (KIP-814).
+            // Without KIP-814 a client cannot be told to skip the assignment. If it saw itself as the leader, it would
+            // assign the partitions of a generation that already has an assignment. So report the leader's id from
+            // before the replacement, which never equals the client's new id.
             joined.leader = old_leader;
         }
         self.answer_join(&new_id, response, work);
@@ -119,7 +120,7 @@ impl Group {
         let unchanged = self.members.get(member_id).is_some_and(|member| member.matches(&request.protocols));
         let is_leader = self.is_leader(member_id);
         match self.state {
-            // The member has missed the response to its earlier request, and gets it again.
+            // An unchanged rejoin means that the member missed its `JoinGroup` response, so send that response again.
             GroupState::CompletingRebalance if unchanged => {
                 work.reply(token, self.joined(member_id, is_leader, false));
             }

@@ -12,13 +12,13 @@ use crate::state::GroupState;
 enum Gone {
     /// A member.
     Member,
-    /// A member id that has not joined yet.
+    /// A pending member id: the coordinator handed it out, but no member has joined with it yet (KIP-394).
     PendingId,
 }
 
 impl Group {
-    /// Removes members, then rebalances once for all of them. Removing a member id that has not joined begins no
-    /// rebalance, but can complete one that waits for it.
+    /// Removes members, then rebalances once for all of them. Removing a pending id (handed out, but not yet used to
+    /// join) starts no rebalance, but can complete a rebalance that was waiting for that id.
     pub(crate) fn leave(&mut self, members: Vec<LeavingMember>, work: &mut Work<'_>) -> Vec<LeftMember> {
         let mut left = Vec::with_capacity(members.len());
         let mut has_lost_member = false;

@@ -26,8 +26,8 @@ pub(crate) struct Member {
     pub(super) join: Option<u64>,
     /// Token of the `SyncGroup` that waits for the leader's assignment.
     pub(super) sync: Option<u64>,
-    /// Whether the member is still waiting for its first rebalance to complete. Until then it does not know its member
-    /// id and cannot send heartbeats.
+    /// Whether the member is still waiting for its first rebalance to complete. Until then it sends no heartbeats, and
+    /// may not even know its member id.
     pub(crate) is_new: bool,
 }
 
@@ -105,8 +105,9 @@ impl Member {
         self.join.is_some()
     }
 
-    /// Whether the member is removed when its session expires. A member that waits for a response does not send
-    /// heartbeats, so it stays, unless it is new.
+    /// Whether the member is removed when its session timer fires. A member that waits for a `JoinGroup` or `SyncGroup`
+    /// response sends no heartbeats, so it stays. A new member is the exception: its timer limits the wait for its
+    /// first rebalance.
     pub(crate) fn is_expected_to_heartbeat(&self) -> bool {
         self.is_new || (self.join.is_none() && self.sync.is_none())
     }
@@ -132,7 +133,8 @@ pub(crate) fn join_bytes(request: &JoinGroup) -> usize {
     id + instance_id + request.client_id.len() + request.client_host.len() + protocol_bytes(&request.protocols)
 }
 
-/// The size of a list of protocols in bytes.
+/// The bytes that a list of protocols counts against the shard's limit: names and metadata, plus 64 bytes of overhead
+/// per protocol.
 pub(crate) fn protocol_bytes(protocols: &[JoinProtocol]) -> usize {
     protocols.iter().map(|protocol| 64 + protocol.name.len() + protocol.metadata.len()).sum()
 }

@@ -35,7 +35,7 @@ impl Group {
         true
     }
 
-    /// The number of member ids that have not joined yet.
+    /// The number of member ids that were handed out, but not yet used to join (KIP-394).
     pub(crate) fn pending(&self) -> usize {
         self.pending.len()
     }
@@ -107,7 +107,8 @@ impl Group {
         work.cancel(&Timer::Session(self.id.clone(), member.id));
     }
 
-    /// Gives a static member a new id. The waiting requests of the earlier id are fenced (KIP-345).
+    /// Gives a static member a new member id. Requests that still wait under `old_id` are answered with
+    /// `FENCED_INSTANCE_ID` (KIP-345).
     pub(super) fn replace_static(&mut self, old_id: &str, new_id: Arc<str>, work: &mut Work<'_>) {
         let was_leader = self.is_leader(old_id);
         let Some(mut member) = self.extract(old_id) else { return };
@@ -139,7 +140,8 @@ impl Group {
         self.count_protocols(&member);
         match member.join.replace(token) {
             None => self.awaiting_join += 1,
-            // The client has given up its earlier request, so any response will do.
+            // The new `JoinGroup` replaces one that is still waiting. The client no longer waits for that earlier
+            // request, so the error code of its response does not matter.
             Some(earlier) => work.reply(earlier, refuse_join(member.id.clone(), ErrorCode::RebalanceInProgress)),
         }
         self.members.insert(member.id.clone(), member);

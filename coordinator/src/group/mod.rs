@@ -54,7 +54,7 @@ pub(crate) struct Group {
     members: BTreeMap<Arc<str>, Member>,
     /// The member ids of static members by instance id.
     statics: BTreeMap<Arc<str>, Arc<str>>,
-    /// The member ids that have not joined yet.
+    /// The member ids that were handed out with `MEMBER_ID_REQUIRED`, but not yet used to join (KIP-394).
     pending: BTreeSet<Arc<str>>,
     /// The members of this generation that have not asked for their assignment yet.
     unsynced: BTreeSet<Arc<str>>,

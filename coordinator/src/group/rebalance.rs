@@ -28,8 +28,8 @@ impl Group {
         }
     }
 
-    /// Completes the rebalance in progress if all members have joined. It does not shorten the initial delay of a group
-    /// that was empty, in which new members can join.
+    /// Completes the rebalance in progress if all members have joined. Does nothing during the initial rebalance delay
+    /// of a previously empty group, because more members may still arrive.
     pub(super) fn complete_join_if_all_joined(&mut self, work: &mut Work<'_>) {
         if self.state == GroupState::PreparingRebalance && self.initial.is_none() && self.has_all_joined() {
             self.complete_join(work);
@@ -115,8 +115,9 @@ impl Group {
         if self.members.is_empty() {
             self.protocol = None;
             self.enter_state(GroupState::Empty, work);
-            // The result does not matter, since the record of an empty group is small and always fits. Without this
-            // record, a restart would restore an earlier generation with members whose sessions would have to expire.
+            // Record that the group is empty. Otherwise a restart would restore an earlier generation and wait for its
+            // members' sessions to expire. The result of `write` is ignored: an empty group's record always fits into a
+            // batch.
             self.write(work);
         } else {
             self.protocol = self.select_protocol();
@@ -180,8 +181,8 @@ impl Group {
             && protocols.iter().any(|protocol| self.supported.get(&protocol.name) == Some(&self.members.len()))
     }
 
-    /// Selects the protocol by the votes of the members: each votes for the first in its list that all members support.
-    /// Among protocols with equally many votes, the preferred one of the leader is selected.
+    /// Selects the protocol by vote: each member votes for the first protocol in its list that all members support. The
+    /// group leader's order of preference breaks a tie.
     pub(super) fn select_protocol(&self) -> Option<Arc<str>> {
         let supported_by_all = |name: &Arc<str>| self.supported.get(name) == Some(&self.members.len());
         let mut votes = BTreeMap::<&Arc<str>, usize>::new();

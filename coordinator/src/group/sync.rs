@@ -28,7 +28,8 @@ impl Group {
         if let Some(member) = self.members.get_mut(&request.member_id)
             && let Some(earlier) = member.sync.replace(token)
         {
-            // The client has given up its earlier request, so any response will do.
+            // The new `SyncGroup` replaces one that is still waiting. The client no longer waits for that earlier
+            // request, so the error code of its response does not matter.
             work.reply(earlier, refuse_sync(ErrorCode::RebalanceInProgress));
         }
         if self.is_leader(&request.member_id) {

@@ -7,8 +7,8 @@ use crate::response::{DescribedGroup, DescribedMember, ListedGroup};
 use crate::state::GroupState;
 
 impl Group {
-    /// The response to `DescribeGroups`. It has metadata and assignments only for a stable group. During a rebalance
-    /// they belong to different generations.
+    /// The group's entry in a `DescribeGroups` response. Member metadata and assignments are included only while the
+    /// group is stable, because during a rebalance they would mix the old and the new generation.
     pub(crate) fn describe(&self) -> DescribedGroup {
         let is_stable = self.state == GroupState::Stable;
         let protocol = self.protocol.as_deref().filter(|_| is_stable);

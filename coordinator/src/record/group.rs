@@ -11,7 +11,7 @@ use super::writer::Writer;
 
 const SCHEMA: &str = "GroupMetadataValue";
 const WRITTEN: i16 = 3;
-/// The size of the shortest member: one of version 4 with empty strings and byte fields.
+/// The smallest encoded size of a member, in bytes: at version 4, with all strings and byte fields empty.
 const MEMBER_MIN_BYTES: usize = 15;
 
 /// The metadata of a group, Kafka's `GroupMetadataValue`.

@@ -70,7 +70,8 @@ impl<'a> Reader<'a> {
         Err(FormatError::Truncated { field })
     }
 
-    /// Reads a length; `None` for null.
+    /// Reads a length prefix; `None` for null. In the non-flexible encoding it is an `int32` if `wide`, else an
+    /// `int16`.
     fn length(&mut self, wide: bool, field: &'static str) -> Result<Option<usize>, FormatError> {
         let length = match (self.flexible, wide) {
             (true, _) => i64::from(self.varint(field)?) - 1,

@@ -3,7 +3,7 @@
 use super::FormatError;
 use super::reader::Reader;
 
-/// The size of the shortest topic name: its length field.
+/// The smallest encoded size of a topic name: an empty name takes only its 2-byte length prefix.
 const TOPIC_MIN_BYTES: usize = 2;
 
 /// Calls `visit` for each topic of a `ConsumerProtocolSubscription`.

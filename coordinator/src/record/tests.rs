@@ -104,7 +104,7 @@ fn impossible_lengths_and_versions_are_refused() {
     assert_eq!(Key::decode(&hex("ffff")), Err(FormatError::UnknownVersion { schema: "key", version: -1 }));
     assert_eq!(Key::decode(&hex("0002 0001 ff")), Err(FormatError::NotUtf8 { field: "group" }));
     assert_eq!(Key::decode(&hex("0002 0001 67 00")), Err(FormatError::TrailingBytes { schema: "key", bytes: 1 }));
-    // A varint of more than 32 bits.
+    // The length of the metadata string, `ffffffffff`, is a varint of more than 32 bits and must be rejected.
     assert!(OffsetValue::decode(&hex("0004 000000000000002a 00000007 ffffffffff")).is_err());
 }
 

@@ -31,8 +31,8 @@ impl Writer {
         self.buffer.put_i64(value);
     }
 
-    /// Writes a string of at most [`MAX_STRING_BYTES`]. The shard refuses requests with longer strings. A longer one
-    /// would be truncated, so that the record stays readable.
+    /// Writes a string of at most [`MAX_STRING_BYTES`]. The shard refuses requests with longer strings. Should a longer
+    /// string get here anyway, a release build truncates it to keep the record readable.
     pub(super) fn string(&mut self, value: &str) {
         debug_assert!(value.len() <= MAX_STRING_BYTES, "the shard refuses requests with longer strings");
         let value = &value[..value.floor_char_boundary(MAX_STRING_BYTES)];
@@ -47,7 +47,8 @@ impl Writer {
         }
     }
 
-    /// Writes at most `i32::MAX` bytes. Larger records do not fit into a batch, and are refused earlier.
+    /// Writes a byte field with an `int32` length prefix. The length always fits, because a record that is too large
+    /// for a batch is refused earlier.
     pub(super) fn bytes(&mut self, value: &[u8]) {
         self.count(value.len());
         self.buffer.put_slice(value);

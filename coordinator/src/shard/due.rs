@@ -36,14 +36,16 @@ impl GroupShard {
                 }
                 Timer::Expiry => {
                     self.expire_offsets(now, out);
-                    // The expiry timer may be due again immediately. Leave the rest of the scan to the next call.
+                    // If groups remain to be scanned, `expire_offsets` has set the timer to `now`. Return, or this loop
+                    // would scan all groups in one call and delay other work.
                     return;
                 }
             }
         }
     }
 
-    /// Deletes the expired offsets of the next groups.
+    /// Deletes the expired offsets of up to `EXPIRY_GROUPS_PER_CALL` groups, starting where the previous call stopped,
+    /// and sets the expiry timer again.
     fn expire_offsets(&mut self, now: Now, out: &mut Outcome) {
         let from = self.expiry_from.take().unwrap_or_default();
         let mut groups: Vec<_> =

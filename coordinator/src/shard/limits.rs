@@ -26,7 +26,8 @@ impl GroupShard {
             return Err(ErrorCode::InvalidSessionTimeout);
         }
         let group = self.groups.get(&request.group);
-        // The member that this request replaces: the same one, or an earlier process of the same static member.
+        // The existing member that this request replaces: the sender itself if it rejoins, or the previous process of
+        // the same static member.
         let earlier = group.and_then(|group| group.predecessor(request));
         let is_new = request.member_id.is_empty();
         if is_new && earlier.is_none() && self.usage.members >= self.config.max_members {
@@ -45,7 +46,8 @@ impl GroupShard {
         } else if !is_new {
             Err(ErrorCode::UnknownMemberId)
         } else {
-            // The group's name stays in a record after its members have left.
+            // This request creates a group. Check that the shard has room for the group's metadata record, which holds
+            // the group's name and remains even after all members have left.
             let record_bytes = self.usage.record_bytes.saturating_add(OFFSET_BYTES + name);
             if record_bytes > self.config.max_live_bytes {
                 return Err(ErrorCode::GroupMaxSizeReached);
@@ -65,8 +67,8 @@ impl GroupShard {
         Ok(())
     }
 
-    /// Checks that the shard has room for another group. The error is one that clients report to the application. They
-    /// would retry forever after a retriable error.
+    /// Checks that the shard has room for another group. Fails with `GROUP_MAX_SIZE_REACHED`, which clients report to
+    /// the application; after a retriable error they would retry forever.
     pub(super) fn check_new_group(&self) -> Result<(), ErrorCode> {
         if self.groups.len() < self.config.max_groups { Ok(()) } else { Err(ErrorCode::GroupMaxSizeReached) }
     }
@@ -114,7 +116,7 @@ pub(super) fn fits_records(request: &GroupRequest) -> bool {
         GroupRequest::Commit(request) => fits(&request.group) && request.topics.iter().all(|topic| fits(&topic.name)),
         GroupRequest::Fetch(request) => fits(&request.group),
         GroupRequest::DeleteOffsets(request) => fits(&request.group),
-        // These requests only look up groups. A name that is too long does not match any.
+        // These requests only look up groups, so they need no length check: an overlong name simply matches no group.
         GroupRequest::DeleteGroups(_) | GroupRequest::Describe(_) | GroupRequest::List { .. } => true,
     }
 }

@@ -86,7 +86,8 @@ impl GroupShard {
         self.usage.offsets
     }
 
-    /// Calls `act` with a group; returns `None` if the group does not exist. Then removes the group if it has no state.
+    /// Calls `act` on the group `id`, updates the shard's usage, and removes the group if `act` left it without any
+    /// state. Returns `None` if the group does not exist.
     fn with_group<R>(
         &mut self,
         now: Now,

@@ -52,7 +52,8 @@ impl GroupShard {
         Ok(())
     }
 
-    /// Applies a change to a group. A missing group is created only if the change adds state to it.
+    /// Applies `change` to the group `id`. A missing group is created first only if `creates` is set, which means that
+    /// the change adds state.
     fn apply(&mut self, id: &Arc<str>, creates: bool, change: impl FnOnce(&mut Group)) {
         if creates && !self.groups.contains_key(id) {
             self.groups.insert(id.clone(), Group::new(id.clone()));

@@ -63,9 +63,9 @@ impl GroupShard {
         self.ids = ids;
     }
 
-    /// Removes a member id that has not joined yet, to make room for a member. So clients that request ids and never
-    /// join cannot fill the shard. If the client of the removed id is alive, it requests another one. The id is taken
-    /// from the group with the most pending ids.
+    /// Frees a member slot by revoking a pending id (handed out, but not yet used to join) of the group that has the
+    /// most. This keeps clients that request ids and never join from filling the shard. A live client whose id is
+    /// revoked requests another id.
     fn revoke_pending_id(&mut self, now: Now, out: &mut Outcome) {
         let most = self.groups.iter().max_by_key(|(_, group)| group.pending());
         if let Some(id) = most.filter(|(_, group)| group.pending() > 0).map(|(id, _)| Arc::clone(id)) {
@@ -99,7 +99,8 @@ impl GroupShard {
         let members = request.members;
         let id = request.group;
         if !self.groups.contains_key(&id) {
-            // The error belongs to each member, not to the request.
+            // The group does not exist. Each member gets `UNKNOWN_MEMBER_ID`, while the request's top-level error stays
+            // `NONE`.
             let unknown = |LeavingMember { member_id, instance_id }| LeftMember {
                 member_id,
                 instance_id,
@@ -131,7 +132,8 @@ impl GroupShard {
         }
     }
 
-    /// Transactions are not supported, so every offset is stable and `require_stable` is always satisfied.
+    /// Answers an `OffsetFetch`. `require_stable` is ignored: transactions are not supported, so every offset is
+    /// stable.
     fn fetch(&self, request: FetchOffsets) -> FetchedOffsets {
         let nothing;
         let group = match self.groups.get(&request.group) {

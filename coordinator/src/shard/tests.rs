@@ -121,7 +121,8 @@ impl Stage {
     fn generation(&self, group: &Group) -> i32 {
         let record = group.metadata_record().and_then(|record| record.value);
         let written = record.map_or(0, |value| crate::record::GroupValue::decode(&value).unwrap().generation);
-        // While the group waits for the assignments, its generation is one above the last written one.
+        // A new generation is written to the log only with its assignments. So in `CompletingRebalance` the group is
+        // one generation ahead of its record.
         written + i32::from(group.state() == GroupState::CompletingRebalance)
     }
 
@@ -303,7 +304,8 @@ fn unused_member_ids_cannot_fill_a_shard() {
     assert_eq!(stage.shard.groups["orders"].state(), GroupState::PreparingRebalance);
 }
 
-/// A corrupt record can name a member twice, or two members with one instance id. They must not be counted twice.
+/// A corrupt record can list a member twice, or two members with the same instance id. Replay must not count such
+/// duplicates twice.
 #[test]
 fn a_contradictory_record_gives_a_consistent_group() {
     use crate::record::{GroupValue, MemberValue, group_key};

@@ -29,7 +29,7 @@ fn run(script: &str) -> String {
         }
         writeln!(out, "{line}\n----").unwrap();
         out.push_str(&stage.run(line));
-        // The outcome written in the script ends with an empty line.
+        // Skip the expected outcome in the script, which extends to the next empty line.
         while lines.peek().is_some_and(|line| !line.is_empty()) {
             lines.next();
         }

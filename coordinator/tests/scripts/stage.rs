@@ -68,7 +68,7 @@ impl Stage {
                 let mut out = Outcome::default();
                 self.shard.handle(self.now(), token, request, &mut out);
                 self.show(out, token, &mut text);
-                // A timer with a delay of zero is due at once.
+                // Without advancing the clock, fire any timer that the request has set with a delay of zero.
                 self.pass(self.millis, &mut text);
             }
         }

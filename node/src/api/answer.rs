@@ -22,8 +22,8 @@ pub(super) enum Source {
     /// The response depends only on the `Directory` (metadata image and partition views), and is valid until that
     /// changes.
     Directory,
-    /// The response also depends on state that has no change counter, such as log sizes. It is valid only for requests
-    /// that arrived before the build started.
+    /// The response also depends on state whose changes the response cache cannot detect, such as log sizes. It is
+    /// valid only for requests that arrived before the build started.
     Moment,
 }
 

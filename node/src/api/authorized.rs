@@ -3,13 +3,12 @@
 
 /// The value returned when the request does not ask for authorized operations.
 pub(super) const UNKNOWN: i32 = i32::MIN;
-/// The operations allowed on a topic: read, write, create, delete, alter, describe, describe and alter its
-/// configuration.
+/// The operations allowed on a topic: Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs.
 pub(super) const TOPIC: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
-/// The operations allowed on a group: read, delete, describe, describe and alter its configuration.
+/// The operations allowed on a group: Read, Delete, Describe, DescribeConfigs, AlterConfigs.
 pub(super) const GROUP: i32 = bits(&[3, 6, 8, 10, 11]);
-/// The operations allowed on the cluster: create, alter, describe, cluster action, describe and alter its
-/// configuration, idempotent write.
+/// The operations allowed on the cluster: Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs,
+/// IdempotentWrite.
 pub(super) const CLUSTER: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
 
 /// Returns the bit field with these operations, given by their numbers in the protocol.

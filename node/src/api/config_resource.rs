@@ -49,8 +49,8 @@ pub(super) struct Named {
     pub(super) name: StrBytes,
 }
 
-/// Returns the results in the order of the request. `slots` has the result of each resource that was not part of the
-/// `SetConfigs` command, and `None` for each that was.
+/// Returns each resource's outcome, in request order. In `slots`, `Some` is an outcome that was decided without the
+/// `SetConfigs` command; each `None` is filled from `result`, the result of that command.
 pub(super) fn merge(slots: Vec<(Named, Option<Outcome<()>>)>, result: CommandResult) -> Vec<(Named, Outcome<()>)> {
     let (mut outcomes, error) = match result {
         CommandResult::SetConfigs(outcomes) => (outcomes.into_iter(), None),

@@ -51,17 +51,17 @@ impl Context<'_> {
         self.call(Call::Partition(partition, op))
     }
 
-    /// Calls another core; the answer arrives under the returned token. The calls of one step have consecutive tokens,
-    /// unless the handler requests anything else between them.
+    /// Calls another core; the answer arrives under the returned token. Successive calls get consecutive tokens, unless
+    /// the handler takes a token for something else in between, such as a watch or a job.
     pub fn call(&mut self, call: Call) -> u64 {
         let token = self.out.token();
         self.out.calls.push((token, call));
         token
     }
 
-    /// Waits for one of the requested partitions that have an election in progress; `None` when there is no such
-    /// partition. Returns a token and a deadline. If an answer arrives at all, it carries that token and arrives before
-    /// the deadline.
+    /// Registers a wait for the leader of one partition in `asked` that has an election in progress; `None` if there is
+    /// no such partition. Returns the token that the answer will carry, and the deadline of the wait. The answer
+    /// arrives before the deadline or not at all.
     pub(crate) fn await_leader(&mut self, asked: &LeaderQuery) -> Option<(u64, Instant)> {
         let token = self.out.token();
         let from = ReplyTo { caller: Caller::Connection(self.connection.id), token };

@@ -67,7 +67,8 @@ fn wanted(request: &DeleteTopicsRequest) -> (Vec<TopicRef>, Vec<DeletableTopicRe
     (topics, results)
 }
 
-/// Replaces `TOPIC_DELETION_DISABLED` below version 3, where clients do not know this code.
+/// Replaces `TOPIC_DELETION_DISABLED` with `INVALID_REQUEST` below version 3, whose clients do not know the former
+/// code.
 fn before_disabled(version: i16, error: ItemError) -> ItemError {
     if version < 3 && error.code == ErrorCode::TopicDeletionDisabled {
         return ItemError::new(ErrorCode::InvalidRequest, error.message);

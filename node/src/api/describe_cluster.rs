@@ -13,9 +13,9 @@ use crate::wire::{self, WireError};
 /// The API `DescribeCluster`.
 pub(super) const API: Api = Api { key: ApiKey::DescribeCluster, min: 0, advertised_min: 0, max: 2, handle };
 
-/// The endpoints of brokers (KIP-919).
+/// The `endpoint_type` with which a request asks for the brokers (KIP-919).
 const BROKERS: i8 = 1;
-/// The endpoints of controllers, which this cluster does not have.
+/// The `endpoint_type` with which a request asks for the controllers. Millrace has no controllers.
 const CONTROLLERS: i8 = 2;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {

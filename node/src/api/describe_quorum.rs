@@ -56,7 +56,8 @@ fn asks_for_metadata(request: &DescribeQuorumRequest) -> bool {
     }
 }
 
-/// Returns an error for every partition of the request, as Kafka does when any of them has no quorum.
+/// Answers every partition with `UNKNOWN_TOPIC_OR_PARTITION`, as Kafka does when a request names anything other than
+/// partition 0 of `__cluster_metadata`.
 fn unknown(request: DescribeQuorumRequest, version: i16) -> DescribeQuorumResponse {
     let error = ErrorCode::UnknownTopicOrPartition;
     let text = || (version >= NODES_FROM).then(|| StrBytes::from_static_str(error.message()));
@@ -78,7 +79,8 @@ fn partition(cx: &Context<'_>, image: &Image) -> PartitionData {
     let voter =
         |broker: &Broker| {
             let own = broker.id == cx.settings.broker_id;
-            // This broker does not know the metadata epochs of other brokers, and reports -1 for them.
+            // The metadata epoch is reported as the log end offset. This broker knows only its own epoch, so other
+            // brokers get -1.
             let mut state = ReplicaState::default()
                 .with_replica_id(BrokerId(broker.id.0))
                 .with_log_end_offset(if own { epoch } else { -1 });

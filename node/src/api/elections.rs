@@ -66,8 +66,8 @@ impl Wait {
         Some(Self { asked, token, until, limit: cx.now.instant.after(ELECTION_WAIT) })
     }
 
-    /// Waits for the leaders of partitions to which the client must be redirected, while this broker does not know
-    /// them.
+    /// Begins a wait for the elections of `partitions`, so that the response can redirect the client to the new
+    /// leaders. `None` if none of them has an election in progress.
     pub(super) fn for_leaders(cx: &mut Context<'_>, partitions: Vec<TopicPartition>) -> Option<Self> {
         if partitions.is_empty() { None } else { Self::begin(cx, LeaderQuery::Partitions(partitions)) }
     }

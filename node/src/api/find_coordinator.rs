@@ -70,7 +70,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let finish: metadata_call::Finish = Box::new(move |cx, result| match result {
         CommandResult::InternalTopic { .. } => find_all(cx, &cx.directory.image(), keys),
         failure => {
-            // Return a retriable error: the cause may be gone by the time the client retries.
+            // `__consumer_offsets` could not be created. Return a retriable error, since a later attempt may succeed.
             let why = metadata_call::error_of(failure).message;
             cx.shared.warn_of_offsets(cx.now, &why);
             answer_all(cx.version, keys, |_| Err((ErrorCode::CoordinatorNotAvailable, why.clone())))
@@ -98,8 +98,8 @@ fn find(cx: &Context<'_>, image: &Image, group: &str) -> Found {
     let leader = cx.directory.leader(&TopicPartition::new(topic.id, partition));
     let leader = match (leader, topic.assignment(partition).map(|assignment| assignment.target_replicas())) {
         (Some(leader), _) => leader.broker,
-        // The partition's only replica is bound to become its leader. That broker returns errors itself until it is
-        // ready.
+        // No leader is known yet, but the partition's only replica is certain to be elected, so name its broker. That
+        // broker answers group requests with errors until it is ready.
         (None, Some([only])) if cx.directory.is_reachable(*only) => *only,
         (None, _) => return Err(unavailable("the group's partition has no reachable leader")),
     };

@@ -20,8 +20,9 @@ pub(super) struct LeaderEndpoint {
 }
 
 impl Leaders {
-    /// Returns the current leader of `partition` and its epoch, if this broker knows a later epoch than `known`, the
-    /// client's. This broker itself is only returned to a client with an outdated epoch.
+    /// Returns the current leader of `partition` and its epoch, if that epoch is later than `known`, the client's
+    /// epoch. Returns `None` if `error` is `NOT_LEADER_OR_FOLLOWER` and the leader is this broker, since the response
+    /// would contradict itself.
     pub(super) fn current(
         &mut self,
         cx: &Context<'_>,

@@ -45,7 +45,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     cx.reply(&ListConfigResourcesResponse::default().with_config_resources(resources.map(resource).collect()))
 }
 
-/// Returns the names of the resources of one type, in order. Every broker has its loggers.
+/// Returns the names of the resources of one type, in order. `BROKER_LOGGER` resources are named by broker id, like
+/// `BROKER` resources.
 fn names(image: &Image, listener: &str, kind: i8) -> Vec<String> {
     match kind {
         TOPIC => image.topics().map(|topic| topic.name.to_string()).collect(),

@@ -36,7 +36,8 @@ fn finish(version: i16, answers: Vec<Answered>) -> Result<Frame, WireError> {
         match answer {
             Ok(GroupResponse::List(listed)) => groups.extend(listed),
             Ok(_) => error = ErrorCode::UnknownServerError,
-            // The coordinator has moved to another broker, to which clients send this request too.
+            // Not a failure: another broker coordinates these groups now, and clients send `ListGroups` to every
+            // broker.
             Err(ErrorCode::NotCoordinator) => {}
             Err(failure) => error = failure,
         }

@@ -51,8 +51,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version)?;
     let partitions = || request.topics.iter().flat_map(|topic| &topic.partitions);
     let size = partitions().count();
-    // The earliest and latest offsets are known without reading records. Log growth has no change counter, so a large
-    // response is shared only by requests that arrived before its build started.
+    // A large request for only earliest and latest offsets reads no records, so a worker thread can build its response.
+    // The response cache cannot detect log growth, so the response is shared only by requests that arrived before its
+    // build started.
     if size >= LARGE && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL)) {
         let answered = cx.answer(
             (API.key, size, Source::Moment),

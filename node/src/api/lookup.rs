@@ -32,8 +32,9 @@ pub(super) fn led(view: &PartitionView, epoch: LeaderEpoch) -> Result<LeaderEpoc
     view.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
-/// Compares the client's leader epoch with that of the replica, whether it leads or not (KIP-320); `-1` means that the
-/// request has none. A replica that has not been in any epoch yet cannot answer.
+/// Compares the client's leader epoch with the replica's, whether the replica leads or not (KIP-320). An `epoch` of
+/// `-1` skips the comparison. A replica that is still at epoch 0 has seen no election, and yields
+/// `NOT_LEADER_OR_FOLLOWER`.
 pub(super) fn known(view: &PartitionView, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
     match view.epoch() {
         0 => Err(ErrorCode::NotLeaderOrFollower),

@@ -39,7 +39,7 @@ fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
         None => image.topic_by_id(TopicId(topic.topic_id)),
     };
     let found: Vec<TopicId> = topics.iter().filter_map(|topic| find(topic).map(|found| found.id)).collect();
-    // The request may create a missing topic.
+    // If a requested topic is missing, the request may auto-create it and so does not count as read-only.
     let changes_nothing = found.len() == topics.len();
     Ok(Question { asked: LeaderQuery::Topics(found), changes_nothing })
 }
@@ -60,7 +60,8 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let early = cx.version < BY_ID;
     let nameless = |topic: &MetadataRequestTopic| topic.name.is_none() && (early || topic.topic_id.is_nil());
     if (early && by_id) || topics.iter().any(nameless) {
-        // As in Kafka, an invalid topic makes the whole request invalid.
+        // A topic has neither name nor id, or uses an id before version 12. As in Kafka, all topics of the request then
+        // get an error.
         let refused = topics.into_iter().map(|topic| refuse(cx.version, topic)).collect();
         return response::answer(cx, Some(refused), options).map(Step::from);
     }

@@ -33,7 +33,8 @@ pub(super) fn failed(code: ErrorCode) -> CommandResult {
     CommandResult::Failed(ItemError::new(code, code.message()))
 }
 
-/// Returns the error of a command whose result has an unexpected kind.
+/// Returns the error of a failed command. The caller has handled the result variant that it expects, so any other
+/// variant becomes an error too.
 pub(super) fn error_of(result: CommandResult) -> ItemError {
     match result {
         CommandResult::Failed(error) => error,

@@ -12,7 +12,7 @@ use crate::call::Call;
 pub(crate) struct Outbox {
     /// Calls to other cores with their tokens.
     pub(crate) calls: Vec<(u64, Call)>,
-    /// Tokens of answers that arrive without a call.
+    /// Tokens of waits for elections. Their answers arrive although `calls` has no entry for them.
     pub(crate) expected: Vec<u64>,
     /// Tokens of answers that are no longer awaited.
     pub(crate) given_up: Vec<u64>,

@@ -95,7 +95,8 @@ fn accept(
     let view = lookup::hosted(cx.directory, target.topic, number);
     let partition = TopicPartition::new(target.topic.id, number);
     let view = view.map_err(|error| Verdict::refused(error).at(partition))?;
-    // The replica repeats these checks when it appends, as leader and in-sync replicas may change in between.
+    // Check leadership and the number of in-sync replicas early. Both may change before the append, so the replica
+    // checks them again.
     let leads = view.leader_epoch().is_some();
     if !leads && view.leader().is_some() {
         return Err(Verdict::refused(ErrorCode::NotLeaderOrFollower).at(partition));

@@ -63,7 +63,8 @@ pub struct Api {
     pub key: ApiKey,
     /// Lowest version answered.
     pub min: i16,
-    /// Lowest version advertised; differs from `min` only for Produce (KAFKA-18659).
+    /// Lowest version that `ApiVersions` advertises; never below `min`. Produce advertises versions that it only
+    /// answers with an error (KAFKA-18659).
     pub advertised_min: i16,
     /// Highest version answered and advertised.
     pub max: i16,

@@ -247,7 +247,8 @@ impl Connection {
     ) -> Result<(), Closing> {
         let advanced = matches!(answer, Answer::Partition(PartitionAnswer::Advanced));
         if let Some(partition) = self.state.watches.fire(token, advanced) {
-            // Only a fetch uses watches, and no request begins behind a waiting fetch.
+            // Deliver the fired watch to the waiting fetch, if any. Only fetches use watches, and at most one fetch
+            // waits, because later requests do not begin until it is done.
             let Some(at) = self.requests.iter().position(Request::is_waiting_fetch) else { return Ok(()) };
             return self.resume(now, self.front + at as u64, out, |waiting, cx| waiting.advanced(cx, partition));
         }

@@ -33,7 +33,7 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
     let mut effects = Vec::new();
     let mut events = vec![ConnectionEvent::Frame(frame)];
     let mut fate = Fate::Silent;
-    // The largest timeout that a request can have: after it, every deadline has expired.
+    // Timer events are delivered at this time, which is beyond any timeout that a request can carry.
     let late = at_ms(u64::from(u32::MAX));
     while let Some(event) = events.pop() {
         let now = if matches!(event, ConnectionEvent::Timer) { late } else { at_ms(0) };
@@ -60,8 +60,8 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
     fate
 }
 
-/// The shared state of a broker with one topic. The fuzzer requires a type that is safe to use after a panic, but here
-/// a panic ends the test.
+/// The shared state of a broker with one topic. The fuzzer requires an unwind-safe value. `AssertUnwindSafe` is
+/// harmless here, because a panic ends the test.
 fn shared() -> AssertUnwindSafe<Arc<FrontState>> {
     let mut world = World::new(1);
     world.topic("topic", 2, &[]);

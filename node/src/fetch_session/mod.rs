@@ -15,7 +15,8 @@ pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// Session epoch of a full fetch that requests no session and closes the one it names.
 pub(crate) const FINAL_EPOCH: i32 = -1;
 
-/// Returns the session epoch after `epoch`. 1 follows the largest one, since 0 and below have meanings of their own.
+/// Returns the session epoch after `epoch`. It wraps from `i32::MAX` to 1, because 0 and -1 are reserved for opening
+/// and closing a session.
 pub(crate) const fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }

@@ -41,7 +41,8 @@ pub(crate) struct Sent {
     pub(crate) log_start: Offset,
 }
 
-/// Number of a partition in its session.
+/// Identifies a slot: the entry of one partition in a fetch session. It is unrelated to the partition's index in its
+/// topic.
 pub(crate) type SlotId = u64;
 
 #[derive(Debug)]
@@ -180,7 +181,8 @@ impl FetchSession {
         self.slots.get(&slot).map(|known| (slot, known.key.clone(), known.wanted))
     }
 
-    /// Stores the offsets that this response sends. Returns whether the client has not received them before.
+    /// Remembers the high watermark and log start offset that this response sends for `slot`. Returns true if they
+    /// differ from those sent last, or if none were sent yet.
     pub(crate) fn tell(&mut self, slot: SlotId, sent: Sent) -> bool {
         self.slots.get_mut(&slot).is_some_and(|known| known.sent.replace(sent) != Some(sent))
     }
@@ -193,7 +195,8 @@ impl FetchSession {
         }
     }
 
-    /// Moves a slot to the back of the pending queue, because its partition returned data in this response.
+    /// Moves a slot whose partition just returned records to the back of the pending queue, so that the next fetch
+    /// reads the other partitions first.
     pub(crate) fn rotate(&mut self, slot: SlotId) {
         self.rest(slot);
         self.set_pending(slot);

@@ -32,7 +32,8 @@ pub(super) struct Checkpoint {
 /// A checkpoint in progress.
 #[derive(Debug)]
 struct Run {
-    /// The serial number of the checkpoint's first record. `first_offset` is that record's log offset.
+    /// The serial number of the checkpoint's first record, counting the records produced since the load. `first_offset`
+    /// is that record's log offset, once known.
     first: u64,
     first_offset: Option<Offset>,
     /// The position from which the next piece continues; `None` after the last piece.

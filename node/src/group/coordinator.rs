@@ -109,8 +109,8 @@ impl GroupCoordinator {
         self.view.leader_epoch().is_none() && (self.has_led || self.view.leader().is_some())
     }
 
-    /// Begins to load, or waits until this broker leads. This coordinator has no append in progress in the epoch, so
-    /// the log's end does not move.
+    /// Begins to load the log if this broker leads the partition; otherwise schedules another check. The log end cannot
+    /// move during the load: the coordinator is the only writer, and has no append in progress in this epoch.
     fn begin_load(&mut self, now: Now) {
         let Some(epoch) = self.view.leader_epoch() else {
             let pause = match self.phase {
@@ -121,7 +121,8 @@ impl GroupCoordinator {
             return;
         };
         self.has_led = true;
-        // Each load generates different member ids, as those of an earlier load may still be in use.
+        // Advance the seed, so that the new shard does not generate member ids that clients still hold from an earlier
+        // load.
         self.seed = self.seed.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
         let shard = GroupShard::new(self.config.clone(), self.seed);
         self.phase = Phase::Loading(epoch, Box::new(Load::new(shard, &self.view)));
@@ -139,7 +140,7 @@ impl GroupCoordinator {
         }
         match std::mem::replace(&mut self.phase, Phase::Stopped) {
             Phase::Serving(epoch, serve) => {
-                tracing::info!(partition = %self.view.partition, epoch, "the groups have moved to another coordinator");
+                tracing::info!(partition = %self.view.partition, epoch, "leader epoch ended; unloading consumer groups");
                 self.load_again(now, *serve, ErrorCode::NotCoordinator, out);
             }
             _ => self.begin_load(now),
@@ -174,7 +175,8 @@ impl GroupCoordinator {
         out.push(GroupEffect::Answer { to: from, response: GroupResponse::Failed(error) });
     }
 
-    /// Answers the requests that arrived before the log was read, if they need not wait any longer.
+    /// Handles the requests that were queued during the load. They are served once the log is loaded, and refused if
+    /// their wait has expired or the coordinator has moved or is stopping.
     fn settle_early(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
         let refuse = |from, error| GroupEffect::Answer { to: from, response: GroupResponse::Failed(error) };
         let late = self.early.expire(now.instant).into_iter();
@@ -207,14 +209,15 @@ impl GroupCoordinator {
             Phase::Serving(_, serve) => {
                 let is_done = matches!(answer, Answer::Partition(PartitionAnswer::Deleted { .. }));
                 if serve.checkpoint.end_deletion(token) && !is_done {
-                    tracing::warn!(partition = %self.view.partition, ?answer, "the log before a checkpoint could not be deleted");
+                    tracing::warn!(partition = %self.view.partition, ?answer, "cannot delete the __consumer_offsets records before a checkpoint; the next checkpoint tries again");
                 }
             }
             Phase::Stopping(_) | Phase::Waiting { .. } | Phase::Stopped => {}
         }
     }
 
-    /// Reads the log again after a failed append, as the records after the last committed one are unknown.
+    /// Reloads the state from the log after a failed append, because it is unknown which uncommitted records reached
+    /// the log.
     fn fail(&mut self, now: Now, error: ErrorCode, out: &mut Vec<GroupEffect>) {
         tracing::warn!(partition = %self.view.partition, %error, "records of consumer groups could not be appended");
         match std::mem::replace(&mut self.phase, Phase::Stopped) {
@@ -282,7 +285,7 @@ impl GroupCoordinator {
                 out.push(GroupEffect::Call { token, call: Call::Partition(self.view.partition, op) });
             }
             Some(Err(fault)) => {
-                tracing::error!(partition = %self.view.partition, %fault, "a batch of group records is invalid");
+                tracing::error!(partition = %self.view.partition, %fault, "cannot build a valid batch for __consumer_offsets");
                 self.fail(now, ErrorCode::UnknownServerError, out);
             }
         }

@@ -149,7 +149,8 @@ impl Load {
                 }
                 None => self.fail_step(now, view, "the log has no batch where one must be"),
             },
-            // An earlier deletion has moved the log start offset during the load.
+            // A deletion that was requested before this load has moved the log start offset past `next`. Continue from
+            // the new start.
             Err(ReadError::OutOfRange { start, .. }) if start > self.next => {
                 self.next = start;
                 Progress::Yield

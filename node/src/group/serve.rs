@@ -238,7 +238,8 @@ pub(super) enum AppendFault {
 }
 
 fn finish(batch: BatchBuilder, now: Now) -> Result<ValidBatches, AppendFault> {
-    // The shard has checked the size of the records against the limit, which may have changed since.
+    // Use `MAX_BATCH` instead of the topic's `max.message.bytes`. The shard has already checked the records against
+    // that setting, which may have been lowered since.
     let limits = BatchLimits { max_message_bytes: MAX_BATCH, require_key: true, ..BatchLimits::default() };
     Ok(ValidBatches::check(batch.build()?, &limits, now.wall)?)
 }

@@ -72,12 +72,12 @@ impl Announcer {
             return Vec::new();
         }
         let mut news = vec![Announcement::Leader];
-        // Any leader counts: from now on this broker can direct clients to it.
+        // The first leader may be on any broker: once it is known, this broker can direct clients to it.
         if self.view.leader().is_some() && !std::mem::replace(&mut self.led, true) {
             news.push(Announcement::FirstLeader);
         }
-        // The coordinator keeps running while other brokers lead, and answers `NOT_COORDINATOR`: this broker may lead
-        // the partition again.
+        // Start the coordinator only the first time this broker leads. While another broker leads, the coordinator
+        // keeps running and answers `NOT_COORDINATOR`, since the leadership may return.
         if self.keeps_groups && self.view.leader_epoch().is_some() && !std::mem::replace(&mut self.coordinates, true) {
             news.push(Announcement::StartCoordinator);
         }

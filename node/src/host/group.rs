@@ -27,7 +27,7 @@ impl HostedGroup {
         Self { partition, core, effects: Vec::new(), stopped: false }
     }
 
-    /// Returns the number of its partition of `__consumer_offsets`.
+    /// Returns the index of the coordinator's partition of `__consumer_offsets`.
     #[must_use]
     pub const fn number(&self) -> i32 {
         self.partition.partition

@@ -22,7 +22,8 @@ pub struct JournalWrite {
 
 /// Writes a batch, and calls `done` with the result of each write. It blocks on the disk.
 pub fn write_journal(journal: &mut Journal, batch: &[JournalWrite], mut done: impl FnMut(Message)) {
-    // Writes share a flush up to the next snapshot. A snapshot replaces the journal, so it would drop later records.
+    // Split the batch after each write that has a snapshot; each group shares one flush. A snapshot replaces the whole
+    // journal, so the records of later writes must be appended after it, or they would be lost.
     for group in batch.split_inclusive(|write| write.snapshot.is_some()) {
         let records: Vec<&[u8]> = group.iter().flat_map(|write| slices(&write.records)).collect();
         let appended = journal.append(&records).and_then(|_sequence| journal.flush()).map_err(|error| {

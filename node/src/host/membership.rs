@@ -17,8 +17,9 @@ pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<R
     Some(ReplicaEvent::Target(target(topic, partition.partition, &image)))
 }
 
-/// Returns the events that tell a replica or a witness whether to retire once it is no longer a member. The current
-/// leader is included: the replica may not know it, and the leader knows the members.
+/// Returns the events that tell a replica or a witness whether to retire once it is no longer a Raft member. A request
+/// to retire comes with a hint naming the current leader, because the replica must ask the leader whether it is still a
+/// member.
 #[must_use]
 pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec<ReplicaEvent> {
     let mut events = vec![ReplicaEvent::Retire(retire)];

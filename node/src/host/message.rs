@@ -124,7 +124,7 @@ impl Message {
             (Undeliverable::NoOffsetsTopic, _) => ErrorCode::CoordinatorNotAvailable,
             (Undeliverable::Gone, Address::Replica(_)) => ErrorCode::NotLeaderOrFollower,
             (Undeliverable::Gone, Address::Group(_)) => ErrorCode::NotCoordinator,
-            // A single broker has no table of leaders, and no other broker could lead.
+            // A standalone broker runs no leader table, and has no other broker to move the leadership to.
             (Undeliverable::Gone, Address::Leaders) => ErrorCode::PreferredLeaderNotAvailable,
             (Undeliverable::Gone, _) => ErrorCode::BrokerNotAvailable,
         };

@@ -53,7 +53,8 @@ pub struct HostedMetadata {
 }
 
 impl HostedMetadata {
-    /// `remembered` is the content of the write-ahead log. The host delivers [`MetadataEvent::Start`] first.
+    /// Wraps `store`. `remembered` is each partition's state from the write-ahead log. The first event that the host
+    /// delivers must be [`MetadataEvent::Start`].
     #[must_use]
     pub fn new(store: MetadataStore, remembered: BTreeMap<TopicPartition, Remembered>) -> Self {
         let (opening, deleted) = (BTreeSet::new(), BTreeSet::new());
@@ -244,7 +245,7 @@ fn log_recovery(partition: TopicPartition, recovery: &Recovery) {
         tracing::info!(%partition, to = tail.to, bytes = tail.bytes, reason = tail.reason, "truncated an incomplete end of the log");
     }
     if recovery.suffix_lost {
-        tracing::warn!(%partition, "acknowledged records may be lost");
+        tracing::warn!(%partition, "acknowledged records may be lost from the end of the recovered log");
     }
     if let Some(corruption) = &recovery.corruption {
         tracing::error!(%partition, "{corruption}");

@@ -27,7 +27,7 @@ pub struct HostedSessions {
 }
 
 impl HostedSessions {
-    /// The host delivers [`SessionsEvent::Start`] first.
+    /// Wraps the two cores. The first event that the host delivers must be [`SessionsEvent::Start`].
     #[must_use]
     pub const fn new(sessions: Sessions, leaders: Leaders) -> Self {
         Self { sessions, leaders, effects: Vec::new(), has_queued: false }

@@ -23,7 +23,8 @@ pub enum SupervisorEvent {
     HandedOver,
     /// The replica or witness has stopped.
     Stopped {
-        /// Set if it has retired: whether it was a replica or a witness, and the hard state to keep after its removal.
+        /// Set if the replica or witness has retired: which of the two it was, and the hard state to keep after its
+        /// removal.
         retired: Option<(Part, Box<HardState>)>,
         /// Whether all records of the replica's log are durable.
         is_flushed: bool,

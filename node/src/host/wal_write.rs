@@ -50,9 +50,10 @@ impl WalWrite {
         Self { records: vec![Record::Reported(reported)], purpose: Purpose::ReportedStart }
     }
 
-    /// Drops the hard state of a partition, except for the part that a `retired` replica must keep. The data is removed
-    /// afterwards. After a crash in between, the next start removes data without hard state. In the other order it
-    /// would find hard state without data, and take that for lost records.
+    /// Creates a write that drops a partition's hard state, except for the part that a `retired` replica must keep. The
+    /// partition's files are removed only after this write. A crash in between leaves files without hard state, which
+    /// the next start removes. The opposite order could leave hard state without files, which would look like lost
+    /// records.
     pub(super) fn removal(partition: TopicPartition, retired: Option<Box<HardState>>) -> Self {
         let records = match &retired {
             Some(hard_state) => hard_state.retirement(partition),

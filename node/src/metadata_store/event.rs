@@ -158,7 +158,7 @@ pub enum MetadataEffect {
     ConfigureReplica {
         /// The partition.
         partition: TopicPartition,
-        /// The settings.
+        /// The new settings of the log.
         config: LogConfig,
     },
     /// The target voters of a partition have changed: send [`super::target`] to its replica. Every replica also

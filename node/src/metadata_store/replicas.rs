@@ -179,9 +179,9 @@ fn create(
 }
 
 /// Returns the initial voters of a partition: its replicas and its witness, with the data directories that their
-/// brokers had when the partition was created or last reassigned. A single replica has the current directory of its
-/// broker, since there is no other copy. Empty when this broker hosts none of them: its replica learns the voters when
-/// it becomes a member.
+/// brokers had when the partition was created or last reassigned. A partition's only replica gets its broker's current
+/// directory instead, since there is no other copy. Empty if this broker is not among the voters: the local replica
+/// then learns them when it becomes a member.
 fn voters(topic: &Topic, partition: i32, image: &Image) -> Vec<Voter> {
     let Some(assignment) = topic.assignment(partition) else { return Vec::new() };
     if image.local().broker.is_some_and(|here| assignment.hosts().all(|host| host != here)) {

@@ -160,7 +160,7 @@ impl MetadataStore {
         }
     }
 
-    /// Publishes the durable metadata image and creates all local replicas. Later calls do nothing.
+    /// Publishes the durable metadata image. The first call also creates all local replicas.
     fn serve(&mut self, out: &mut Vec<MetadataEffect>) {
         out.push(MetadataEffect::Publish(Arc::clone(&self.image)));
         if !std::mem::replace(&mut self.serving, true) {
@@ -171,8 +171,9 @@ impl MetadataStore {
         }
     }
 
-    /// Serves the known partitions at once, which needs neither a registration nor a majority. A single broker first
-    /// waits for its registration, which costs one write.
+    /// Starts the metadata log. A cluster broker that is already registered with this data directory starts its
+    /// replicas at once, without waiting for a majority to register this process. A standalone broker waits for its
+    /// registration first, which takes only one write.
     fn start(&mut self, now: Now, out: &mut Vec<MetadataEffect>) {
         let known = !self.alone && !self.image.cluster_id().is_empty() && self.is_known_directory();
         if self.log.is_member() || known {
@@ -228,7 +229,8 @@ impl MetadataStore {
                 _ => None,
             };
             out.push(change);
-            // Answers no longer wait for the leader of a partition that is not hosted here.
+            // The local replica is being deleted or retired, so stop holding back any answer that waits for its first
+            // leader.
             if let Some(partition) = gone {
                 self.led(partition, out);
             }
@@ -281,7 +283,7 @@ impl MetadataStore {
 
     fn answered(&mut self, now: Now, ticket: u64, epoch: u64, result: CommandResult, out: &mut Vec<MetadataEffect>) {
         if let Some(partition) = self.finishing.remove(&ticket) {
-            // If the command failed, the leader reports the completed reassignment again.
+            // A failure needs no retry here: the partition's leader reports the completed reassignment again.
             tracing::debug!(%partition, ?result, "FinishReassignment command returned");
         }
         let Some(to) = self.asked.remove(&ticket) else { return };
@@ -311,8 +313,9 @@ impl MetadataStore {
 
     fn persisted(&mut self, now: Now, token: u64, result: Result<(), DiskError>, out: &mut Vec<MetadataEffect>) {
         let Err(error) = result else { return self.run(now, Event::Persisted { token }, out) };
-        // A full disk rejects the records before any of them is written. After any other failure the content of the
-        // journal is unknown: a later entry could follow one that was never published.
+        // A full disk rejects the records before any is written, so the metadata log can continue. Any other failure
+        // leaves the journal's content unknown and poisons the log. Otherwise a later entry could follow one that was
+        // never published.
         tracing::error!(%error, full = error.is_full(), "metadata entries could not be made durable");
         let event = if error.is_full() { Event::Refused { token } } else { Event::Poisoned };
         self.run(now, event, out);
@@ -324,7 +327,7 @@ impl MetadataStore {
     fn peer_message(&mut self, now: Now, from: Proposer, bytes: &[u8], out: &mut Vec<MetadataEffect>) {
         match Message::decode(bytes) {
             Ok(message) => self.run(now, Event::Receive { from, message }, out),
-            Err(error) => tracing::warn!(%from, %error, "a message of the metadata log is malformed"),
+            Err(error) => tracing::warn!(%from, %error, "ignoring a peer's malformed metadata log message"),
         }
     }
 

@@ -66,7 +66,7 @@ pub(crate) struct World {
     pub(crate) storage: Storage,
     /// While set, storage jobs are queued but not run.
     pub(crate) hold: bool,
-    /// Answers that reached no connection: those to [`World::call`].
+    /// The replicas' answers to calls made with [`World::call`], by token.
     pub(crate) answers: BTreeMap<u64, PartitionAnswer>,
     /// Requested elections without an answer.
     pub(crate) elections: VecDeque<(ReplyTo, TopicPartition, BrokerId)>,
@@ -315,7 +315,7 @@ impl World {
         self.now = end;
     }
 
-    /// Returns the calls to replicas since the last call, one line each.
+    /// Takes the log of calls made to replicas, one line per call.
     pub(crate) fn take_log(&mut self) -> Vec<String> {
         std::mem::take(&mut self.log)
     }

@@ -72,12 +72,12 @@ impl<'a> Reader<'a> {
     /// Reads a string that may be null.
     ///
     /// # Errors
-    /// When the string is truncated or its length is negative.
+    /// When the string is truncated or its length is below -1, the value for null.
     pub(crate) fn nullable_string(&mut self, field: &str) -> Result<Option<Cow<'a, str>>, WireError> {
         Ok(self.nullable_string_bytes(field)?.map(text::read))
     }
 
-    /// Reads the bytes of a string in any encoding.
+    /// Reads a string as raw bytes, without decoding it as UTF-8.
     ///
     /// # Errors
     /// As [`Reader::string`].
@@ -102,10 +102,10 @@ impl<'a> Reader<'a> {
         self.nullable_string(field)?.ok_or_else(|| self.bad_length(field, -1))
     }
 
-    /// Reads bytes; null becomes empty.
+    /// Reads a byte field; null becomes empty.
     ///
     /// # Errors
-    /// When they are truncated or their length is negative.
+    /// When the field is truncated or its length is below -1, the value for null.
     pub(crate) fn bytes(&mut self, field: &str) -> Result<&'a [u8], WireError> {
         let length = match self.int32(field)? {
             -1 => 0,

@@ -43,7 +43,8 @@ fn every_version_returns_its_fields() {
     }
 }
 
-/// A client with a timeout of 0 does not want to wait, but the topic is created a moment later.
+/// A timeout of 1 ms, 0 or less is raised to a usable value, so the client gets the result of the creation instead of
+/// an immediate timeout error.
 #[test]
 fn the_shortest_time_out_is_long_enough_to_create_a_topic() {
     for timeout_ms in [0, -1, i32::MIN, 1] {

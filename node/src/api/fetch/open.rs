@@ -73,7 +73,7 @@ fn topic_key(version: i16, name: &str, id: uuid::Uuid) -> TopicKey {
 /// The error code for the whole request: the session is unknown, or its epoch differs from the client's.
 pub(super) fn open(cx: &mut Context<'_>, request: &FetchRequest) -> Result<Opened, ErrorCode> {
     let named = Target::of_request(request, cx.version);
-    // Check for names that are too long for any topic, because a session would keep them in memory.
+    // A session keeps its topic names in memory, so a name longer than any valid topic name must not enter a session.
     let is_too_long = request.topics.iter().any(|topic| topic.topic.len() > MAX_NAME_LEN);
     match request.session_epoch {
         _ if cx.version < SESSION_FROM => Ok(outside(cx, named)),

@@ -24,8 +24,8 @@ pub(super) struct Outcome {
     pub(super) high_watermark: Offset,
     pub(super) last_stable: Offset,
     pub(super) log_start: Offset,
-    /// The high watermark at the time of the read; the result may change once it advances. Kept apart from
-    /// `high_watermark`, which is unset in an error response.
+    /// The high watermark at the time of the read. A waiting fetch watches for the high watermark to pass this value.
+    /// Kept apart from `high_watermark`, which is unset in an error response.
     pub(super) seen: Offset,
     pub(super) records: Bytes,
     /// Whether the fetch offset is at the readable end of the log. If not, empty `records` only means that the fetch
@@ -37,7 +37,8 @@ pub(super) struct Outcome {
     pub(super) cold: Option<WarmJob>,
     /// The replica that the consumer should read from instead (KIP-392).
     pub(super) preferred: Option<BrokerId>,
-    /// The end of the last epoch that the consumer's log has in common with this one (KIP-320).
+    /// Set if the consumer's position diverges from this replica's log: the last leader epoch that both share, and that
+    /// epoch's end offset (KIP-320).
     pub(super) diverging: Option<(LeaderEpoch, Offset)>,
     /// The leader epoch that the client knows.
     pub(super) known_epoch: LeaderEpoch,
@@ -84,7 +85,7 @@ impl Outcome {
         }
     }
 
-    /// The result without records, from the partition's view.
+    /// Returns a successful outcome with the partition's current offsets and no records.
     fn of(view: &PartitionView) -> Self {
         Self {
             high_watermark: view.log.high_watermark(),
@@ -185,7 +186,8 @@ fn nearer(
     near.get(turn.checked_rem(near.len())?).copied()
 }
 
-/// Compares the consumer's last epoch and offset with this log (KIP-320).
+/// Checks whether the consumer's last fetched epoch and fetch offset diverge from this log (KIP-320). If so, returns
+/// the last epoch that both share and its end offset.
 fn diverging(view: &PartitionView, target: &Target) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
     let (last, from) = (target.wanted.last_epoch, target.wanted.offset);
     if last < 0 {

@@ -126,9 +126,10 @@ impl Fetching {
         Ok(Resume::Wait)
     }
 
-    /// Whether to respond without waiting. The fetch waits for `min_bytes`, with one exception: a partition with more
-    /// records than its limits allow is behind, and a wait would only delay it. As in Kafka, this includes a partition
-    /// that is read from an older segment.
+    /// Whether to respond without waiting: the fetch has `min_bytes`, or some partition has a final result or records
+    /// that must be read from disk. A fetch with any records also responds if a partition has more than the limits
+    /// allow: the consumer is behind, and waiting would only delay it. As in Kafka, a read from an older segment counts
+    /// as being behind.
     fn is_enough(&self) -> bool {
         let found_any = self.bytes > 0;
         let settled =
@@ -228,7 +229,8 @@ impl Fetching {
 }
 
 impl Waiting for Fetching {
-    /// Watches are answered by `advanced`, and a fetch makes no other calls.
+    /// Handles the end of an awaited election, and ignores any other answer. Answers to watches go to `advanced`
+    /// instead, and a fetch makes no other calls.
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, _: Answer) -> Result<Resume, WireError> {
         if self.election.as_ref().is_some_and(|wait| wait.is_for(token)) { self.elected(cx) } else { Ok(Resume::Wait) }
     }
@@ -267,14 +269,16 @@ impl Waiting for Fetching {
         self.election.as_ref().map_or(self.deadline, |wait| wait.deadline().min(self.deadline))
     }
 
-    /// The deadline is set only while the fetch waits for records, so no range is being warmed.
+    /// Handles the timeout of the wait for records or for an election. No page-cache read is pending here, because
+    /// `finish` clears the deadline before it starts one.
     fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.election.is_some() && cx.now.instant < self.deadline {
             return self.elected(cx);
         }
         self.election = None;
         let unwatched = |partition| cx.connection.watches.is_refused(&partition);
-        // Read failed and unwatched partitions again. Unreadable records may have been repaired during the wait.
+        // Re-read the partitions that may have changed without a notification: those whose watch was refused, and those
+        // whose read failed, since their records may have been repaired during the wait.
         let may_differ =
             |outcome: &Outcome| outcome.error != ErrorCode::None || outcome.partition.is_some_and(unwatched);
         let outcomes = self.outcomes.iter().enumerate();

@@ -221,7 +221,7 @@ fn groups_are_assigned_to_partitions_as_in_java() {
     assert_eq!(partition_for("test", 50), Some(48));
     assert_eq!(partition_for("ä", 50), Some(28));
     assert_eq!(partition_for("", 50), Some(0));
-    // In Java, a character outside the basic multilingual plane is two units.
+    // Java hashes UTF-16 code units, so U+1F600 counts as the surrogate pair 0xd83d, 0xde00.
     assert_eq!(partition_for("\u{1f600}", 50), Some((0xd83d * 31 + 0xde00) % 50));
     // "hello world".hashCode() = 1794106052 and "zzzzzz".hashCode() = -685785664, whose absolute value is used.
     assert_eq!(partition_for("hello world", 50), Some(2));

@@ -81,7 +81,7 @@ impl Item {
     }
 }
 
-/// Answers with these topics, or with all topics.
+/// Answers with the topics in `items`, or with all topics if `items` is `None`.
 pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Options) -> Result<Answered, WireError> {
     let image = cx.directory.image();
     let Some(mut items) = items else {

@@ -190,7 +190,8 @@ fn a_listener_the_leader_lacks_is_an_error() {
     assert_eq!(code(6), ErrorCode::ListenerNotFound.code());
 }
 
-/// A topic so large that its metadata is not built on the arbiter. Its partitions have no replica here.
+/// Creates a topic with `LARGE` partitions, so that a worker thread builds its Metadata response. No replicas are
+/// started for it.
 fn large_topic(world: &mut World, name: &str) -> TopicId {
     let mut topic = NewTopic::with_defaults(name);
     topic.partitions = i32::try_from(LARGE).expect("small");
@@ -214,7 +215,8 @@ fn a_crowd_that_asks_for_thousands_of_partitions_does_not_hold_up_the_arbiter() 
         world.send(*client, 12, 7, &request(&names));
         assert!(world.receive::<MetadataRequest>(*client, 12).is_none(), "the response is built elsewhere");
     }
-    // The leader change happens between the requests and their responses, so the responses may include it.
+    // Move partition 3 of topic `b` to leader epoch 9 while the builds are held back. The responses are built
+    // afterwards, so they show that epoch.
     leads(&world, TopicPartition::new(topics[1], 3), 9);
     world.hold = false;
     world.run();

@@ -25,7 +25,7 @@ pub(super) fn refuse(cx: &Context<'_>, body: &Bytes) -> Result<Step, WireError> 
     response.put_u32(topics);
     for _ in 0..topics {
         let name = reader.string_bytes("topic")?;
-        // The length of a decoded name always fits.
+        // The name was read with an `i16` length prefix, so this conversion cannot fail.
         response.put_i16(i16::try_from(name.len()).unwrap_or(i16::MAX));
         response.put_slice(name);
         let partitions = reader.count("partitions")?;

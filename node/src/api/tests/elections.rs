@@ -77,7 +77,8 @@ fn the_wait_for_a_partition_without_a_leader_is_limited() {
     world.advance(1);
     let (_, response) = world.receive::<MetadataRequest>(connection, 9).expect("a second after the loss");
     assert_eq!(leaders(&response), [(0, 3), (UNAVAILABLE, -1), (0, 1)]);
-    // A failed election round does not make requests wait again.
+    // Partition 1 is still leaderless after another election round. Its one second of waiting is used up, so the next
+    // request is answered at once.
     world.settle(at[1]);
     assert_eq!(leaders(&world.request(connection, 9, &all()))[1], (UNAVAILABLE, -1), "at once");
     elect(&mut world, at[1], 4);
@@ -188,7 +189,7 @@ fn a_consumer_is_redirected_when_the_new_leader_is_known() {
     assert_eq!((row.error_code, row.current_leader.leader_id.0), (ErrorCode::NotLeaderOrFollower.code(), 4));
     assert_eq!(response.node_endpoints.len(), 1);
 
-    // A fetch that has records from other partitions does not wait for the election.
+    // The fetch stops waiting for the election of partition 1 as soon as partition 2 has records.
     let (mut world, connection, at) = scene();
     let mut request = fetch("t", &[(1, 0), (2, 0)]);
     (request.topics[0].topic, request.topics[0].topic_id) = (Default::default(), at[1].topic.0);

@@ -48,7 +48,8 @@ fn metadata(world: &mut World, connection: ConnectionId) -> Vec<MetadataResponse
     partitions
 }
 
-/// Returns the brokers that Metadata and DescribeCluster both name, and those that are fenced.
+/// Returns the ids of the brokers that both Metadata and DescribeCluster list, and the ids that DescribeCluster reports
+/// as fenced.
 fn brokers(world: &mut World, connection: ConnectionId) -> (Vec<i32>, Vec<i32>) {
     let named = world.request(connection, 12, &MetadataRequest::default().with_topics(Some(Vec::new())));
     let named: Vec<i32> = named.brokers.iter().map(|broker| broker.node_id.0).collect();
@@ -95,7 +96,8 @@ fn metadata_has_the_latest_known_leader() {
     assert_eq!(rows[0], ((0, 2, 5), vec![1, 2, 3], vec![2, 3], vec![]));
     assert_eq!(rows[1], ((0, 1, 7), vec![1, 2, 3], vec![1, 3], vec![]));
     assert_eq!(rows[2], ((0, 3, 4), vec![2, 3, 4], vec![3], vec![]));
-    // Another broker leads in a later epoch than the local replica knows of.
+    // Broker 2 announces that it leads partition 1 in epoch 8. That is later than the local replica's epoch, so
+    // Metadata names broker 2.
     world.hint(at[1], 8, 2, &[2]);
     assert_eq!(summary(&metadata(&mut world, connection)[1]), ((0, 2, 8), vec![1, 2, 3], vec![2], vec![]));
 }
@@ -123,7 +125,7 @@ fn unreachable_replicas_of_leaderless_partitions_are_out_of_sync() {
     };
     world.lead(at[1], 7, &[1, 2, 3]);
     assert_eq!(in_sync(&mut world)[1], (1, vec![1, 2, 3]));
-    // Brokers 2 and 3 are killed. This broker led the partition last, and has lost its leadership.
+    // Brokers 2 and 3 are killed. This broker, the last leader of partition 1, loses its leadership.
     world.set_reachable(2, false);
     world.set_reachable(3, false);
     world.follow(at[0], 5, Some(2));
@@ -133,7 +135,8 @@ fn unreachable_replicas_of_leaderless_partitions_are_out_of_sync() {
     world.set_reachable(2, true);
     world.follow(at[0], 6, None);
     assert_eq!(in_sync(&mut world), [(-1, vec![2]), (-1, vec![1, 2]), (-1, vec![])]);
-    // A hint about an earlier epoch than the one led here is ignored, one about a later epoch is used.
+    // The local replica of partition 1 is at epoch 7. So the in-sync replicas that broker 3 announces for epoch 6 are
+    // ignored, and those for epoch 8 are used.
     world.hint(at[1], 6, 3, &[2, 3]);
     assert_eq!(in_sync(&mut world)[1], (-1, vec![1, 2]));
     world.hint(at[1], 8, 3, &[2, 3]);

@@ -179,7 +179,7 @@ fn the_offset_of_a_corrupt_record_is_never_returned_as_the_log_end() {
     let (mut world, _) = scene();
     let topic = world.shared.directory.image().topic("t").expect("the topic").id;
     let file = partition_dir(TopicPartition::new(topic, 0)).join(format!("{:020}.log", 0));
-    // The flushed offset is recorded with the next write to the write-ahead log.
+    // Create another topic only to cause a write to the write-ahead log, which also records the flushed offset of `t`.
     world.topic("other", 1, &[]);
     // The batches have equal lengths. The flipped bit is in the length field of the second batch.
     let second = batch_size();
@@ -212,7 +212,8 @@ fn batch_size() -> u64 {
     batch.build().expect("a batch").len() as u64
 }
 
-/// Like [`scene`], with several cold segments. `keeps` states whether pages stay in memory after a warm-up.
+/// Like [`scene`], with several segments that are not in the page cache. Unless `keeps` is set, pages are evicted again
+/// right after they are loaded.
 fn cold_scene(keeps: bool) -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 20, &[("segment.bytes", "1048576")]);

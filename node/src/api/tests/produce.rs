@@ -183,7 +183,8 @@ fn refusals_have_kafkas_codes() {
     assert_eq!(code(&missing), ErrorCode::UnknownTopicOrPartition);
 }
 
-/// A batch that exceeds the frame size between brokers would exist only on the leader forever.
+/// A batch larger than the maximum frame between brokers could never reach a follower, so it is refused even if
+/// `max.message.bytes` allows it.
 #[test]
 fn a_batch_that_cannot_be_replicated_is_refused() {
     let (mut world, connection) = scene(&[("max.message.bytes", "2147483647")]);

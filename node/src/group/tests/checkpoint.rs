@@ -31,7 +31,8 @@ fn a_crash_at_any_moment_of_a_checkpoint_keeps_every_commit() {
     }
     host.world.hold = true;
     for round in 10..14 {
-        // The second commit waits while the first is appended, so the checkpoint begins behind waiting records.
+        // Send two commits at once. The second is queued while the first is appended, so the checkpoint starts while
+        // uncommitted records are ahead of it.
         let tokens = [host.ask(many(round)), host.ask(many(round))];
         loop {
             for kind in [CrashKind::Process, CrashKind::Power] {

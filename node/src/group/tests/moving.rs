@@ -233,7 +233,8 @@ fn no_timer_of_a_group_outlives_its_coordinator() {
     hosts.cluster.isolate(old, false);
     hosts.next_coordinator(old);
     hosts.run(15_000);
-    // The member's session ended at the new coordinator; the old one did not expire it.
+    // After 15 s the member's session has expired at the new coordinator. The old coordinator dropped the group with
+    // its timers when it lost the leadership.
     assert_eq!(hosts.cores[&old].0.stats().groups, 0);
     assert!(!hosts.cores[&old].0.stats().loading);
     assert!(hosts.cores.values().filter(|(core, _, _)| core.stats().groups > 0).count() == 1);

@@ -36,7 +36,7 @@ fn reached(cluster: &Cluster, id: i32, partition: TopicPartition) -> MetadataEve
 }
 
 fn finish(cluster: &mut Cluster, id: i32, partition: TopicPartition) {
-    // The leader repeats the report until it has an effect.
+    // Send the report twice, because a real leader repeats it until the reassignment is finished.
     for _ in 0..2 {
         let event = reached(cluster, id, partition);
         cluster.step(id, event);
@@ -119,10 +119,12 @@ fn a_new_replica_waits_until_the_old_one_has_retired() {
     let (mut cluster, partition) = scene(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
     finish(&mut cluster, 2, partition);
-    // The replica is assigned again before it has retired, so it stays.
+    // The partition is assigned to broker 1 again before its replica is reported as retired, so the store cancels the
+    // retirement.
     move_to(&mut cluster, Some(&[1, 2, 3]));
     assert_eq!(cluster.nodes[&1].retiring, [(partition, true), (partition, false)]);
-    // The replica had already retired, so a new one starts.
+    // The cancellation comes too late: the replica on broker 1 reports that it has retired, so the store starts a new
+    // one.
     remove_retired(&mut cluster, 1, partition);
     assert!(cluster.nodes[&1].replicas.contains_key(&partition));
     let led = MetadataEvent::ReplicaLed { partition };
@@ -155,7 +157,8 @@ fn a_witness_retires_before_a_replica_takes_its_place() {
     move_to(&mut cluster, Some(&[1, 3]));
     assert_eq!(cluster.nodes[&3].retiring, [(partition, true)]);
     assert_eq!(hosts(&cluster), (vec![1, 2], vec![3]), "the replica waits");
-    // A restart in between finds the witness, which may still be a member.
+    // Broker 3 restarts before its witness has retired. The witness may still be a Raft member, so it runs again and
+    // the new replica keeps waiting.
     let journal = cluster.nodes[&3].journal.clone();
     cluster.left = vec![(partition, Part::Witness)];
     cluster.start(3, 2, journal);
