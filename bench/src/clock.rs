@@ -19,7 +19,7 @@ pub(crate) fn sleep_until(moment: u64) {
     }
 }
 
-/// Asks the kernel to end this thread's sleeps on time. By default it may add 50 us to each, which would show as
+/// Minimizes this thread's timer slack. By default, the kernel may extend each sleep by 50 us, which would show as
 /// latency. Does nothing if the kernel has no such setting.
 pub(crate) fn sleep_precisely() {
     let thread = std::fs::read_link("/proc/thread-self").ok();

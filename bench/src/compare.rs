@@ -35,10 +35,10 @@ pub(crate) struct Figure {
     pub(crate) ratio: Ratio,
 }
 
-/// Extracts a figure from a run.
+/// Extracts one measurement, such as throughput, from the result of a run.
 type Read = fn(&RunResult) -> Option<f64>;
 
-/// Figures of every run: name, whether lower is better, and function to extract it.
+/// The measurements to compare: name, whether lower is better, and the function that extracts it from a run.
 const FIGURES: &[(&str, bool, Read)] = &[
     ("throughput, MB/s", false, |run| Some(run.mb_per_s)),
     ("throughput, records/s", false, |run| Some(run.records_per_s)),
@@ -98,7 +98,7 @@ pub(crate) fn summarize(runs: &[RunResult], compare: &Compare) -> Comparison {
     Comparison { a: compare.label_a.clone(), b: compare.label_b.clone(), reps: compare.reps, figures }
 }
 
-/// Computes a figure, or returns `None` if a run does not have it.
+/// Compares one measurement between the two clusters. Returns `None` if any run lacks that measurement.
 fn figure(
     name: &str,
     lower_is_better: bool,

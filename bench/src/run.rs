@@ -84,10 +84,11 @@ pub(crate) fn run(target: &Target, workload: &Workload, quiet: bool) -> Result<R
     let bench_topic = BenchTopic { bootstrap: target.bootstrap.clone(), topic, leaders };
     let measured = measure(target, workload, &bench_topic, is_new, quiet);
     if is_new && !load.keep_topic {
-        // The broker may have closed the old connection, which was idle during the run.
+        // Reconnect to delete the topic: the broker may have closed the first connection, which was idle during the
+        // run.
         let deleted = Cluster::open(&target.bootstrap).and_then(|mut cluster| cluster.delete_topic(&bench_topic.topic));
         if let Err(error) = deleted {
-            eprintln!("millrace-bench: {error}");
+            eprintln!("millrace-bench: cannot delete the topic after the run: {error}");
         }
     }
     let (tally, outcome, resources) = measured?;

@@ -36,7 +36,8 @@ fn clients_see_no_anomaly_while_brokers_and_networks_fail() {
     let again = bench(&["check", file]);
     assert!(again.status.success(), "{}", text(&again));
 
-    // The checker must detect an acknowledged offset that differs from the one that consumers have read.
+    // Tamper with the history: change one acknowledged offset from 5 to 6. Consumers have read that record at offset 5,
+    // so the checker must now report an anomaly.
     let lines = std::fs::read_to_string(&history).unwrap();
     let rewritten = lines.replacen("\"offset\":5}", "\"offset\":6}", 1);
     std::fs::write(&history, rewritten).unwrap();

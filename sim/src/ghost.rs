@@ -106,7 +106,8 @@ pub struct Ghost {
     pub committed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
     /// The highest offset that the leader of each epoch has committed.
     pub commits: BTreeMap<LeaderEpoch, Offset>,
-    /// The batches below a high watermark, each with the first epoch whose high watermark passed it.
+    /// The batches that a high watermark has passed, by base offset, each with the leader epoch in which that first
+    /// happened.
     pub passed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
     /// The highest high watermark of each epoch.
     pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
@@ -125,8 +126,8 @@ impl Ghost {
     /// is in that epoch (rule R4) and the replica is not recovering.
     pub fn record_acknowledged(&mut self, key: ReplicaKey, mirror: &mut Mirror, status: &Status) {
         let Status { epoch, acknowledged: held, .. } = status;
-        // A replica that must delete all its records acknowledges its log start offset, even if they were never
-        // flushed. That is not an acknowledgement of the records.
+        // A replica that must delete all its records acknowledges its log start offset, even if it never flushed the
+        // records below. So an offset at the log start counts as no records acknowledged.
         let held_records = if held.offset > status.log_start { held.offset } else { 0 };
         mirror.acknowledges(held_records, status.position.offset);
         if held.epoch == *epoch && !status.recovering {

@@ -122,7 +122,7 @@ fn main() -> ExitCode {
     })
 }
 
-/// Breaks every rule in turn.
+/// Runs the seeds once for each mutation (a deliberately injected bug), to verify that the checkers detect it.
 fn break_all(arguments: &Arguments) -> Result<ExitCode, String> {
     let all = mutation::all();
     if all.is_empty() {

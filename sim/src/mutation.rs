@@ -22,7 +22,7 @@ impl fmt::Display for Catcher {
     }
 }
 
-/// A rule that can be broken.
+/// A correctness rule that a mutation breaks on purpose, and the tests that must detect the resulting bug.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rule {
     /// The name of the mutation that breaks the rule.
@@ -48,7 +48,7 @@ impl Rule {
     }
 }
 
-/// Returns all rules that this build can break.
+/// Returns the rules that mutations can break. The list is empty without the feature `mutations`.
 #[must_use]
 pub fn all() -> Vec<Rule> {
     #[cfg(feature = "mutations")]

@@ -103,7 +103,8 @@ pub struct Partition {
     pub trim_acked: Offset,
     /// The number of times that the end of the log was lost.
     pub losses: u64,
-    /// Whether a disk operation of the leader has failed. From then on it serves only flushed records.
+    /// Whether a disk operation of the partition's only replica has failed. That replica then serves only flushed
+    /// records.
     pub limited: bool,
     /// Whether flushed records were corrupted on purpose. Reads must report that, and other operations may fail.
     pub corrupt: bool,

@@ -187,7 +187,8 @@ impl Options {
         options
     }
 
-    /// In some runs, keeps full disks full for longer than a broker tolerates, and extends the run to allow for that.
+    /// In some runs, keeps disks full for long enough that their brokers hand over leadership, and extends the run to
+    /// allow for that.
     fn fill_disks_for_long(&mut self, dice: &mut Dice) {
         if self.faults.full_ms > 0 && dice.chance(40) {
             self.faults.full_long_percent = dice.pick(&[20, 60]);

@@ -101,7 +101,8 @@ impl Sweep {
         let results: Vec<Result<(), String>> = thread::scope(|scope| {
             let workers: Vec<_> = (1..self.threads.max(1)).map(|_| scope.spawn(broken)).collect();
             let own = broken();
-            // A worker that panicked has printed its seed, and the process ends with it.
+            // `run_one` reports a panic inside a run as a violation. If a worker panics elsewhere, the panic hook has
+            // printed its seed, and its result is skipped here.
             workers.into_iter().filter_map(|worker| worker.join().ok()).chain([own]).collect()
         });
         results.into_iter().collect::<Result<(), String>>()?;

@@ -1,4 +1,4 @@
-//! Replays the committed seeds, sweeps a few others, and compares two runs of one seed.
+//! Replays the seeds that are stored in the repository, runs a few more, and checks that two runs of one seed match.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail by a panic")]
 

@@ -122,7 +122,8 @@ impl Outcomes {
     }
 }
 
-/// The outcomes, written by the thread that reads the client's output, and awaited by the trial.
+/// A client's outcomes, shared between two threads: one parses them from the client's output, and the trial waits for
+/// them to change.
 #[derive(Debug, Default)]
 struct Results {
     outcomes: Mutex<Outcomes>,
@@ -160,15 +161,16 @@ impl Running {
         self.results.lock().longest_ns = 0;
     }
 
-    /// The longest time without an acknowledgement since [`Running::begin`], including the current one.
+    /// The longest gap between acknowledgements since [`Running::begin`]. The time since the last acknowledgement
+    /// counts as a gap too.
     pub(super) fn longest_ms(&self) -> f64 {
         let outcomes = self.results.lock();
         let current = clock::now_ns().saturating_sub(outcomes.last_ns);
         outcomes.longest_ns.max(current) as f64 / 1e6
     }
 
-    /// Waits up to `patience` until the client has an acknowledgement for a record that it sent at least `records`
-    /// records after the last acknowledged one. Returns false if the time is up.
+    /// Waits until the highest acknowledged sequence number has grown by `records`. Returns `false` if that takes
+    /// longer than `patience`.
     pub(super) fn await_more(&self, records: u64, patience: Duration) -> Result<bool, BenchError> {
         let outcomes = self.results.lock();
         let enough = outcomes.highest.unwrap_or(0).saturating_add(records);

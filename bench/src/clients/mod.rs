@@ -21,9 +21,9 @@ use result::{Measured, Report, Trial};
 
 const BROKERS: u16 = 3;
 const TOPIC: &str = "clients";
-/// Seconds' worth of records that must be acknowledged after the leader fails, to catch a second client stall too.
+/// After the leader fails, a trial waits for this many seconds' worth of acks, in case the client stalls again.
 const SECONDS_AFTER: u64 = 2;
-/// How long a trial continues after the broker is in sync again.
+/// How long a trial continues after the failed broker is back and in sync again.
 const BACK: Duration = Duration::from_secs(1);
 
 /// Measures each client and writes a table.
@@ -78,7 +78,7 @@ impl<'a> TestCluster<'a> {
         Watched { bootstrap: &self.bootstrap, topic: TOPIC, partition: 0 }
     }
 
-    /// Runs all trials of one client and one action.
+    /// Runs all trials of one client for one way of failing the leader (`action`).
     fn measure(&mut self, driver: &Driver, action: Action) -> Result<Measured, BenchError> {
         let mut measured = Measured::new(driver.name.clone(), action);
         for number in 1..=self.options.trials {

@@ -22,11 +22,11 @@ pub(super) struct Trial {
     pub(super) longest_ms: f64,
     /// Whether records that were sent after the failure were acknowledged before the timeout.
     pub(super) recovered: bool,
-    /// The longest time without an acknowledgement while the broker was coming back.
+    /// The longest time without an acknowledgement while the failed broker was rejoining the cluster.
     pub(super) return_ms: f64,
 }
 
-/// All trials of one client with one action.
+/// All trials of one client for one way of failing the leader (`action`).
 #[derive(Debug, Serialize)]
 pub(super) struct Measured {
     client: String,

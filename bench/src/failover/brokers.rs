@@ -58,12 +58,12 @@ impl Brokers {
         Ok(Self(brokers))
     }
 
-    /// Sends the action's signal to a broker.
+    /// Kills, pauses or gracefully stops broker `id`, by sending the signal for `action`.
     pub(crate) fn end(&mut self, id: i32, action: Action) -> Result<(), BenchError> {
         self.signal(id, action.signal())
     }
 
-    /// Reverts the action: the broker starts again or continues.
+    /// Undoes `action`: restarts a broker that has exited, or resumes a paused one.
     pub(crate) fn bring_back(&mut self, id: i32, action: Action) -> Result<(), BenchError> {
         match action {
             Action::Kill | Action::Term => self.restart(id),

@@ -68,7 +68,8 @@ impl Load {
         self.progress.sent.load(Ordering::Acquire)
     }
 
-    /// The longest time without an acknowledgement since [`Load::begin`], including the current one.
+    /// The longest gap between acknowledgements since [`Load::begin`]. The time since the last acknowledgement counts
+    /// as a gap too.
     pub(crate) fn longest(&self) -> Duration {
         let acknowledged = self.lock();
         let current = clock::now_ns().saturating_sub(acknowledged.last_ns);
@@ -87,7 +88,7 @@ impl Load {
         Err(BenchError::Timeout { what, seconds: patience.as_secs() })
     }
 
-    /// Stops the producer, and returns how many records it has given up.
+    /// Stops the producer, and returns the number of records that it failed to deliver.
     pub(crate) fn stop(self) -> Result<u64, BenchError> {
         self.progress.stop.store(true, Ordering::Release);
         self.thread.join().map_err(|_| BenchError::Worker)??;

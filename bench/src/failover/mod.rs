@@ -68,7 +68,8 @@ fn trial(options: &Failover, brokers: &mut Brokers, cluster: &Watched<'_>, load:
     let sent = load.begin();
     let begun = clock::now_ns();
     brokers.end(leader, options.action)?;
-    // Wait for one second's worth of records sent after the failure, to catch a second stall as well.
+    // The producer may stall again after its first acknowledgement. So keep measuring until one second's worth of
+    // records sent after the failure is acknowledged.
     let enough = sent.saturating_add(options.rate);
     load.await_acknowledged(enough, PATIENCE)?;
     let longest_ms = load.longest().as_secs_f64() * 1e3;
@@ -77,7 +78,7 @@ fn trial(options: &Failover, brokers: &mut Brokers, cluster: &Watched<'_>, load:
     Ok(Trial { leader, steady_ms, longest_ms, took_ms })
 }
 
-/// Sleeps.
+/// Blocks the current thread for `time`.
 pub(crate) fn pause(time: Duration) {
     clock::sleep_until(clock::now_ns() + u64::try_from(time.as_nanos()).unwrap_or(0));
 }

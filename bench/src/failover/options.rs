@@ -89,7 +89,7 @@ pub(crate) struct Failover {
 }
 
 impl Failover {
-    /// Parses `--broker`.
+    /// Parses the `--broker ID=COMMAND` options into the brokers' command lines.
     pub(super) fn brokers(&self) -> Result<Vec<Launch>, BenchError> {
         let split = |text: &String| {
             let (id, command) = text.split_once('=')?;
@@ -102,7 +102,7 @@ impl Failover {
         self.broker.iter().map(read).collect()
     }
 
-    /// A record's value.
+    /// Returns a filler value of `--record-size` bytes for the produced records.
     pub(super) fn value(&self) -> String {
         "x".repeat(usize::try_from(self.record_size).unwrap_or(1))
     }

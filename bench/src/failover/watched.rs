@@ -34,7 +34,8 @@ impl Watched<'_> {
         })
     }
 
-    /// Waits until the partition has a leader and all its replicas, but at most `replicas`, are in sync.
+    /// Waits until the partition has a leader and at least `replicas` in-sync replicas. If the partition has fewer
+    /// replicas than that, all of them must be in sync.
     pub(crate) fn in_order(&self, replicas: usize) -> Result<(), BenchError> {
         self.when("not all replicas are in sync", |cluster| {
             let state = cluster.state(self.topic, self.partition)?;

@@ -30,7 +30,8 @@ impl<'a> Waves<'a> {
         Ok(Self { runtime, producer, record, partitions, options })
     }
 
-    /// Sends one wave. Returns the number of records that were given up, and the time of the last acknowledgement.
+    /// Sends one record to each partition and waits for the results. Returns the number of failed records, and the time
+    /// of the last acknowledgement.
     fn send(&self) -> Result<(u64, u64), BenchError> {
         self.runtime.block_on(async {
             let mut deliveries = Vec::new();

@@ -93,7 +93,8 @@ pub(super) fn segments(
     name: &str,
     count: u32,
 ) -> Result<(), BenchError> {
-    // These settings avoid a flush per record, and a delay before files are deleted.
+    // The high `flush.messages` avoids a flush per record. With `file.delete.delay.ms=0`, the files of expired segments
+    // are deleted at once.
     topic(cluster, name, 1, &[SEGMENT, ("flush.messages", "1000000"), ("file.delete.delay.ms", "0")])?;
     write_all(connection, name, (0..count).map(|_| 0), &batch(SEGMENT_VALUE)?)
 }

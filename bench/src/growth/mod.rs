@@ -26,8 +26,8 @@ use table::{Figure, Report, Row};
 /// A job has failed. The table says which.
 pub(crate) fn run(options: &Growth) -> Result<(), BenchError> {
     let mut limit = getrlimit(Resource::Nofile);
-    // Connections need more descriptors than a shell usually allows. If the limit stays too low, the run fails with
-    // "too many open files".
+    // Raise the file descriptor limit, since some jobs open more connections than the usual soft limit allows. If that
+    // fails, those jobs fail with "too many open files".
     limit.current = limit.maximum;
     let _ignored = setrlimit(Resource::Nofile, limit);
     let mut rows = Vec::new();
@@ -63,11 +63,11 @@ fn print(job: Job, size: u32, figures: &Result<Vec<Figure>, BenchError>) {
         Ok(figures) => {
             figures.iter().for_each(|figure| eprintln!("{job:?} {size}: {}: {}", figure.what, figure.shown()))
         }
-        Err(error) => eprintln!("{job:?} {size}: {error}"),
+        Err(error) => eprintln!("{job:?} {size}: the measurement failed: {error}"),
     }
 }
 
-/// Converts a size to a partition count of the protocol.
+/// Converts a job's size to the `i32` that the Kafka protocol uses for partition counts.
 fn partitions(size: u32) -> Result<i32, BenchError> {
     i32::try_from(size).map_err(|_| BenchError::Options(format!("{size} partitions are too many")))
 }

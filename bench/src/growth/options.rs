@@ -33,7 +33,7 @@ pub(crate) enum Job {
 }
 
 impl Job {
-    /// The smaller size.
+    /// The default for the smaller of the two sizes at which this job runs.
     const fn size(self) -> u32 {
         match self {
             Self::Metadata => 5_000,

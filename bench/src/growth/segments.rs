@@ -38,7 +38,8 @@ pub(super) fn remove(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchEr
     let created = fill::topic(&mut cluster, "new", 1, &[])
         .and_then(|()| fill::write_all(&mut connection, "new", 0..1, &fill::batch(1)?))
         .map(|()| creation.elapsed());
-    // The segments of the second topic remain, and the last segment of each other log.
+    // Retention removes the `size` segments of topic "first". The 2 allows for the active segments of "first" and of
+    // the topic "new".
     let left = all.saturating_sub(usize::try_from(size).unwrap_or(0)) + 2;
     let removed = await_segments(&broker, left).map(|()| begun.elapsed());
     let longest = load.longest();
@@ -70,8 +71,8 @@ fn segments(broker: &Broker) -> Result<usize, BenchError> {
     Ok(count)
 }
 
-/// Waits until at most `most` segments are left. Listing the files delays their removal, so only a twentieth of the
-/// time is spent on it.
+/// Waits until at most `most` segments are left. Listing the files slows down their removal, so the pause after each
+/// listing is at least 20 times as long as the listing took.
 fn await_segments(broker: &Broker, most: usize) -> Result<(), BenchError> {
     let deadline = Instant::now() + LIMIT;
     loop {

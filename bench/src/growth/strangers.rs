@@ -13,15 +13,15 @@ use crate::failover::pause;
 
 /// Time between two attempts of a broker to accept a connection for which it has no descriptor.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// File descriptor limits that are too low to accept all clients. If a connection needs two descriptors, one limit
-/// leaves the broker with none to spare, and the other with one.
+/// File descriptor limits that are too low to accept all clients. An even and an odd limit cover both cases if a
+/// connection needs two descriptors: the broker runs out at the first descriptor, or at the second.
 const DESCRIPTORS: [u32; 2] = [256, 257];
 /// Number of client connections, enough to exceed both descriptor limits.
 const CONNECTIONS: usize = 300;
 
-/// Size of a request, of which half is sent.
+/// Size in bytes that an incomplete request announces. Each connection sends only the first half.
 const REQUEST: usize = 1 << 20;
-/// Time that the broker has to read the sent bytes.
+/// How long to let the broker read the incomplete requests before its memory is measured.
 const READ_BY: Duration = Duration::from_millis(500);
 
 /// Counts the warnings logged for two causes: connections to the inter-broker port that do not come from a broker, and
@@ -80,8 +80,8 @@ fn started(length: usize, bytes: usize) -> Vec<u8> {
     frame
 }
 
-/// Returns the memory, without mapped files, that a broker needs after this number of connections have sent these
-/// bytes.
+/// Opens `connections` connections to a new broker and sends `bytes` on each. Returns the memory that the broker then
+/// needs, without mapped files.
 fn memory(options: &Growth, connections: u32, bytes: &[u8]) -> Result<f64, BenchError> {
     let broker = Broker::start(options, Setup::default())?;
     fill::topic(&mut broker.await_ready()?, "written", 1, &[])?;

@@ -1,4 +1,4 @@
-//! Measures writes to many partitions that are flushed later, with fewer descriptors than files.
+//! Measures writes to many partitions that defer their flushes, on a broker with fewer file descriptors than log files.
 
 use std::time::Instant;
 

@@ -58,7 +58,7 @@ impl Cluster {
         brokers: Node,
     ) -> Result<Self, BenchError> {
         let settings = [
-            // Scrubbing must find corruption during the run.
+            // Scrub at 32 MiB/s, fast enough to find the injected corruption before the run ends.
             "log.scrub.bytes.per.second=33554432",
             "log.retention.check.interval.ms=1000",
             "offsets.topic.num.partitions=4",

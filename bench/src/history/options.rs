@@ -9,7 +9,8 @@ use serde::Serialize;
 use super::faults::Kind;
 use super::network::NetworkKind;
 
-/// A leader that cannot reach a majority resigns after 1.5 times `peer.session.timeout.ms`, whose default is 400.
+/// Default of `--stale`, in milliseconds. An isolated leader can report outdated offsets until it resigns, which takes
+/// 1.5 times `peer.session.timeout.ms` (400 by default).
 const STALE_MS: &str = "600";
 
 /// Record histories of client processes under faults, and check them.

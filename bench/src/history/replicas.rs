@@ -33,7 +33,8 @@ pub(crate) fn differing(folders: &[(Node, PathBuf)]) -> io::Result<Vec<String>> 
 fn compare(partition: &str, replicas: &[(Node, Vec<PathBuf>)], brokers: usize) -> io::Result<Option<String>> {
     let starts: Vec<_> = replicas.iter().map(|(_, files)| files.first().and_then(|file| file.file_name())).collect();
     if starts.windows(2).any(|pair| pair[0] != pair[1]) {
-        // Each replica applies retention at its own time, so the logs may start at different offsets.
+        // Skip the comparison if the logs start at different offsets. That is no error, because each replica applies
+        // retention at its own time.
         return Ok(None);
     }
     let Some(((first, files), others)) = replicas.split_first() else { return Ok(None) };

@@ -47,7 +47,8 @@ pub(crate) fn run(options: &Run) -> Result<(), BenchError> {
             () = interrupted() => Err(BenchError::Options("interrupted".to_owned())),
         }
     });
-    // This stops the remaining tasks. The last of them drops the cluster, with its processes, networks and files.
+    // Shutting down drops the remaining tasks, and with them the last reference to the cluster. That cleans up the
+    // cluster's processes, networks and files.
     runtime.shutdown_timeout(Duration::from_secs(5));
     let is_good = outcome?;
     if is_good { Ok(()) } else { Err(BenchError::Anomalies) }
@@ -83,7 +84,7 @@ impl<'a> Experiment<'a> {
         let mut faults = experiment.recover().await;
         experiment.stop(clients, &mut faults).await?;
         let later_rebalances = (experiment.load.recorder.rebalances().len() - joined) as u64;
-        // The members are dropped without leaving the group, so that this causes no rebalance.
+        // Abort the members' tasks instead of closing their consumers: leaving the group would cause a rebalance.
         group.shutdown().await;
         if !drain_all(READERS, &experiment.load).await? {
             faults.push("the final reads did not reach every end".to_owned());
@@ -141,7 +142,7 @@ impl<'a> Experiment<'a> {
                 Ok(()) => break,
                 Err(error) if error.code() == Some(millrace_types::ErrorCode::TopicAlreadyExists) => break,
                 Err(error) if begun.elapsed() > PATIENCE => return Err(error.into()),
-                // The creation fails until all brokers are registered.
+                // Retry, because creating the topic fails until all brokers are registered.
                 Err(_) => sleep(POLL).await,
             }
         }

@@ -24,7 +24,8 @@ pub(crate) struct Verdict<'a> {
     /// The result of the checker.
     #[serde(flatten)]
     pub(crate) findings: Findings,
-    /// Assignments after the first join. A correct run has none, since no member leaves.
+    /// Number of partition assignments after the consumer group first became stable. A correct run has none, since no
+    /// member leaves.
     pub(crate) later_rebalances: u64,
     /// Problems that remained after the cluster was given time to recover.
     #[serde(rename = "disorder")]

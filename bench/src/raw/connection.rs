@@ -116,7 +116,7 @@ fn write_both(out: &mut impl Write, mut head: &[u8], mut tail: &[u8]) -> io::Res
 }
 
 impl Receiver {
-    /// Reads the next response, whose correlation id must be `correlation`, and returns the bytes after it.
+    /// Reads the next response, checks that its correlation id is `correlation`, and returns the bytes after that id.
     pub(crate) fn receive(&mut self, correlation: i32) -> Result<&[u8], BenchError> {
         let Self { address, stream, buffer } = self;
         let io = |source: io::Error| {

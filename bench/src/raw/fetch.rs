@@ -38,7 +38,7 @@ pub(crate) struct Fetcher {
     limits: Limits,
     /// Next offset by partition.
     positions: BTreeMap<i32, Offset>,
-    /// Partitions whose new position was not sent in the session yet.
+    /// Partitions whose fetch offset has changed since the last request. The next incremental fetch must list them.
     moved: Vec<i32>,
     session: Option<Session>,
     correlation: i32,
@@ -78,7 +78,8 @@ impl Fetcher {
         Self { connection, topic: topic.to_owned(), limits, positions, moved: Vec::new(), session, correlation: 0 }
     }
 
-    /// Sends one request. `visit` gets each partition of the response and returns its next position.
+    /// Sends one Fetch request, and calls `visit` for each partition in the response. `visit` returns the partition's
+    /// next fetch offset, or `None` to keep the current one.
     pub(crate) fn fetch(
         &mut self,
         mut visit: impl FnMut(Fetched<'_>) -> Result<Option<Offset>, BenchError>,

@@ -22,17 +22,17 @@ pub(crate) const VERSIONS: &[(i16, i16, &str)] = &[
     (19, CREATE_TOPICS, "CreateTopics"),
     (20, DELETE_TOPICS, "DeleteTopics"),
 ];
-/// ElectLeaders with a type of election (KIP-460), without compact fields. Only `failover` uses it.
+/// The ElectLeaders version to use: it has an election type (KIP-460), but no compact fields. Only `failover` needs it.
 pub(crate) const ELECT_LEADERS: i16 = 1;
 /// The last version of Produce without compact fields. It supports zstd.
 pub(crate) const PRODUCE: i16 = 7;
 /// The last version of Fetch without compact fields. It supports sessions (KIP-227).
 pub(crate) const FETCH: i16 = 11;
-/// ListOffsets with leader epochs.
+/// The ListOffsets version to use. It has leader epochs.
 pub(crate) const LIST_OFFSETS: i16 = 5;
-/// Metadata with compact fields, without topic ids.
+/// The Metadata version to use. It has compact fields, but no topic ids.
 pub(crate) const METADATA: i16 = 9;
-/// CreateTopics with default partitions and replicas (KIP-464).
+/// The CreateTopics version to use. It supports the broker's default partition and replica counts (KIP-464).
 pub(crate) const CREATE_TOPICS: i16 = 5;
-/// DeleteTopics by name.
+/// The DeleteTopics version to use. It identifies topics by name.
 pub(crate) const DELETE_TOPICS: i16 = 4;

@@ -24,12 +24,13 @@ impl Acks {
     }
 }
 
-/// An encoded Produce request for one partition, up to the batch, which is the last field in this version.
+/// An encoded Produce request for one partition, without the bytes of the batch. The batch is the last field in this
+/// API version, so it can be sent right after these bytes.
 #[derive(Debug)]
 pub(crate) struct Head(BytesMut);
 
 impl Head {
-    /// Returns the head of a request with `batch`, or with any other batch of the same length.
+    /// Encodes the part of the request that precedes `batch`. The result is valid for any batch of the same length.
     pub(crate) fn new(topic: &str, partition: i32, acks: Acks, batch: &Bytes) -> Result<Self, BenchError> {
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.clone()));
         let data = TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(vec![data]);

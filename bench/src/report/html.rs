@@ -87,7 +87,8 @@ fn plots(out: &mut String, runs: &[RunResult]) {
     out.push_str("</div>\n");
 }
 
-/// Returns the distribution of a run's latencies. The axis has no position for the maximum, which is in the table.
+/// Returns a run's latency percentiles as a line to plot. It omits the 100th percentile, which would be at infinity on
+/// the axis; the table shows that maximum.
 fn percentiles(run: &RunResult, kind: &str) -> Option<Series> {
     let curve = &run.latencies.get(kind)?.curve;
     let points = curve.iter().filter(|(percent, _)| *percent < 100.0);

@@ -53,14 +53,14 @@ fn worker(consume: &Consume, topic: &str, led: &Led, tally: &Tally) -> Result<Ou
     Ok(outcome)
 }
 
-/// The result of one partition in a response.
+/// The records and bytes that one Fetch response had for a partition, and the next offset to fetch.
 struct Read {
     records: u64,
     bytes: u64,
     next: Offset,
 }
 
-/// Checks that offsets are consecutive, and returns to the log start after the last batch.
+/// Checks that fetched offsets are consecutive. At the end of a partition, it rewinds to the log start offset.
 struct Reader<'a> {
     starts: &'a BTreeMap<i32, Offset>,
     verify: bool,

@@ -159,7 +159,7 @@ impl Producer<'_> {
             sleep_until(due);
             let pending = Pending { correlation: i32::try_from(self.sent & 0x7fff_ffff).unwrap_or(0), due, records };
             if waiting.send(pending).is_err() {
-                // The receiving thread has failed, and returns the error.
+                // The thread that reads the responses has failed. It reports the error, so just stop sending.
                 return Ok(outcome);
             }
             self.send(pending, &filler)?;

@@ -155,8 +155,8 @@ type Offsets = BTreeMap<TopicPartition, Offset>;
 async fn consumer(bench_topic: &BenchTopic, start: OffsetSpec) -> Result<(Consumer, Offsets, Offsets), BenchError> {
     let mut config = ConsumerConfig::new(&bench_topic.bootstrap);
     if start == OffsetSpec::Earliest {
-        // At the end of a partition, the broker would delay the response to wait for records that never arrive. Other
-        // fetches on the same connection would have to wait for it.
+        // Keep the fetch wait short. The topic gets no new records, so a fetch at the end of a partition would wait for
+        // the whole time and block other fetches on the same connection.
         config.fetch_max_wait = Duration::from_millis(1);
     }
     let consumer = Consumer::connect(config).await?;

@@ -22,7 +22,7 @@ pub(crate) struct BenchTopic {
     pub(crate) bootstrap: String,
     /// Name of the topic.
     pub(crate) topic: String,
-    /// Its partitions, grouped by leader.
+    /// The topic's partitions, grouped by leader.
     pub(crate) leaders: Vec<Led>,
 }
 

@@ -136,7 +136,8 @@ impl<'a> Worker<'a> {
     fn paced(self, gap: u64, first: u64) -> Result<Outcome, BenchError> {
         let Self { mut sender, mut receiver, mut requests, acks, in_flight, tally } = self;
         let size = size(requests.batches);
-        // The request that the receiving thread is waiting for is not in the channel.
+        // The channel's capacity limits the requests in flight. It is `in_flight - 1`, because the receiving thread
+        // holds one more request while it waits for that response.
         let (waiting, due) = mpsc::sync_channel::<Pending>(in_flight.saturating_sub(1));
         std::thread::scope(|scope| {
             let reading = scope.spawn(move || {
@@ -201,7 +202,7 @@ fn receive(
     Ok(())
 }
 
-/// Returns the number of records and the bytes of their values in a request. All batches are equal in both.
+/// Returns the record count and the value bytes of one request. Both are the same for all prepared batches.
 fn size(batches: &[Prepared]) -> (u64, u64) {
     batches.first().map_or((0, 0), |batch| (batch.records, batch.value_bytes))
 }

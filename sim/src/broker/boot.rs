@@ -67,7 +67,8 @@ pub struct Cluster {
     pub witnesses: BTreeSet<BrokerId>,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
-    /// When more bytes than this are queued for a broker, its followers that are far behind must wait.
+    /// When more bytes than this are queued for a peer, responses to the out-of-sync followers on that peer are
+    /// delayed.
     pub room: usize,
     /// The Raft timeouts.
     pub timing: millrace_raft::Settings,
@@ -170,7 +171,8 @@ fn remembered(data_dir: &DataDir, wal: &Wal) -> BTreeMap<TopicPartition, Remembe
     wal.partitions().map(|(tp, state)| (tp, Remembered::of(state, clean))).collect()
 }
 
-/// Finds the remains of deleted and moved partitions, drops their hard state, and removes the data of the moved ones.
+/// Finds partitions on this disk that were deleted or reassigned to other brokers, and drops their hard state. Also
+/// removes the directories of the reassigned partitions.
 fn orphans(
     disk: &Arc<dyn Disk>,
     store: &MetadataStore,

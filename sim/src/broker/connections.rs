@@ -72,7 +72,7 @@ impl Process {
         }
     }
 
-    /// Delivers an event to a connection, and then the waiting frames that it accepts.
+    /// Delivers an event to a connection's core, followed by as many buffered request frames as the core accepts.
     pub(super) fn connection(&mut self, port: &mut Port<'_>, id: ConnectionId, event: ConnectionEvent) {
         self.step_connection(port, id, event);
         self.pull(port, id);

@@ -1,4 +1,4 @@
-//! Delivers the events of a process to its cores. Each event is one turn.
+//! Delivers the events of a simulated process to its cores (state machines), one event at a time.
 
 use std::fmt::{self, Write};
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use super::Notice;
 use super::port::{Event, Port};
 use super::process::Process;
 
-/// The sender address for the storage threads' results. Using the metadata core's address keeps the results ordered
-/// with the messages that start and stop their receivers.
+/// The sender address for the storage threads' results. Messages stay in order only per sender and receiver. Sending as
+/// the metadata core keeps a result from overtaking the message that starts or stops its receiver.
 const STORAGE: Address = Address::Metadata;
 
 impl Process {
@@ -47,7 +47,7 @@ impl Process {
         self.continue_stop(port);
     }
 
-    /// Passes an event from the network to the sessions.
+    /// Passes a network event to the core that manages the sessions with other brokers.
     pub fn notify_sessions(&mut self, port: &mut Port<'_>, event: SessionsEvent) {
         self.step_sessions(port, [event]);
     }
@@ -145,12 +145,12 @@ fn note(port: &mut Port<'_>, partition: TopicPartition, event: &ReplicaEvent) {
 /// Returns the name of an event's variant, which is the start of its debug text.
 fn name(event: &impl std::fmt::Debug) -> String {
     let mut start = Start(String::new());
-    // The writer fails after the name, which saves formatting the fields.
+    // `Start` returns an error on purpose after the variant's name, so that the fields are never formatted.
     let _broken_off = write!(start, "{event:?}");
     start.0
 }
 
-/// A writer that keeps the first word, and then fails.
+/// A writer that keeps the first word written to it, and then returns an error to stop the formatting.
 struct Start(String);
 
 impl fmt::Write for Start {

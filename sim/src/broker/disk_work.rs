@@ -46,12 +46,12 @@ pub(super) struct StorageThreads {
     flushing: Option<Running<Vec<(TopicPartition, FlushWork)>, Outcome>>,
     wal_writes: Vec<WalWrite>,
     committing: Option<Running<Vec<WalWrite>, Vec<Outcome>>>,
-    /// Flushed offsets that go into the write-ahead log with the next commit that has room.
+    /// Flushed offsets that are not in the write-ahead log yet. They stay here until a write succeeds.
     flushed_offsets: BTreeMap<TopicPartition, Offset>,
     /// Whether a flush has failed. Such a process does not stop cleanly.
     has_failed: bool,
-    /// Tracks flushes requested before their log was truncated or removed. Their offsets are not recorded, and after a
-    /// removal neither are their failures.
+    /// Flushes that were requested before their log was truncated or removed. The offset of such a flush is outdated,
+    /// and is not written to the WAL. If the log was removed, a failure of the flush is not recorded either.
     stale: BTreeMap<TopicPartition, StaleFlushes>,
     jobs: VecDeque<Job>,
     /// The job in progress; `Some(None)` if it has already run and only its completion is pending.
@@ -251,8 +251,8 @@ impl StorageThreads {
         }
     }
 
-    /// Records at once that a flush of these logs has failed. The next start in this boot must not trust their page
-    /// cache.
+    /// Marks these logs as suspect in the WAL right away, because their flush has failed. If the broker restarts
+    /// without a reboot, it must not trust their data in the page cache.
     fn record_suspects(&mut self, partitions: Vec<TopicPartition>) {
         let suspects: Vec<_> = partitions.into_iter().map(|tp| (tp, self.flushed_offsets.remove(&tp))).collect();
         // If this write fails, the write-ahead log records the suspect logs with its next write.

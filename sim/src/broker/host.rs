@@ -39,7 +39,7 @@ pub(super) struct Services {
     pub(super) has_offline_log: bool,
     /// Whether a log was closed with records that may not be durable.
     pub(super) has_unflushed_log: bool,
-    /// The processes with which this one has a session.
+    /// The current process of each peer broker with which this broker has a session.
     reachable: BTreeMap<BrokerId, ReplicaInstance>,
     open_segments: OpenSegments,
     upkeep: Upkeep,
@@ -67,7 +67,8 @@ impl Services {
         }
     }
 
-    /// Runs `act` as one turn of the core `from`. Its messages to the sessions leave together, as in the broker.
+    /// Calls `act` with a host for the core `from`. All messages that `act` sends to the sessions core are then
+    /// delivered as one event, as in the real broker.
     pub(super) fn turn(&mut self, port: &mut Port<'_>, from: Address, act: impl FnOnce(&mut SimHost<'_, '_>)) {
         let mut host = SimHost { services: self, port, from, for_sessions: Vec::new() };
         act(&mut host);

@@ -76,7 +76,8 @@ pub enum Notice {
     Removed {
         /// The partition.
         partition: TopicPartition,
-        /// The kind of member that has retired; `None` when its topic is deleted.
+        /// Whether a data replica or a witness has retired; `None` if the data is removed because the topic was
+        /// deleted.
         retired: Option<Part>,
     },
     /// A replica has acknowledged a batch.

@@ -19,7 +19,7 @@ use crate::trace::Trace;
 pub enum Event {
     /// A message arrives at a core.
     Message(Message),
-    /// The messages of one turn of a core arrive at the sessions.
+    /// The sessions core receives all messages that another core sent to it while handling one event.
     Sessions(Vec<SessionsEvent>),
     /// A core's timer fires, unless the core has since set it to a different time.
     Timer(Address, Instant),
@@ -149,7 +149,7 @@ pub enum Happening {
     Resume(u64),
     /// The network partition with this number ends.
     OutageEnded(u64),
-    /// The faults end.
+    /// Fault injection ends, and the healing phase begins.
     Calm,
     /// The periodic check of clients and progress is due.
     Look,

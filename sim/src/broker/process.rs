@@ -111,8 +111,8 @@ impl Process {
 
     /// Reports the retired replicas that were removed at startup, and queues the removal of deleted partitions.
     fn clear_orphans(&mut self, port: &mut Port<'_>) {
-        // The disk does not show whether the retired member was a witness, so the checkers apply the weaker rule for
-        // witnesses.
+        // The disk does not show whether a retired member was a data replica or a witness. Report it as a witness, for
+        // which the `deleted` invariant is less strict.
         for (partition, _) in self.orphans.retired() {
             port.note(format_args!("{partition} had moved away"));
             port.notices.push(Notice::Removed { partition: *partition, retired: Some(Part::Witness) });
@@ -131,7 +131,8 @@ impl Process {
         self.services.is_registered && self.services.supervisor.stage() == Stage::Serving
     }
 
-    /// Whether clients can be served: the broker listens, and every replica has known a leader.
+    /// Whether clients can be served: the broker listens, all logs are open, and no replica still waits for its first
+    /// leader.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.is_listening()

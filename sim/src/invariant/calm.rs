@@ -1,4 +1,4 @@
-//! I13: without faults, the first leader that commits remains the leader. Split votes may happen before that.
+//! Invariant I13: without faults, the first leader that commits remains the leader. Split votes may happen before that.
 
 use crate::ghost::Ghost;
 

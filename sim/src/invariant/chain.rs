@@ -1,4 +1,4 @@
-//! I14: all brokers at the same metadata epoch have applied the same entries.
+//! Invariant I14: all brokers at the same metadata epoch have applied the same entries.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! A group's committed offset comes from the last acknowledged commit, or from a commit with an unknown outcome.
 //!
-//! A replaced coordinator can answer from stale state until rule R17 ends its leadership. So it only has to return
-//! commits acknowledged in its own epoch or earlier. Writes have no such exception: a commit is acknowledged once it is
-//! in the log, so every later coordinator finds it.
+//! A replaced coordinator can answer from stale state until it sees a later epoch or notices that it has no majority
+//! (rule R17). So it only has to return commits acknowledged in its own epoch or earlier. Writes have no such
+//! exception: a commit is acknowledged once it is in the log, so every later coordinator finds it.
 
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -27,7 +27,8 @@ pub fn check(
         .map(|commit| commit.invoked)
         .max();
     let explains = |commit: &Commit| match (commit.acked, last_begun) {
-        // A commit is overwritten if it finished before another acknowledged commit began.
+        // An acknowledged commit can still be the current one only if it is the last to have begun, or was not yet
+        // acknowledged when that one began. Otherwise it has been overwritten.
         (Some(acked), Some(begun)) => acked >= begun || commit.invoked == begun,
         _ => true,
     };

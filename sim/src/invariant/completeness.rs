@@ -1,4 +1,4 @@
-//! I3: committed records never change, and every later leader has them (Raft 5.4).
+//! Invariant I3: committed records never change, and every later leader has them (Raft 5.4).
 
 use millrace_raft::Status;
 use millrace_types::LeaderEpoch;

@@ -1,4 +1,5 @@
-//! I19: if two configurations of one generation can both elect a leader, their majorities overlap (Raft thesis 4.1).
+//! Invariant I19: if two configurations of one generation can both elect a leader, their majorities overlap (Raft
+//! thesis 4.1).
 //!
 //! A configuration can elect a leader as long as a majority of its voters knows no newer configuration.
 

@@ -35,8 +35,8 @@ impl Copies<'_> {
             base < mirror.start || (mirror.batches.get(&base) == Some(batch) && batch.last < mirror.acknowledged)
         };
         let acked_in = |epoch, key: &ReplicaKey| ghost.acks.get(&(epoch, *key)).is_some_and(|upto| batch.last < *upto);
-        // The leader may have inherited a high watermark from an earlier leader, without the checkers seeing it
-        // advance.
+        // For a voter whose disk has lost data, accept an acknowledgement from any epoch since the batch was appended.
+        // The leader may have inherited its high watermark without the checkers seeing it advance.
         let ever_acked = |key: &ReplicaKey| (batch.epoch..=epoch).any(|epoch| acked_in(epoch, key));
         // An isolated leader can receive late acknowledgements from replicas that have since been removed.
         let acked_before_removal =
@@ -57,7 +57,8 @@ impl Copies<'_> {
 /// The high watermark is too high.
 pub fn check(ghost: &mut Ghost, mirror: &Mirror, status: &Status, copies: &Copies<'_>) -> Result<(), String> {
     let (high_watermark, start) = (status.high_watermark, status.epoch_start.unwrap_or(0));
-    // A resigned leader no longer tracks the committed offset.
+    // The high watermark must not exceed both the committed offset and the start of the epoch. A resigned leader is
+    // exempt, because it no longer tracks the committed offset.
     if status.role != RoleKind::Resigned && status.commit.unwrap_or(0).max(start) < high_watermark {
         return Err(format!("the high watermark is {high_watermark}, but the committed offset is {:?}", status.commit));
     }

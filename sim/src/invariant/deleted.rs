@@ -1,4 +1,5 @@
-//! I20: a replica's data is not deleted while the replica is in the newest configuration, unless its topic is deleted.
+//! Invariant I20: a replica's data is not deleted while the replica is in the newest configuration, unless its topic is
+//! deleted.
 //!
 //! There is one exception: a replica knows that it was removed, but not yet that it was added again as a learner or
 //! witness. Its data does not count until it reports the new configuration (`CountBeforeJoining`). A data voter always

@@ -1,4 +1,4 @@
-//! I1: an epoch has one leader (Raft 5.2).
+//! Invariant I1: an epoch has one leader (Raft 5.2).
 
 use millrace_types::LeaderEpoch;
 

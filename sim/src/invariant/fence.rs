@@ -1,4 +1,4 @@
-//! I18: after a broker restarts, messages from its earlier incarnations reach no replica (rule R8).
+//! Invariant I18: after a broker restarts, messages from its earlier incarnations reach no replica.
 
 use std::collections::BTreeMap;
 

@@ -12,7 +12,8 @@ pub fn check(partition: &mut Partition, part: &Part, offset: Offset, value: Valu
     let has_corruption = partition.has_corruption();
     match *partition.seen.entry(offset).or_insert(value) {
         before if before == value => Ok(()),
-        // No checksum covers a batch's base offset. Readers cannot detect corruption there, only the next scan can.
+        // Tolerate a different value if corruption was injected. No checksum covers a batch's base offset, so readers
+        // can see records at wrong offsets until the broker next scans the segment.
         _ if has_corruption => Ok(()),
         before => {
             violation("function", format!("{who} sees {value} at {part} {offset}, where {before} was seen before"))

@@ -36,8 +36,9 @@ pub fn check(
     request: &LatestRequest,
     (latest, epoch): (Offset, LeaderEpoch),
 ) -> Result<(), Violation> {
-    // After a disk failure, a sole replica serves only flushed records until it restarts. If there are several
-    // replicas, the failed one stops leading instead.
+    // Skip the check if the log is corrupt, or if the disk of its only replica has failed. That replica serves only
+    // flushed records until it restarts, although it may have acknowledged more. (With several replicas, the failed one
+    // stops leading instead.)
     if partition.corrupt || (partition.limited && !partition.durable) {
         return Ok(());
     }

@@ -1,5 +1,5 @@
-//! I4: after a replica starts, no leader epoch begins above its log end offset, and the epochs and their start offsets
-//! are in order.
+//! Invariant I4: after a replica starts, no leader epoch begins above its log end offset, and the epochs and their
+//! start offsets are in order.
 
 use millrace_raft::Raft;
 use millrace_types::Offset;

@@ -1,5 +1,5 @@
-//! I2: an offset and an epoch identify one batch and its predecessor. An epoch begins at the same offset in every log
-//! (Raft 5.3).
+//! Invariant I2: an offset and an epoch identify one batch and its predecessor. An epoch begins at the same offset in
+//! every log (Raft 5.3).
 
 use millrace_raft::Raft;
 use millrace_types::Offset;

@@ -1,4 +1,4 @@
-//! I6: the latest offset that a leader reports is never below that of an earlier leader (KIP-207).
+//! Invariant I6: the latest offset that a leader reports is never below that of an earlier leader (KIP-207).
 
 use millrace_types::{LeaderEpoch, Offset};
 

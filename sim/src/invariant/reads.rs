@@ -27,14 +27,15 @@ impl Position {
         let next = self.next.replace(offset + 1);
         let trimmed = std::mem::replace(&mut self.trimmed, partition.trim_acked);
         let lossy = std::mem::replace(&mut self.losses, partition.losses) != partition.losses;
-        // After the log loses a suffix, the consumer restarts at the new end of the log, or at its start.
+        // Accept any offset if the log is corrupt, or has lost its tail since the last read. After such a loss, the
+        // consumer restarts at the new end of the log, or at its start.
         if lossy || partition.has_corruption() {
             return Ok(());
         }
         let expected = next.unwrap_or(if self.anywhere { offset } else { 0 });
-        // If the record at its position is deleted, the consumer restarts at the leader's log start offset. A new
-        // leader may not know about the deletion yet. Once the deletion is acknowledged, all in-sync replicas know
-        // about it.
+        // A consumer may go backwards if the record at its position was deleted. It restarts at the leader's log start
+        // offset, which is lower on a new leader that has not seen the deletion. It must not go below `trimmed`,
+        // because all in-sync replicas know of an acknowledged deletion.
         let deleted = !partition.high_watermarks.is_empty() && expected < partition.trim_asked && offset >= trimmed;
         if next.is_some() && offset < expected && !deleted {
             return violation("reads", format!("a consumer of {part} went back from {expected} to {offset}"));

@@ -1,5 +1,5 @@
-//! L4 for reassignments: after the faults end, every reassignment finishes. Each broker then has exactly the partitions
-//! that the metadata assigns to it, in memory and on disk.
+//! Invariant L4 for reassignments: after the faults end, every reassignment finishes. Each broker then has exactly the
+//! partitions that the metadata assigns to it, in memory and on disk.
 
 use std::collections::BTreeSet;
 

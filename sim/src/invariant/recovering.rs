@@ -1,4 +1,4 @@
-//! I7: a replica that may have lost acknowledged records does not lead (rule R11).
+//! Invariant I7: a replica that may have lost acknowledged records does not lead (rule R11).
 
 use millrace_raft::{RoleKind, Status};
 

@@ -1,4 +1,4 @@
-//! L4: after the faults end, every replica's configuration reaches the partition's target.
+//! Invariant L4: after the faults end, every replica's configuration reaches the partition's target.
 
 use millrace_raft::{Configuration, Voter};
 

@@ -1,12 +1,13 @@
-//! I8: a unanimous election (rule R13) gives up only records that no voter has any more.
+//! Invariant I8: an election that needs the votes of all data voters (rule R13) may lose committed records only if no
+//! voter has them any more.
 
 use millrace_raft::ReplicaKey;
 use millrace_types::Offset;
 
 use crate::ghost::{Ghost, Mirror};
 
-/// Returns the first offset that a unanimous election gives up. At this offset, the new leader has an older batch or
-/// none in place of the committed batch.
+/// Returns the base offset of the first committed batch that a unanimously elected `leader` lacks: its log has an older
+/// batch there, or none. Returns `Offset::MAX` if no batch is lost.
 #[must_use]
 pub fn end(ghost: &Ghost, leader: &Mirror) -> Offset {
     let required = [&ghost.committed, &ghost.passed].into_iter().flat_map(|required| required.range(leader.start..));

@@ -1,5 +1,6 @@
-//! I12: the witness is never ahead of an in-sync replica, provisional ones aside. So it can vote for any in-sync
-//! replica that survives (rule R14).
+//! Invariant I12: the witness's log position is never ahead of an in-sync replica's, so the witness can vote for any
+//! in-sync replica that survives (rule R14). Replicas that a new leader counts as in sync before they have fetched are
+//! exempt.
 
 use millrace_raft::{ReplicaKey, RoleKind, Status};
 
@@ -20,7 +21,7 @@ pub fn check(
         return Ok(());
     }
     for (key, held) in in_sync.iter().filter(|(_, held)| held.epoch == leader.epoch && !held.recovering) {
-        // A new leader has not acknowledged a position in its own epoch yet.
+        // Skip the leader itself if it is so new that it has not acknowledged a position in its own epoch.
         if *key == leads && held.acknowledged.epoch < leader.epoch {
             continue;
         }

@@ -47,7 +47,8 @@ pub struct ClusterOptions {
     pub reported_lag: Duration,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
-    /// When more bytes than this are queued for a broker, its followers that are far behind must wait.
+    /// When more bytes than this are queued for a peer, responses to the out-of-sync followers on that peer are
+    /// delayed.
     pub room: usize,
     /// The Raft timeouts.
     pub timing: Settings,
@@ -133,8 +134,8 @@ impl ClusterOptions {
             frame_bytes: size(dice, &[1, 1_000, 1 << 20]),
             frame_messages: size(dice, &[1, 3, 4_096]),
             backoff_min: Duration::from_millis(dice.pick(&[1, 10, 50])),
-            // The queue must hold more than replicas may put in it (`ROOM_BOUND`). Otherwise every session would
-            // overflow and end.
+            // The send queue must be larger than the limit up to which replicas fill it (`room` below, `ROOM_BOUND` in
+            // the real broker). Otherwise it would overflow, which ends the session.
             queue_bytes: size(dice, &[4 << 20, 256 << 20]),
             ..PeerSettings::default()
         };
@@ -188,8 +189,9 @@ impl Options {
 
     /// Enables the replacement of one disk, and ensures that no record depends on that disk alone.
     ///
-    /// Partitions lack a voter until their membership changes, so a unanimous election (rule R13) cannot succeed.
-    /// Therefore no other replica may lose acknowledged records.
+    /// The replaced disk's replicas can no longer vote, so an election that needs all voters (rule R13) cannot succeed
+    /// until the membership changes. To avoid needing one, no other replica may lose acknowledged records: topics flush
+    /// every record, and flushes never fail.
     pub(super) fn replace_a_disk(&mut self, dice: &mut Dice) {
         self.cluster.replaced = Some(Replaced { restore: dice.chance(40) });
         self.faults.replace_ms = dice.pick(&[300, 1_000]);
@@ -216,7 +218,8 @@ impl Options {
     /// Draws `ack.policy`, `unclean.recovery.strategy`, the racks, and whether clients use recreated topics.
     pub(super) fn draw_policies(&mut self, dice: &mut Dice) {
         let (quorum, manual) = (dice.chance(25), dice.chance(25));
-        // No operator is simulated, so `manual` is used only if a clean majority will exist after the faults.
+        // With `manual`, a partition waits for an operator if too many voters have lost acknowledged records. The
+        // simulator does not play that role, so it uses `manual` only where no fault can lose such records.
         let loses =
             self.cluster.replaced.is_some() || self.cluster.corrupt_machine.is_some() || self.faults.flush_ms > 0;
         for topic in &mut self.topics {

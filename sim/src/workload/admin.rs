@@ -50,7 +50,8 @@ pub struct Admin {
     /// Whether each temporary topic exists. A topic whose state is unknown is removed from this map and not used again.
     churned: BTreeMap<String, bool>,
     names: u64,
-    /// The maximum number of temporary topic names. It is small if clients wait for a name to be reused.
+    /// The maximum number of temporary topic names. It is small if clients use these topics, so that a deleted topic is
+    /// soon recreated under the same name.
     names_max: u64,
     next: Instant,
     every: u64,
@@ -199,7 +200,7 @@ impl Admin {
 
 /// Compares the topics in a Metadata response with the acknowledged creations and deletions.
 fn check_topics(cx: &mut Context<'_>, response: &MetadataResponse) {
-    // In a cluster, an isolated broker may return stale metadata.
+    // Only check a standalone broker. In a cluster, an isolated broker may return stale metadata.
     if cx.options.is_cluster() {
         return;
     }

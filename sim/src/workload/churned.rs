@@ -206,8 +206,8 @@ impl Client for ChurnedConsumer {
                 Ok(Polled::Nothing) => return busy,
                 Err(error) => {
                     if let ClientError::Truncated { .. } = &error {
-                        // Epochs are looked up by topic name, so the new topic's epochs were compared with an offset in
-                        // the deleted topic. Start over.
+                        // A recreated topic looks like a truncation: the consumer validates its offset in the deleted
+                        // topic against the leader epochs of the new one. Read the new topic from the start.
                         self.reading.clear();
                         // The seek cannot fail, because the partition is always assigned.
                         let _assigned = self.core.seek_to(&self.partition, OffsetSpec::Earliest);

@@ -15,14 +15,15 @@ pub fn group_partition(partitions: u64) -> i32 {
 }
 
 impl Context<'_> {
-    /// A lower bound for the coordinator epoch of the response being delivered, whose request was sent at `asked`.
+    /// Returns the responding broker's latest coordinator epoch at `asked`, when the request was sent. The response
+    /// comes from this epoch or a later one.
     #[must_use]
     pub fn epoch_since(&self, asked: Instant) -> LeaderEpoch {
         let known = self.coordinated.partition_point(|(since, _)| *since <= asked).saturating_sub(1);
         self.coordinated.get(known).map_or(0, |(_, epoch)| *epoch)
     }
 
-    /// An upper bound for the coordinator epoch of the response being delivered.
+    /// Returns the responding broker's latest coordinator epoch. The response comes from this epoch or an earlier one.
     #[must_use]
     pub fn epoch_by_now(&self) -> LeaderEpoch {
         self.coordinated.last().map_or(0, |(_, epoch)| *epoch)

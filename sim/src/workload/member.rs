@@ -155,7 +155,8 @@ impl Client for Member {
     }
 
     fn missing(&mut self, ends: &BTreeMap<Part, Offset>) -> Option<String> {
-        // A partition with a corrupt tail does not report its end offset, so there may be no position to commit.
+        // Do not wait for a commit from a member without an intact partition. A partition with a corrupt tail does not
+        // report its end offset, so the member may have no position to commit.
         let is_intact = |partition: &millrace_client::TopicPartition| ends.contains_key(&part(partition));
         let idle = !self.core.assignment().iter().any(is_intact);
         let done = self.committing.is_none() && (self.settled || idle);

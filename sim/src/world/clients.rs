@@ -11,13 +11,13 @@ use crate::workload::{
     Probe, Producer,
 };
 
-/// The maximum number of rounds in a client's turn. A client that is still busy then gets another turn soon.
+/// The maximum number of consecutive `work` calls on one client. A client that is still busy then runs again soon.
 const ROUNDS: usize = 1_000;
 
 /// The delay before a blocked client tries again.
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(5);
 
-/// A client and when it wakes up.
+/// A simulated client, and the time at which it is scheduled to run next.
 pub(super) struct Seat {
     pub(super) client: Option<Box<dyn Client>>,
     wake: Micros,

@@ -32,7 +32,7 @@ impl World {
             return;
         }
         if self.options.is_cluster() {
-            // Try several times, because few of a disk's files are eligible.
+            // Each attempt picks a random segment, and most segments do not qualify for corruption. So try up to 20.
             let _none_found = (0..20).find(|_| self.corrupt_sealed_segment(at));
             return;
         }
@@ -44,7 +44,8 @@ impl World {
         let position = if in_flushed {
             self.fault_dice.below(extent.flushed)
         } else if last && extent.used < extent.len {
-            // No data follows the last batch, so a flipped bit there looks like a torn write.
+            // Pick a byte in the unused space after the last batch. To recovery, a flipped bit there looks like a torn
+            // write.
             extent.used + self.fault_dice.below(extent.len - extent.used)
         } else {
             return;
@@ -56,8 +57,8 @@ impl World {
         }
     }
 
-    /// Draws a segment and corrupts it if it is eligible: sealed, on the designated machine, and safely stored on other
-    /// replicas. Returns whether it was eligible.
+    /// Picks a random segment, and corrupts it if it is sealed, is on the run's `corrupt_machine`, and is safely stored
+    /// on other replicas. Returns whether the segment met these conditions.
     fn corrupt_sealed_segment(&mut self, at: usize) -> bool {
         let Some((partition, path, first, last)) = self.draw_log_file(at) else { return false };
         let Some(part) = self.names.get(&partition).cloned() else { return false };

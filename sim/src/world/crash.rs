@@ -23,8 +23,9 @@ impl World {
         machine.power_armed = false;
         machine.off = power;
         machine.boot += u64::from(power);
-        // After a failed flush, the next start truncates records acknowledged from the page cache, and the checkers
-        // record the loss then. Drop acknowledgements in flight, because they could arrive after that.
+        // Drop the responses in flight after a power loss, and also after a failed flush. In that case, the next start
+        // truncates unflushed records, and the checkers record their loss. An acknowledgement that arrived later would
+        // make the checkers require a lost record again.
         let silent = power || !machine.unflushable.is_empty();
         self.trace.line(self.micros(), format_args!("crash of {number} power={power}"));
         self.close_wires_of(at, number, power);
@@ -115,7 +116,8 @@ impl World {
                 let boot = machine.boot;
                 let before = machine.opened_in.insert(*partition, boot);
                 let unflushable = machine.unflushable.remove(partition);
-                // If the log was not checked since it was last opened, a loss that was allowed then is still allowed.
+                // The previous start may have been allowed to lose unflushed records. If the checkers have not seen the
+                // log since then, they must allow that loss now.
                 let not_seen = machine.reopened.get(partition) == Some(&true);
                 let may_lose = unflushable || not_seen || before != Some(boot);
                 machine.reopened.insert(*partition, may_lose);
@@ -125,7 +127,8 @@ impl World {
                 if *reported_corrupt && !corrupted && self.history.parts.get(&part).is_some_and(|part| !part.corrupt) {
                     self.history.violated("corruption", format!("{part} is intact, but was reported as corrupt"));
                 }
-                // With several replicas, the others may still have the records that this one lost.
+                // Check for lost records only if this is the sole replica. Otherwise, other replicas may still have
+                // them.
                 if before.is_some() && self.options.is_alone(&part.topic) {
                     self.history.check_reopened(&part, *end, may_lose, *suffix_lost);
                 }

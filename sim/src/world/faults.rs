@@ -16,7 +16,8 @@ const JUMP: u64 = 600_000;
 
 /// Shortest and longest time for which a disk is full, in microseconds.
 const FULL: (u64, u64) = (10_000, 1_000_000);
-/// Like [`FULL`], but long enough for the broker to react: a leader hands over after two seconds.
+/// Shortest and longest time of a long full-disk fault, in microseconds. Unlike [`FULL`], it exceeds the two seconds
+/// after which a leader with a full disk hands over its leadership.
 const FULL_LONG: (u64, u64) = (3_000_000, 20_000_000);
 
 impl World {

@@ -12,8 +12,8 @@ use crate::ghost::Mirror;
 use crate::invariant::watermark::Watermarks;
 use crate::queue::Micros;
 
-/// How many restarts of a broker may go unseen by a peer. It must be below 32, the number of process starts that a
-/// hello lists.
+/// How many restarts of a broker may go unseen by a peer. It must be below 32: the handshake lists only the broker's
+/// last 32 starts, and the peer must recognize one of them.
 const MISSED_STARTS_MAX: u64 = 4;
 
 /// One machine and the broker on it.
@@ -112,7 +112,8 @@ impl Machine {
         self.power_armed && self.disk.list(std::path::Path::new("")).is_err()
     }
 
-    /// Records the truncations that began in a step that lost power. The checkers do not run after such a step.
+    /// Lowers each replica's acknowledged offset if it began a truncation in the step during which the power failed.
+    /// The checkers, which normally do this, do not run after such a step.
     pub(super) fn record_truncations(&mut self) {
         let Some(process) = self.process.as_deref() else { return };
         for (partition, mirror) in

@@ -97,7 +97,8 @@ impl World {
         if until <= self.micros() {
             return Some(happening);
         }
-        // Poll, because the hang ends early when the faults end. A fixed interval keeps the completions in order.
+        // Retry after a short interval instead of at `until`, because the hang ends early if fault injection ends. The
+        // fixed interval keeps the disk's completions in order.
         self.queue.push(self.micros() + HUNG_DISK_POLL, happening);
         None
     }
@@ -174,7 +175,8 @@ impl World {
             }
             _ => None,
         };
-        // A configuration takes effect when it becomes durable, or when a start loads it.
+        // Check the membership only after events that can change it: a configuration takes effect when its write is
+        // durable, or when a starting replica loads it.
         let members =
             matches!(&event, Event::Message(Message::Replica(_, ReplicaEvent::Start | ReplicaEvent::WriteDone { .. })));
         self.with_process(at, |process, port| process.handle(port, event));

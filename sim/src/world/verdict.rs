@@ -18,7 +18,7 @@ use crate::workload::decode;
 const PHASE_POLL: u64 = 20_000;
 /// The largest uncompressed batch that the checkers read, in bytes.
 const BATCH_MAX: usize = 16 << 20;
-/// The maximum number of cold ranges to load while reading one log. No correct run comes close.
+/// How often one read of a log may load uncached pages and retry before the run fails. No correct run comes close.
 const WARMED_MAX: usize = 100_000;
 
 impl World {
@@ -195,7 +195,7 @@ pub(super) fn read_from(view: &PartitionView, start: Offset) -> Result<FinalLog,
     while next < end {
         let slice = view.log.read(next, end, 1 << 20, true).map_err(|error| error.to_string())?;
         if let Some(job) = slice.cold {
-            // Load the cold range into memory and retry. The run fails if the range stays cold.
+            // The range is not in the page cache. Load it and retry, up to `WARMED_MAX` times for the whole log.
             job.run();
             warmed += 1;
             if warmed > WARMED_MAX {

@@ -59,7 +59,7 @@ impl World {
         let Some(view) = process.view(partition).cloned() else { return };
         let votes_alone = process.consensus(partition).is_some_and(|raft| raft.configuration().voters.len() == 1);
         let follows = self.options.copies() > 1 && view.leader_epoch().is_none();
-        // A follower's high watermark can fall when it truncates its log.
+        // Do not check followers: a follower's high watermark can fall when it truncates its log.
         if !follows {
             let result = self.brokers[at].watermarks.check(partition, view.log.high_watermark());
             self.history.check(result);
@@ -94,7 +94,7 @@ impl World {
         let mirror = machine.mirrors.entry(partition).or_default();
         let is_corrupted = machine.corrupted.contains(&partition);
         if is_corrupted {
-            // Read the whole log again, because any step can repair its corrupt batches.
+            // Treat a corrupted log as reopened, so that it is read again in full: any step may have repaired batches.
             reopened = Some(true);
         }
         let before = reopened.map(|lossy| (lossy, mirror.reopen()));
@@ -125,7 +125,7 @@ impl World {
             self.watch_leader(at, partition, &view);
         }
         if status.role == RoleKind::Resigned && intact {
-            // The leader may have acknowledged records in the same step in which it resigned.
+            // Check a resigned leader too: it may have acknowledged records in the same step in which it resigned.
             let copied = self.copied(at, partition, &status);
             self.judge("copies", partition, copied);
         }
@@ -150,7 +150,8 @@ impl World {
         let ghost = self.ghosts.entry(partition).or_default();
         let mut found = vec![("election", elected.map(drop))];
         if is_new && status.unanimous && !durable {
-            // Too few voters were clean, so the election was unanimous. Records that all voters have lost are given up.
+            // So many voters may have lost unflushed records that the election needed all votes. Check that no voter
+            // has the committed records that the new leader lacks, and then stop requiring those records.
             let end = unanimous::end(ghost, mirror).min(status.epoch_start.unwrap_or(mirror.end));
             let kept = |key: &ReplicaKey| !self.gone.contains(key);
             let log = |key| log_of(&self.brokers, key, partition);

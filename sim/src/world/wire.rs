@@ -177,7 +177,8 @@ impl World {
         let (own, to) = (cable.ends[usize::from(side)].at, cable.ends[usize::from(!side)].at);
         let on_the_way = self.put_on_wire(link, side, frame);
         let written = Wire::Written { link, accepted: side, bytes };
-        // On a blocked route, writes complete until the socket buffer is full. Then they wait for the route.
+        // On a blocked route, `sockets_take` models a socket buffer with free space: the write still completes.
+        // Otherwise, the write completes only after the route is unblocked.
         if !self.wires.is_blocked(own, to) || self.options.cluster.sockets_take {
             let delay = self.net_dice.below(200) + on_the_way;
             self.after(delay, Happening::Wire(written));

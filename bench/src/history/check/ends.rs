@@ -26,7 +26,7 @@ pub(super) fn stale(events: &[Event], index: &Index, stale: u64, found: &mut Vec
                 let what = format!("the end was reported as {end}, although offset {offset} had been acknowledged");
                 found.push(anomaly(Kind::StaleEnd, key, what));
             }
-            // Events are sorted by time, so each partition's reported end offsets are too.
+            // `Highest::of` needs its input sorted by time. `known` is, because the events are in chronological order.
             let known = reported.entry(key.clone()).or_default();
             if let Some(before) = Highest::of(known).before(since).filter(|before| before > end) {
                 found.push(anomaly(

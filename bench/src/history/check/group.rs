@@ -20,9 +20,11 @@ struct Groups<'a> {
     known: BTreeMap<Place<'a>, Vec<(u64, i64)>>,
     /// Commits without a response so far, by process.
     under_way: BTreeMap<u32, (&'a str, &'a BTreeMap<Key, i64>)>,
-    /// Commits with an unknown outcome. Such a request may reach the coordinator long after its member has moved on.
+    /// Offsets of commits with an unknown outcome. Such a commit may reach the coordinator long after the member has
+    /// stopped waiting for it.
     unknown: BTreeMap<Place<'a>, BTreeSet<i64>>,
-    /// Time of each process's last request, minus `stale`.
+    /// For each process, the time of its last request minus `stale`. The response must reflect the commits known before
+    /// that time.
     requested: BTreeMap<u32, u64>,
     /// A response only has to reflect commits that were known at least this many nanoseconds before its request.
     stale: u64,
@@ -88,7 +90,7 @@ impl<'a> Groups<'a> {
         }
     }
 
-    /// Whether a commit with an unknown outcome, or without a response so far, explains the offset.
+    /// Whether `offset` may come from a commit whose outcome is unknown, or that is still in flight.
     fn may_be_committed(&self, group: &str, key: &str, offset: i64) -> bool {
         let mut under_way = self.under_way.values().filter(|(of, _)| *of == group);
         self.unknown.get(&(group, key)).is_some_and(|offsets| offsets.contains(&offset))

@@ -1,4 +1,4 @@
-//! Indexes a history by values and offsets, and finds the anomalies that the index alone reveals.
+//! Indexes a history by values and offsets, and finds lost, duplicated and unexpected values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,7 +88,8 @@ impl Index {
     }
 
     fn add(&mut self, event: &Event) {
-        // A poll has only one event, at its end, so it is counted there.
+        // Count each client operation once. Requests count when they are invoked. A poll has no `Invoke` event, so it
+        // counts when it completes.
         let is_operation = match event.op {
             Op::Send { .. } | Op::Ends { .. } | Op::Commit { .. } | Op::Committed { .. } => {
                 event.phase == Phase::Invoke

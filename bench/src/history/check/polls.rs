@@ -34,7 +34,8 @@ pub(super) fn order(events: &[Event], index: &Index, found: &mut Vec<Anomaly>) {
                 let last = reads.0.entry(event.process).or_default();
                 last.retain(|key, _| !from_start && keys.contains(key));
             }
-            // A member continues from the committed offset, which may differ from the last position of any member.
+            // After these events, the consumer need not continue where it stopped: a group member resumes from the
+            // committed offset. So forget the offsets that it last read.
             (Op::Subscribe { .. } | Op::Rebalance { .. } | Op::Crash, _) => {
                 reads.0.remove(&event.process);
             }

@@ -1,4 +1,4 @@
-//! For each anomaly, a history with it and a similar one without.
+//! Tests of the checker. Each anomaly has one history that contains it, and a similar history that is correct.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +85,7 @@ impl History {
     }
 }
 
-/// Three records of one process in the right order.
+/// A correct history: process 0 sends the values 10, 11 and 12, which are acknowledged at offsets 0, 1 and 2.
 fn three() -> History {
     History::default().send(0, 10, 0).send(0, 11, 1).send(0, 12, 2)
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::super::draw::Draw;
 
-/// Position of the length field in a batch, and the number of bytes that the length excludes.
+/// Byte position of the length field in a batch. The length excludes the batch's first `BEFORE_LENGTH_ENDS` bytes.
 const LENGTH_AT: usize = 8;
 const BEFORE_LENGTH_ENDS: u64 = 12;
 /// Size of a batch's header.

@@ -159,8 +159,8 @@ impl Injector {
         }
         self.cluster().launch(broker)?;
         self.await_ready(broker).await?;
-        // Above the flushed offset, a starting broker cannot distinguish a lost end of the log from one that was never
-        // written. So it may not report that corruption.
+        // Do not wait for the repair of a zeroed tail, because the broker might never report it. Above the flushed
+        // offset, zeroed records look like records that were never written.
         if let Some(description) = corrupted.filter(|_| corruption != Some(Corruption::Tail)) {
             self.await_repair(broker, description, 0).await?;
         }
@@ -243,7 +243,8 @@ impl Injector {
     pub(crate) async fn await_ready(&self, broker: Node) -> Result<(), BenchError> {
         let begun = Instant::now();
         loop {
-            // `/health/ready` also requires a majority, which another fault may have made unreachable.
+            // Use the metric instead of `/health/ready`. That endpoint also requires a majority of the brokers, which a
+            // concurrent network fault may have made unreachable.
             let serves = |text: String| text.lines().any(|line| line == "millrace_broker_ready 1");
             if self.metrics(broker).await.is_some_and(serves) {
                 return Ok(());
@@ -266,7 +267,7 @@ impl Injector {
         match cluster.ended(broker)? {
             None => Ok(()),
             Some(status) => {
-                // The broker's log contains the reason.
+                // Keep the run's folder, because the broker's log file in it shows why the broker exited.
                 cluster.keep();
                 let log = cluster.log(broker);
                 Err(BenchError::Options(format!(
@@ -302,15 +303,14 @@ impl Injector {
         routes.heal();
     }
 
-    /// Returns the connections that a fault affects, each with its direction, and the state of their routes during the
-    /// fault.
+    /// Returns the (from, to) pairs of nodes that a network fault affects, and the cut, delay or loss to apply to them.
     fn affected(&self, broker: Node, kind: Kind, draw: &mut Draw) -> (Vec<(Node, Node)>, Route) {
         let mut others: Vec<Node> = (1..=self.brokers).filter(|other| *other != broker).collect();
         draw.shuffle(&mut others);
         if draw.one_in(3) {
             others.truncate(1);
         }
-        // If the clients use the same network, one fault in three affects them too.
+        // If client traffic also passes through the faulty network, one fault in three affects the clients too.
         if draw.one_in(3) && self.cluster().network().carries_clients() {
             others.push(CLIENTS);
         }

@@ -40,8 +40,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Whether the fault affects processes and their files, not the network. Faults of one of these two groups never
-    /// overlap, but those of different groups may.
+    /// Whether the fault affects a process or its files, rather than the network. At most one process fault and one
+    /// network fault are active at a time.
     pub(crate) const fn is_of_processes(self) -> bool {
         !matches!(self, Self::Partition | Self::OneWay | Self::Delay | Self::Loss)
     }

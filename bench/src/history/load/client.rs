@@ -20,7 +20,8 @@ use crate::error::BenchError;
 const OPERATIONS: u64 = 50;
 /// Time that a poll waits for records.
 const POLL: Duration = Duration::from_millis(20);
-/// Delivery timeouts of the producers. Every second producer retries for longer than most faults last.
+/// Delivery timeouts for the producers of even- and odd-numbered processes. The long timeout outlasts most faults; the
+/// short one can expire during a fault.
 const DELIVERY_TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_millis(1_500)];
 
 struct Client {
@@ -84,8 +85,8 @@ impl Client {
 
     /// Sends several records, and waits for the outcome of each.
     async fn send(&mut self) -> Result<(), BenchError> {
-        // Six in ten operations are sends. The number of records varies between half of the mean and one and a half
-        // times the mean.
+        // Six in ten operations are sends, so a send needs `mean` records on average to reach the configured rate. The
+        // actual count is random, from 50% to 150% of `mean`.
         let mean = (self.load.rate * 10).div_ceil(OPERATIONS * 6).max(1);
         let count = self.draw.between(mean.div_ceil(2), mean + mean / 2 + 1);
         let partitions = u64::from(self.load.partitions.unsigned_abs());
@@ -104,7 +105,7 @@ impl Client {
                 Ok(delivery) => {
                     outcomes.spawn(async move { (sent, delivery.await) });
                 }
-                // The producer has not accepted the record.
+                // The producer rejected the record before sending it, so the record is certainly not in the log.
                 Err(error) => {
                     is_over |= error.is_fatal();
                     let op = Op::Send { sends: vec![sent] };
@@ -148,7 +149,8 @@ impl Client {
         self.assign(partitions, false)
     }
 
-    /// Assigns a random choice of partitions, one time in five from their beginning.
+    /// Assigns a random subset of the partitions to the consumer. One time in five, the consumer rereads them from the
+    /// beginning.
     fn assign_some(&mut self) -> Result<(), BenchError> {
         let mut partitions = self.load.partitions();
         self.draw.shuffle(&mut partitions);
@@ -169,7 +171,7 @@ impl Client {
         Ok(())
     }
 
-    /// Drops the clients without closing them, and creates new ones.
+    /// Simulates a client crash: drops the producer and consumer without closing them, and creates new ones.
     async fn replace(&mut self) -> Result<(), BenchError> {
         (self.producer, self.consumer) = clients(self.process, &self.load)?;
         self.record(Phase::Ok, Op::Crash);

@@ -14,7 +14,7 @@ use crate::error::BenchError;
 /// Time that a poll waits for records.
 const POLL: Duration = Duration::from_millis(200);
 
-/// The future that a method of the listener returns.
+/// The future that the callbacks of the rebalance listener return.
 type Handled<'a> = std::pin::Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 struct Listener {

@@ -93,8 +93,8 @@ impl Load {
     }
 }
 
-/// Returns the offsets and numbers of records by partition, in their order. A value without a number was never sent; it
-/// gets the number `u64::MAX`.
+/// Groups `records` by partition as (offset, number in the value), keeping their order. No producer sends a value
+/// without a number, so such a value maps to `u64::MAX` for the checker to report.
 fn places(records: &[ConsumerRecord]) -> BTreeMap<Key, Vec<(i64, u64)>> {
     let mut places: BTreeMap<Key, Vec<(i64, u64)>> = BTreeMap::new();
     for record in records {

@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::super::event::{Event, Key, Op, Phase, write};
 use crate::clock;
 
-/// The file, and values derived from the events so far.
+/// The history file, and summaries of the events written to it so far.
 #[derive(Debug)]
 struct Written {
     out: BufWriter<File>,

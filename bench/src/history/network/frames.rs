@@ -37,7 +37,7 @@ pub(super) fn hardware(node: Node) -> String {
     format!("{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{node:02x}")
 }
 
-/// A delayed frame: its time of arrival, its number, its target and its bytes.
+/// A delayed frame: delivery time, sequence number (to break ties), target node and bytes.
 type Late = Reverse<(Instant, u64, Node, Vec<u8>)>;
 
 /// The threads of the switch. Dropping the value stops them.

@@ -24,7 +24,7 @@ const CHUNKS: usize = 256;
 /// Minimum time before TCP retransmits a packet.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 
-/// A chunk and its time of arrival.
+/// Bytes read from a connection, with the time at which the relay should deliver them.
 type Chunk = (Instant, Vec<u8>);
 
 /// The relays of a run. Dropping the value stops them.
@@ -78,7 +78,7 @@ impl Direction {
         Self { from: self.to, to: self.from, ..self.clone() }
     }
 
-    /// Returns the time of arrival for a chunk that is read now.
+    /// Returns when to deliver a chunk that is read now, given the route's delay and loss.
     fn arrival(&self) -> Instant {
         let route = self.routes.get(self.from, self.to);
         let parts = 1_000_000;
