@@ -151,7 +151,8 @@ impl SealedBatch {
             return self.batch.clone();
         }
         self.header = header;
-        // Without other references, the bytes are changed in place.
+        // If no other `Bytes` shares the batch's buffer, the header is overwritten in place. Otherwise the batch is
+        // copied first.
         let mut batch =
             std::mem::take(&mut self.batch).try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         write_header(&mut batch, &self.header);

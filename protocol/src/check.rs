@@ -63,8 +63,8 @@ impl ValidBatches {
         let is_needed = codec == Codec::None || codec != target || limits.concern_records();
         if is_needed || limits.distrust_max_timestamp(&header, now) {
             let body = match decompressed(&header, &records, limits.max_decompressed()) {
-                // The records exceed the decompression limit. Only their timestamps were needed, so use the header's
-                // instead.
+                // The records exceed the decompression limit. They were decompressed only to find their greatest
+                // timestamp, so fall back to the timestamps in the batch header.
                 Err(RecordError::Codec(CodecError::TooLarge { .. })) if !is_needed => {
                     return Self::by_header(header, payload, limits, now);
                 }

@@ -186,7 +186,8 @@ mod tests {
 
     #[test]
     fn a_higher_level_gives_fewer_bytes() {
-        // The words are in pseudo-random order, so a codec with a short window finds no repeated sequences.
+        // Build a text of words in pseudo-random order. A regular text would compress about equally well at every
+        // level.
         let mut state = 1_u32;
         let mut word = || {
             state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);

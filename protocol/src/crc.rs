@@ -13,7 +13,7 @@ pub(crate) fn crc32c_combine(first: u32, second: u32, second_len: usize) -> u32 
     narrow(crc_fast::checksum_combine(Crc32Iscsi, u64::from(first), u64::from(second), second_len as u64))
 }
 
-/// The library returns a 32-bit sum in the low half of 64 bits.
+/// Extracts the 32-bit checksum from the low half of the `u64` that `crc_fast` returns.
 #[allow(clippy::cast_possible_truncation)]
 fn narrow(sum: u64) -> u32 {
     sum as u32

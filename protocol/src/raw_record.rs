@@ -71,7 +71,8 @@ pub struct RawHeaders<'a> {
 }
 
 impl RawHeaders<'_> {
-    /// Upper bound of the remaining headers, since each takes at least two bytes.
+    /// Upper bound for the number of unread headers. The declared count is capped by the remaining bytes, since a
+    /// header takes at least two.
     #[must_use]
     pub fn at_most(&self) -> usize {
         self.left.min(self.rest.len() / 2)
@@ -156,7 +157,7 @@ fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
     out.extend_from_slice(field.unwrap_or_default());
 }
 
-/// A length in memory always fits into a signed integer.
+/// Converts a length to `i64`. The cast is lossless, since no allocation exceeds `isize::MAX` bytes.
 const fn signed(length: usize) -> i64 {
     length as i64
 }

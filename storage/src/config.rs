@@ -71,7 +71,7 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// Positions in a segment have 32 bits, as in Kafka.
+    /// Maximum size of a segment in bytes. As in Kafka, a file position must fit into an `i32`.
     pub(crate) const SEGMENT_MAX: u64 = i32::MAX as u64;
     /// Size of a Kafka index entry, used to convert `segment.index.bytes` into a number of entries. Our entries are
     /// larger because they also serve as the time index, but a topic moved from Kafka should roll at the same size.

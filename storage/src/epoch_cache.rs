@@ -23,7 +23,8 @@ impl EpochCache {
         self.entries.last().map_or(0, |entry| entry.0)
     }
 
-    /// Adds `epoch`, which begins at `start`. An epoch that is not above the latest changes nothing.
+    /// Adds `epoch`, which begins at `start`. Returns `false` and changes nothing if the cache already has this epoch
+    /// or a later one.
     pub(crate) fn push(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if epoch <= self.latest() && !self.entries.is_empty() {
             return false;
@@ -63,7 +64,7 @@ impl EpochCache {
         self.entries.len() < before
     }
 
-    /// Drops all epochs, except for the one before the first record.
+    /// Replaces all entries by `below`: the epoch that precedes the first record of a reset log, and its start offset.
     pub(crate) fn reset(&mut self, below: Option<(LeaderEpoch, Offset)>) {
         self.entries = below.into_iter().collect();
     }

@@ -69,7 +69,7 @@ fn child_writes_more_logs_than_it_has_descriptors() {
         for log in &mut logs {
             assert_eq!(append(log).unwrap().base_offset, offset);
         }
-        // A connection still gets a descriptor.
+        // The logs have not used up all descriptors. Opening `/dev/null` stands in for accepting a connection.
         drop(std::fs::File::open("/dev/null").unwrap());
     }
     // All flushes are under way at once, as when the broker stops.

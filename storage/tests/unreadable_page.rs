@@ -74,7 +74,8 @@ fn the_scrub_finds_unreadable_pages_and_a_repair_does_not_read_them() {
     assert_eq!(std::fs::read(&path).unwrap(), good);
     assert_eq!(scrub(&mut log), None);
 
-    // Corruption before another unreadable page: the repair copies the bytes that can be read.
+    // Repair only the first batch (offset 7), while all pages after the third are unreadable again. The repair must
+    // still succeed and copy the readable bytes.
     let corrupt = CorruptRange { to: 8, len: corrupt.position / 2, position: 0, from: 7, ..corrupt };
     let file = std::fs::File::options().write(true).open(&path).unwrap();
     file.set_len(3 * 4096).unwrap();
@@ -92,7 +93,7 @@ fn a_start_treats_unreadable_pages_as_corruption() {
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     drop(written(&disk));
     let known = Known { flushed: Some(20), clean: true, ..Known::default() };
-    // The first read covers several pages, the second only one of them.
+    // Inject two faults: one fails the read-ahead, the other fails the retry that reads only the requested page.
     (0..2).for_each(|_| sim.inject(Fault::new(Operation::Warm, 1).on("00000000000000000014.log")));
     let (log, recovery) = open(&disk, &known);
     let corruption = recovery.corruption.expect("the last segment cannot be read");

@@ -33,7 +33,8 @@ pub struct BatchLimits {
 }
 
 impl BatchLimits {
-    /// Whether a rule applies to single records, so that compressed ones must be decompressed.
+    /// Whether the check must read every record, even of a compressed batch: the topic requires keys, or limits the age
+    /// of the producer's timestamps.
     pub(super) fn concern_records(&self) -> bool {
         let bounded_below = self.timestamp_type == TimestampType::CreateTime && self.before_max_ms != i64::MAX;
         self.require_key || bounded_below

@@ -79,7 +79,7 @@ pub(super) fn check_records(
         if limits.require_key && record.key.is_none() {
             return Err(BatchError::MissingKey { at });
         }
-        // A sum beyond 64 bits is always out of range, so it must not wrap around to a valid timestamp.
+        // Saturate: an overflowing sum could otherwise wrap around into the allowed range of timestamps.
         let timestamp = header.base_timestamp.saturating_add(record.timestamp_delta);
         if !is_stamped {
             limits.check_timestamp(timestamp, now)?;

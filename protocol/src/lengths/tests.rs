@@ -16,7 +16,8 @@ fn apis(layouts: &Layouts) -> impl Iterator<Item = (ApiKey, std::ops::RangeInclu
     })
 }
 
-/// `valid_versions` includes versions that some messages do not support. The product never uses those.
+/// Whether the codec refused the message's version. `ApiKey::valid_versions` includes versions that the codec cannot
+/// decode for some messages. Millrace never uses those versions, so the tests accept this error.
 fn is_unsupported(error: &impl std::fmt::Debug) -> bool {
     format!("{error:?}").contains("not supported")
 }

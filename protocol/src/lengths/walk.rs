@@ -40,7 +40,7 @@ pub(super) struct Walk<'a> {
     version: i16,
     limits: Limits,
     elements: usize,
-    /// The invalid strings found so far, or `None` if the caller does not want them.
+    /// The strings found so far that are not valid UTF-8. `None` when the walk checks lengths only.
     invalid_texts: Option<Vec<InvalidText>>,
 }
 
@@ -90,7 +90,8 @@ impl<'a> Walk<'a> {
             let tag = self.varint(&name)?;
             let size = self.varint(&name)?;
             match shape.tagged.get(&tag) {
-                // The codec reads a known tag by its type and not by its size.
+                // For a known tag, the codec ignores the declared `size` and decodes the value by its type. Do the
+                // same, so that this check sees the same lengths as the codec.
                 Some(field) if field.versions.contain(self.version) => {
                     self.read_value(&field.kind, true, depth, &name)?;
                 }
@@ -151,7 +152,7 @@ impl<'a> Walk<'a> {
         if self.elements > self.limits.elements { Err(LengthError::TooManyElements) } else { Ok(()) }
     }
 
-    /// Adds the string to the invalid ones if it is not valid UTF-8 and the caller wants them.
+    /// Adds `text` to `invalid_texts` if its bytes are not valid UTF-8. Does nothing if `invalid_texts` is `None`.
     fn note_text(&mut self, text: InvalidText) {
         let Some(found) = &mut self.invalid_texts else { return };
         if self.body.get(text.start..text.end).is_some_and(|bytes| std::str::from_utf8(bytes).is_err()) {

@@ -66,7 +66,7 @@ impl Files {
         };
         for snapshot in self.snapshots.range(..=check.end) {
             let name = file_name(*snapshot, FileKind::Snapshot);
-            // The recovery may have removed the snapshot together with its records.
+            // Skip a snapshot that is gone: the check's trial recovery may have removed it together with its records.
             let bytes = match read_whole(disk, &dir.join(&name)) {
                 Err(error) if error.is_not_found() => continue,
                 bytes => bytes?,

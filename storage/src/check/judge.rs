@@ -77,7 +77,8 @@ fn damage(corruption: &Corruption, next_start: String) -> Finding {
     }
 }
 
-/// Adds findings about segments that the recovery has not reported, since it trusts flushed records.
+/// Adds findings for problems that only the full scan of the segments shows. Recovery misses them because it does not
+/// verify all flushed records.
 pub(super) fn segments(check: &mut LogCheck, known: &Known, recovery: &Recovery, segments: &[Scanned]) {
     // Recovery has already reported all problems at or above this offset.
     let judged = if recovery.corruption.is_some() { known.flushed.unwrap_or(0) } else { check.end };

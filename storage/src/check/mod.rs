@@ -22,7 +22,7 @@ use files::Files;
 pub enum Severity {
     /// Recovery fixes the problem at the next startup.
     Recovery,
-    /// Durable data is missing or changed. No start can fix that.
+    /// Durable data is missing or changed. Recovery at startup cannot restore it.
     Corruption,
 }
 

@@ -44,7 +44,7 @@ pub(super) enum Sidecar {
 struct Comparison {
     summary: Summary,
     index: Index,
-    /// Number of entries that match.
+    /// Number of the sidecar's index entries that have matched a batch so far.
     matched: usize,
     content: Content,
 }
@@ -59,8 +59,8 @@ impl Comparison {
         self.matched += usize::from(here);
     }
 
-    /// Whether the sidecar was written by an earlier version, which did not handle headers without the greatest
-    /// timestamp.
+    /// Whether the segment has batches without a max timestamp in their header, but its sidecar does not record that.
+    /// Earlier versions of Millrace wrote such sidecars.
     fn leaves_out_times(&self) -> bool {
         self.content.is_estimated() && !self.summary.estimated
     }
@@ -115,7 +115,7 @@ pub(super) fn scan_segment(
             comparison.content.add(header);
         }
     });
-    // The sidecar of a corrupt segment cannot be checked.
+    // A corrupt segment gives nothing reliable to compare its sidecar with, so the sidecar counts as good then.
     if let Some(comparison) = comparison {
         sidecar = if found.bad.is_some() { Sidecar::Good } else { comparison.verdict() };
     }

@@ -22,14 +22,15 @@ use rustix::process::{Resource, getrlimit};
 use super::mmap::OldDescription;
 use super::real::retry;
 
-/// Minimum scan budget, in files, when looking for files to close. The scan is bounded so that opening a file stays
-/// cheap even while many are in use.
+/// When the cache is over capacity, it examines up to twice as many files as it has to close, or up to this many if
+/// that is more. The bound keeps opening a file cheap even while many are in use.
 const CHECKS_MIN: usize = 64;
 /// Number of files to close at once when the process runs out of file descriptors.
 const GIVE_UP: usize = 16;
 /// Segments may use `1 / PART` of the process's file descriptors, until the broker sets an explicit capacity.
 const PART: u64 = 4;
-/// Number of attempts to free a descriptor for one file. Other threads may take the freed ones.
+/// How often to close cached files and retry an `open` that failed for lack of descriptors. Once may not be enough,
+/// since other threads can take the freed descriptors.
 const TRIES: usize = 8;
 /// Minimum capacity of the cache, even if the process has a very low limit of open files.
 const CAPACITY_MIN: usize = 16;
@@ -42,15 +43,16 @@ pub(super) struct Descriptors {
     open: Mutex<VecDeque<Weak<Descriptor>>>,
     /// Number of open files.
     count: AtomicUsize,
-    /// The disk's root directory, kept open for `syncfs` when no file can be opened. Errors reported on this descriptor
-    /// are still reported on the others.
+    /// The disk's root directory, kept open so that `syncfs` works when the process is out of descriptors. A write-back
+    /// error that the kernel reports here is still reported on the other descriptors too.
     root: fs::File,
     /// Whether the lack of descriptors was logged.
     reported: AtomicBool,
 }
 
 impl Descriptors {
-    /// A cache for a share of the descriptors that the process may have; `root` is the root of the disk.
+    /// Creates a cache whose capacity is `1 / PART` of the process's limit of open files. `root` is the disk's root
+    /// directory.
     pub(super) fn new(root: fs::File) -> Arc<Self> {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let capacity = AtomicUsize::new(usize::try_from(limit / PART).unwrap_or(usize::MAX).max(CAPACITY_MIN));
@@ -155,7 +157,7 @@ pub(super) struct Descriptor {
     all: Arc<Descriptors>,
     closable: AtomicBool,
     slot: Mutex<Slot>,
-    /// Whether the file was used since the cache last checked.
+    /// Whether the file was used since the last eviction pass of the descriptor cache.
     touched: AtomicBool,
     /// Whether the file may have dirty bytes that this handle has not flushed.
     changed: AtomicBool,
@@ -164,9 +166,11 @@ pub(super) struct Descriptor {
 #[derive(Debug)]
 struct Slot {
     file: Option<Arc<fs::File>>,
-    /// Device and inode of the file, once it was closed. Another file with the same name is not opened in its place.
+    /// Device and inode number of the file, recorded when it is closed. Reopening compares them, so that it never uses
+    /// another file that has taken the same name.
     identity: Option<(u64, u64)>,
-    /// The first open file description that was closed with unflushed bytes.
+    /// The open file description from the first time that the file was closed with unflushed bytes. It is kept so that
+    /// the next flush sees its write-back errors.
     old: Option<OldDescription>,
 }
 
@@ -180,7 +184,7 @@ impl Descriptor {
             closable: AtomicBool::new(false),
             slot: Mutex::new(slot),
             touched: AtomicBool::new(true),
-            // Bytes written by an earlier process may be dirty.
+            // Start as dirty: an earlier process may have written to the file without flushing it.
             changed: AtomicBool::new(true),
         })
     }
@@ -214,8 +218,8 @@ impl Descriptor {
     pub(super) fn change<T>(self: &Arc<Self>, operation: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
         let file = self.file()?;
         let result = operation(&file);
-        // Set the flag after the operation, since a concurrent flush may have covered only part of it, but before the
-        // file can be closed.
+        // Set `changed` after the operation: a concurrent flush clears the flag, but may cover only part of the change.
+        // `file` is still held here, so the cache cannot close the file before the flag is set.
         self.changed.store(true, Ordering::Release);
         result
     }

@@ -230,10 +230,12 @@ pub(crate) fn install_fault_handler() -> io::Result<()> {
     outcome
 }
 
-/// Maximum time that the handler waits for space in the pipe after standard error, in milliseconds.
+/// Maximum time that the SIGBUS handler waits for standard error to become writable (it may be a full pipe), in
+/// milliseconds.
 const PATIENCE: libc::c_int = 1000;
 
-/// Writes `text` to standard error. Failures are ignored, and a reader that hangs must not keep the process alive.
+/// Writes `text` to standard error, ignoring failures. Gives up if standard error stays blocked, so that a stuck reader
+/// of the pipe cannot keep the process from exiting.
 fn write_stderr(text: &[u8]) {
     let mut room = libc::pollfd { fd: libc::STDERR_FILENO, events: libc::POLLOUT, revents: 0 };
     // SAFETY: `poll` and `write` are async-signal-safe; the first is given one valid entry, the second reads

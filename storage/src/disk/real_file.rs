@@ -82,7 +82,8 @@ fn write_all(file: &fs::File, mut at: u64, parts: &[&[u8]]) -> io::Result<()> {
     for chunk in parts.chunks(MAX_PARTS) {
         let mut slices: SmallVec<[IoSlice<'_>; 8]> = chunk.iter().map(|part| IoSlice::new(part)).collect();
         let mut left = &mut slices[..];
-        // Empty slices at the front would make a complete write look like one of no bytes.
+        // Advancing by 0 drops leading empty slices. If all are empty, `pwritev` would return 0, which the loop treats
+        // as `WriteZero`.
         IoSlice::advance_slices(&mut left, 0);
         while !left.is_empty() {
             let written = retry(|| pwritev(file, left, at))?;
@@ -132,8 +133,8 @@ impl File for RealFile {
         }
         let allocated = self.descriptor.change(|file| {
             allocate_or_zero(file, FallocateFlags::empty(), old..len).inspect_err(|_| {
-                // A failed allocation may have grown the file partway; free that space for other files. It holds no
-                // records, since the file has no other handle.
+                // A failed allocation may have grown the file partway, so shrink it back to free that space. No records
+                // are lost: this is the file's only handle, and it never wrote beyond `old`.
                 let _ = file.set_len(old);
             })
         });
@@ -197,7 +198,8 @@ impl File for RealFile {
     }
 
     fn write_back(&self, range: Range<u64>) {
-        // Errors are ignored here; the next flush reports them.
+        // Early write-back is only an optimisation, so it is skipped if the file cannot be reopened. The next flush
+        // reports any I/O error.
         if let Ok(file) = self.descriptor.file() {
             mmap::write_back(&file, &range);
         }
@@ -212,7 +214,7 @@ impl File for RealFile {
         if error.raw_os_error() != Some(Errno::INVAL.raw_os_error()) {
             return Err(self.failed("madvise")(error));
         }
-        // Before Linux 5.14: reading the bytes also fills the page cache.
+        // `EINVAL`: Linux before 5.14 has no `MADV_POPULATE_READ`. Fill the page cache with `pread` instead.
         let file = self.descriptor.file().map_err(self.failed("open"))?;
         let mut buffer = vec![0; 64 << 10];
         let mut pos = range.start;

@@ -18,8 +18,9 @@ use crate::disk::{Disk, DiskError, FileRef};
 
 /// Maximum number of jobs in one group; further ones wait for the next.
 const MAX_GROUP: usize = 16_384;
-/// How long a flushed offset may sit in the write-ahead log before the WAL itself is flushed. After a power loss,
-/// recovery must check the records flushed in that window. Avoiding that would cost a second flush per group.
+/// Minimum interval at which the group commit requests a WAL flush, which makes the recorded flushed offsets durable. A
+/// power loss may lose the offsets recorded since, and recovery must then check more records. Flushing the WAL after
+/// every group would avoid that, but cost a second flush per group.
 const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum number of files that wait for helper threads; the thread of the group commit flushes further ones itself.
 const MAX_TASKS: usize = 1024;
@@ -78,7 +79,7 @@ impl GroupCommit {
     fn commit(&mut self, group: Vec<(Box<FlushJob>, u64)>) {
         let start = Instant::now();
         if self.wal_flush.is_due(start) {
-            // The flushed offsets of previous groups become durable while this group is flushed.
+            // In parallel with this group's flush, the WAL thread makes the flushed offsets of previous groups durable.
             self.wal.request_flush();
         }
         let mut files: Vec<FileRef> = group.iter().flat_map(|(job, _)| job.work.files.iter().cloned()).collect();
@@ -89,7 +90,8 @@ impl GroupCommit {
         StorageStats::add(&self.stats.groups, 1);
         StorageStats::add(&self.stats.grouped_jobs, group.len());
         StorageStats::add(&self.stats.grouped_files, files.len());
-        // `done` may close a flushed file, but only when no other reference to it is left.
+        // Drop these references before the `done` callbacks run. A callback may try to close a flushed file, which
+        // works only if nothing else refers to it.
         drop(files);
         self.stats.largest_group.fetch_max(group.len() as u64, Ordering::Relaxed);
         StorageStats::add(&self.stats.failed_groups, usize::from(result.is_err()));

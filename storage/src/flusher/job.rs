@@ -20,9 +20,10 @@ pub struct FlushWork {
     pub upto: Offset,
     /// The leader epoch when the flush was requested.
     pub epoch: LeaderEpoch,
-    /// Whether recovery rewrote these records at startup, as the next recovery would too. A failed flush then leaves no
-    /// page that a later flush would miss, so it is not recorded as [`Suspect`](crate::wal::Record::Suspect). Otherwise
-    /// the next recovery would truncate records that an earlier process acknowledged but whose flushed offset was lost.
+    /// Whether this is the startup flush of records that recovery has written again. If that flush fails, the log is
+    /// not marked as [`Suspect`](crate::wal::Record::Suspect): the next recovery rewrites the same records, so no later
+    /// flush can miss their pages. The mark would make that recovery truncate records that an earlier process
+    /// acknowledged but whose flushed offset was lost.
     pub rewritten: bool,
 }
 

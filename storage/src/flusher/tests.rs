@@ -249,7 +249,8 @@ fn a_failed_flush_of_rewritten_records_makes_no_log_suspect() {
 
 #[test]
 fn after_a_failed_syncfs_files_are_flushed_one_by_one() {
-    // The failure concerns files outside of the group as well, and a second `syncfs` would report success for them.
+    // The failed `syncfs` also hits `bystander`, a dirty file outside of the flushed group. A second `syncfs` would
+    // report success, so only a flush of that file itself shows the error.
     let stage = Stage::new(StorageOptions { sync_all_above: 0, ..StorageOptions::default() });
     let bystander = stage.dirty_file("bystander");
     stage.disk.inject(Fault::new(Operation::SyncAll, 1));
@@ -279,7 +280,8 @@ fn a_flushed_offset_is_durable_with_the_next_flush_of_the_write_ahead_log() {
     for upto in 1..=100 {
         stage.flush(0, upto, stage.dirty_file(&upto.to_string()));
         stage.outcome().1.unwrap();
-        // This WAL write also makes the flushed offset durable, unless the group commit is still recording that offset.
+        // An unrelated WAL write forces a WAL flush, which makes the recorded flushed offsets durable. The group commit
+        // may not have recorded `upto` yet, so only `upto - 1` is guaranteed.
         stage.handle.write_wal(vec![wal::Record::Epoch { tp: tp(1), epoch: 1, start: 0 }], stage.done(0)).unwrap();
         stage.outcome().1.unwrap();
         assert!(stage.flushed(0).unwrap_or(0) >= upto - 1);

@@ -17,8 +17,8 @@ use super::wal::{SharedWal, WalMessage};
 use crate::disk::{Disk, DiskError};
 use crate::wal::Wal;
 
-/// Threads for work that nothing waits for yet. There are two, so that the file for the next segment of a fast log is
-/// allocated while another file gives back space, which takes seconds on a busy disk.
+/// Number of threads for background jobs. Shrinking a file can block a thread for seconds on a busy disk. Meanwhile the
+/// second thread can preallocate the next segment of a fast-growing log.
 pub(super) const BACKGROUND_THREADS: usize = 2;
 
 /// Settings of the storage threads.
@@ -92,7 +92,7 @@ impl StorageThreads {
             sync_all_above,
             wal_flush: WalFlushTimer::default(),
         };
-        // The group commit is joined first: the helpers end with it.
+        // Put the group commit's thread first in the join order: the helper threads exit only after it has ended.
         flush.insert(0, spawn("flush-0", move || group.run())?);
 
         let own = Arc::clone(&shared_wal);

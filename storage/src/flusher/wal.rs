@@ -63,8 +63,8 @@ impl Inner {
         offsets.into_iter().filter(|(tp, (_, ticket))| !self.is_void(tp, *ticket)).collect()
     }
 
-    /// Whether a removal came after the flush job with this ticket. A truncation does not count here: the records that
-    /// it kept may be those that could not be flushed.
+    /// Whether the partition was removed after the flush job with this ticket was sent, so that a failure of that job
+    /// no longer matters. After a mere truncation it does matter: the remaining records may be the unflushed ones.
     fn is_removed(&self, tp: &TopicPartition, ticket: u64) -> bool {
         self.voided.get(tp).is_some_and(|voided| voided.ticket > ticket && voided.removed)
     }
@@ -94,8 +94,8 @@ impl SharedWal {
             return;
         }
         match self.wake.try_send(()) {
-            // Full: one pending wake-up serves all requests. Disconnected: the WAL thread is gone, so nothing is
-            // acknowledged any more.
+            // Both errors are harmless. `Full`: a wake-up is already pending and covers this request too.
+            // `Disconnected`: the WAL thread has ended, so nothing is acknowledged any more.
             Ok(()) | Err(TrySendError::Full(()) | TrySendError::Disconnected(())) => {}
         }
     }
@@ -203,11 +203,11 @@ impl SharedWal {
                 },
                 recv(woken) -> _ => {}
             }
-            // Lock before taking the flushed offsets, so that none of them is appended after the record of a later
-            // failed flush.
+            // Lock the WAL before taking the flushed offsets. Otherwise a later failed flush could append its `Suspect`
+            // record first, and these valid offsets would be ignored.
             let inner = self.inner.lock();
-            // Take the offsets before draining the queue, so that every write sent before those flushes ended is
-            // appended first.
+            // Take the flushed offsets before draining the queue. Then every WAL write that was sent before an offset
+            // was flushed is appended ahead of that offset.
             let flushed = self.take_flushed(|| queue.len() >= MAX_WRITES);
             while writes.len() <= MAX_WRITES {
                 match queue.try_recv() {
@@ -223,7 +223,8 @@ impl SharedWal {
     fn commit(&self, mut inner: MutexGuard<'_, Inner>, writes: Vec<(Vec<Record>, Done, u64)>, flushed: FlushedOffsets) {
         let mut appended: Vec<Done> = Vec::with_capacity(writes.len());
         let mut refused: Vec<(Done, DiskError)> = Vec::new();
-        // With no flush under way and no flushed offset to append, there is nothing that a truncation could void.
+        // `voided` serves to discard flushed offsets from before a truncation or removal. With no flush under way and
+        // no offset pending, its entries are no longer needed.
         if flushed.is_empty()
             && self.stats.flushes_waiting.load(Ordering::Acquire) == 0
             && self.flushed.lock().is_empty()
@@ -273,13 +274,13 @@ impl SharedWal {
         Ok(())
     }
 
-    /// Marks a flush in the journal, and writes a snapshot of the log when one is due.
+    /// Runs after a WAL flush: records the durable position in the journal, and writes a WAL snapshot if one is due.
     fn after_flush(&self) {
         let mut inner = self.inner.lock();
         if !inner.wal.is_closed()
             && let Err(error) = inner.wal.after_flush()
         {
-            tracing::error!(%error, "the write-ahead log is closed for writing until the process restarts");
+            tracing::error!(%error, "cannot update the write-ahead log after a flush; it refuses writes until restart");
         }
         self.stats.wal_closed.store(inner.wal.is_closed(), Ordering::Relaxed);
     }

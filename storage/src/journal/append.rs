@@ -23,7 +23,8 @@ pub struct Journal {
     pub(super) writer: Writer,
     /// Sequence of the next record. Records are counted from 0 over all generations.
     pub(super) next_sequence: u64,
-    /// The next snapshot is due once more than this many bytes follow the current one. Raised after a failed snapshot.
+    /// A new snapshot is due once more than this many bytes were appended after the current snapshot. Raised after a
+    /// failed attempt, to delay the retry.
     snapshot_at: u64,
     poison: Poison,
 }
@@ -140,8 +141,9 @@ impl Journal {
         self.mark()
     }
 
-    /// Writes a mark with the durable position, so that corruption below it is found even when no record follows. The
-    /// mark itself is not flushed. It takes no space that records may need: on a full disk it is left out.
+    /// Appends a mark: an empty frame that records up to which position the file is durable. Recovery can then tell
+    /// corruption of the last records from a torn tail. The mark itself is not flushed. On a full disk it is skipped,
+    /// to leave the space to records.
     pub(crate) fn mark(&mut self) -> Result<(), JournalError> {
         if self.writer.is_marked() {
             return Ok(());

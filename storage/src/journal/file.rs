@@ -109,7 +109,8 @@ pub(super) fn write_snapshot(
         flush_snapshot(&file)?;
         Ok(Writer::new(Arc::clone(&file), generation, snapshot_end, snapshot_end))
     })();
-    // After a failed flush the pages of the file are clean, whatever the disk holds: it must not be used again.
+    // On failure, remove the spare file so that it is never reused. After a failed flush the kernel treats its pages as
+    // clean, although they may not be on the disk.
     written.inspect_err(|_: &DiskError| names.discard_spare(disk)).map_err(JournalError::Disk)
 }
 

@@ -46,8 +46,8 @@ impl Names {
         Ok(disk.list(&self.dir)?.iter().filter_map(|entry| self.generation(&entry.name)).collect())
     }
 
-    /// The highest generation that has a file. A file is renamed into place only when complete, so recovery never
-    /// decreases back to an older generation.
+    /// The highest generation that has a file. A file is renamed into place only when complete, so recovery never has
+    /// to fall back to an older generation.
     pub(super) fn newest(&self, disk: &dyn Disk) -> Result<Option<u64>, DiskError> {
         Ok(self.generations(disk)?.into_iter().max())
     }
@@ -72,7 +72,7 @@ impl Names {
     pub(super) fn discard_spare(&self, disk: &dyn Disk) {
         let path = self.spare_path();
         if let Err(error) = disk.remove_file(&path) {
-            tracing::warn!(%error, "cannot remove the file of a failed snapshot");
+            tracing::warn!(%error, "cannot remove the file of a failed journal snapshot");
         }
     }
 

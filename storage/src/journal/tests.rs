@@ -251,8 +251,8 @@ fn corruption_of_the_newest_file_never_falls_back_to_an_older_one() {
 
 #[test]
 fn a_torn_tail_stays_truncated_when_records_of_its_length_follow() {
-    // Without zeroing, "second" would follow the new record, which has the length of the lost one, and be read as
-    // durable.
+    // A power loss may tear one record and leave the next one intact. Recovery must zero the intact record. Otherwise
+    // it would reappear once a new record of the same length overwrites the torn one.
     let mut torn = 0;
     for seed in 0..200 {
         let disk = new_disk(seed, FaultPlan { write_back_percent: 0, ..FaultPlan::default() });
@@ -339,7 +339,8 @@ fn survives(seed: u64, rounds: &[(Vec<Step>, u64)]) -> Result<(), TestCaseError>
     Ok(())
 }
 
-/// A failed flush leaves its pages clean in the cache: a later process reads them, and no flush of its own writes them.
+/// After a failed flush the kernel marks the unwritten pages clean. The next process can read their records from the
+/// page cache, but must write them again, or its own flush would skip them.
 #[test]
 fn records_left_in_the_page_cache_by_a_failed_flush_are_written_again() {
     for seed in 0..50 {

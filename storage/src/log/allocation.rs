@@ -18,7 +18,8 @@ use crate::segment::{Home, SPARE, Segment, remove_if_there};
 /// A log that fills its active segment within this time counts as fast-growing, and its next segment file is
 /// preallocated.
 pub(super) const SOON: Duration = Duration::from_secs(60);
-/// Size in bytes of one early write-back, for data whose flush no acknowledgement waits for.
+/// Early write-back starts once this many bytes were appended since the previous one. It is used only for logs that do
+/// not flush after every append.
 pub(super) const WRITE_BACK: u64 = 4 << 20;
 /// The time over which a log's growth is measured.
 const WINDOW: Duration = Duration::from_millis(100);

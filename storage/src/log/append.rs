@@ -98,7 +98,8 @@ impl Log {
     fn check_replicated(&self, batches: &Bytes) -> Result<Vec<(BatchHeader, Bytes)>, AppendError> {
         let (mut rest, mut checked) = (batches.clone(), Vec::new());
         let (mut due, mut epoch): (Offset, LeaderEpoch) = (self.log_end(), self.latest_epoch);
-        // The leader may have accepted the batch with another `segment.bytes`: the segment gets as large as necessary.
+        // Limit the batch size by the file format, not by `segment.bytes`: the leader may have accepted the batch under
+        // a larger setting, and a follower must store it anyway.
         let limit = LogConfig::SEGMENT_MAX;
         while !rest.is_empty() {
             let header = BatchHeader::parse(&rest).map_err(BatchError::from)?;
@@ -145,8 +146,9 @@ impl Log {
         }
     }
 
-    /// Writes `size` bytes after the last batch, into allocated space. So any failure is a device failure. The contents
-    /// of the page cache are unknown then, and the log takes no more writes.
+    /// Writes `size` bytes after the last batch, into allocated space. A failed write leaves unknown contents in the
+    /// page cache, so it poisons the log. There are two exceptions: the file could not be opened, or the disk is full
+    /// and the partial write could be zeroed.
     fn write(&mut self, parts: &[&[u8]], size: u64) -> Result<(), AppendError> {
         let position = self.active.used();
         let file = self.active.file().map_err(AppendError::disk)?;
@@ -177,7 +179,8 @@ impl Log {
     }
 }
 
-/// A full disk during a write into allocated space is a failure of the device.
+/// Turns `DiskError::Full` into an I/O error. The write went into space that was already allocated, so "no space left"
+/// counts as a device failure.
 fn as_failure(error: DiskError) -> DiskError {
     match error {
         DiskError::Full { path } => {

@@ -24,8 +24,8 @@ pub(super) struct FlushState {
     since_take: Option<Instant>,
     /// Segments with bytes above `flushed`.
     dirty: Vec<Arc<Segment>>,
-    /// Segments whose directory entry may not be durable, by base offset. Each has the end offset of the first flush
-    /// that syncs the entry.
+    /// Segments whose directory entry may not be durable, by base offset. The `Option` holds the end offset of the
+    /// first flush that also syncs the entry, or `None` until such a flush has started.
     unnamed: BTreeMap<Offset, (Arc<Segment>, Option<Offset>)>,
 }
 
@@ -35,7 +35,8 @@ impl FlushState {
         Self { flushed, taken: flushed, oldest, since_take, dirty: Vec::new(), unnamed: BTreeMap::new() }
     }
 
-    /// Marks the segments as dirty whose records recovery found in the page cache.
+    /// After recovery, marks every segment with records above the flushed offset as dirty: those records may be in the
+    /// page cache only.
     pub(super) fn recovered(&mut self, segments: &[Arc<Segment>], now: Instant) {
         let flushed = self.flushed;
         for segment in segments.iter().filter(|segment| segment.is_created()) {
@@ -89,8 +90,8 @@ impl FlushState {
             });
         }
         self.taken = end;
-        // Keep `since_take` if there are records above `end`: they may date from any time since the previous flush
-        // began.
+        // Clear `since_take` only if this flush covers all records. The append times of records above `end` are not
+        // tracked, so the old value stays as their lower bound.
         if self.dirty.last().is_none_or(|last| last.next() <= end) {
             self.since_take = None;
         }
@@ -143,8 +144,8 @@ impl FlushState {
         self.unnamed.retain(|base, _| *base >= first);
     }
 
-    /// Makes the next flush cover the unflushed records again. This breaks the rule that a failed flush is never
-    /// retried.
+    /// Makes the next flush cover the unflushed records again. Only the test mutation `RetryFailedFlush` calls this;
+    /// production code never retries a failed flush.
     #[cfg(any(test, feature = "mutations"))]
     pub(super) const fn retry(&mut self) {
         self.taken = self.flushed;
@@ -172,7 +173,8 @@ impl Log {
         match self.flush.take(end, self.latest_epoch, &self.home) {
             Ok(work) => work,
             Err(error) => {
-                // A dirty file that cannot be opened cannot be flushed.
+                // A dirty file could not be opened, so its records cannot be made durable. Treat that as a failed
+                // flush.
                 self.poison.set(&error);
                 None
             }

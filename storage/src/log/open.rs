@@ -58,7 +58,8 @@ impl Log {
         }
         published.set_first_undecided(opened.producers.first_undecided());
         let mut ahead = Ahead::new(opened.unfinished);
-        // A log that was growing fast before the restart still has its preallocated space.
+        // If the log was growing fast before the restart, its active segment may still have much unused preallocated
+        // space. Note that, so that the space is freed once the log is no longer growing fast.
         ahead.is_generous = active.is_created()
             && active.file().is_ok_and(|file| file.len() > active.used().saturating_add(GROWTH_MAX));
         let (producers, poison) = (opened.producers, Poison::default());

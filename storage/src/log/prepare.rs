@@ -44,16 +44,18 @@ pub(super) struct Ahead {
     backlog: Arc<Backlog>,
     /// The current job generation. A truncation increments it to invalidate older jobs.
     generation: u64,
-    /// Alive while an allocation job for the active segment exists, or its result has not been reported.
+    /// Token of the job that grows the active segment. Its strong count is above 0 until the job's result is reported
+    /// or dropped, and no second such job starts meanwhile.
     allocating: Weak<()>,
-    /// Alive while a job that preallocates the next segment's file exists, or its result has not been reported.
+    /// As `allocating`, for the job that preallocates the next segment's file.
     making: Weak<()>,
-    /// Alive while a job that finishes sealed segments exists, or its result has not been reported.
+    /// As `allocating`, for the job that finishes sealed segments.
     finishing: Weak<()>,
     pub(super) pace: Pace,
     /// Length of the file that was allocated for the next segment, if there is one.
     pub(super) spare: Option<u64>,
-    /// Whether the active segment may have far more space than it needs if the log stops growing.
+    /// Whether the active segment's file may have much unused preallocated space, to be freed when the log stops
+    /// growing fast.
     pub(super) is_generous: bool,
     /// A segment's base offset, and the position up to which its write-back has been requested.
     written_back: (Offset, u64),
@@ -89,12 +91,13 @@ impl Ahead {
         self.backlog.room.clone()
     }
 
-    /// Enables preallocation again, after an append got more space than it needed.
+    /// Enables preallocation again. Called when an append could allocate more than its own bytes, which shows that the
+    /// disk has free space.
     pub(super) fn found_room(&self) {
         self.backlog.refused.store(false, Ordering::Relaxed);
     }
 
-    /// Whether preallocation is worth trying: the disk may have more space than appends need right now.
+    /// Whether preallocation is worth trying. `false` from a failed preallocation until `found_room` is called.
     fn has_room(&self) -> bool {
         !self.backlog.refused.load(Ordering::Relaxed)
     }
@@ -197,8 +200,9 @@ fn write_snapshot(home: &Home, offset: Offset, bytes: &[u8]) -> Result<(), DiskE
 }
 
 impl Log {
-    /// Work for a storage thread: allocating space before appends need it, finishing sealed segments. One job of each
-    /// kind runs at a time. `None` while both run, or when there is nothing to do.
+    /// Returns work for a storage thread: growing the active segment, preallocating the next segment's file, finishing
+    /// sealed segments. A kind of work is left out while an earlier job of that kind is unfinished. `None` if no work
+    /// remains or the log is poisoned.
     pub fn prepare(&mut self) -> Option<PrepareJob> {
         if self.is_poisoned() {
             return None;
@@ -292,14 +296,15 @@ impl Log {
         wants_one.then(|| (self.config.initial_segment_bytes.min(limit), limit))
     }
 
-    /// Whether to roll before the active segment is full. Appends wait while their file grows, on a busy disk for half
-    /// a second. The file allocated for the next segment does not have to grow.
+    /// Whether a large, fast-growing segment of file length `len` should roll before it is full, because a preallocated
+    /// next file has room for `size` bytes. Growing the current file instead would block appends, for half a second on
+    /// a busy disk.
     pub(super) fn rolls_early(&self, size: u64, len: u64, now: Instant) -> bool {
         len >= GROWTH_MAX && self.ahead.spare.is_some_and(|spare| spare >= size) && self.grows_fast(now)
     }
 
-    /// The part of the active segment that the kernel should start to write, unless every append is followed by a
-    /// flush.
+    /// Returns the range of the active segment for the next early write-back. `None` if too few bytes have accumulated,
+    /// or if every append is flushed anyway.
     fn write_back(&mut self) -> Option<(FileRef, Range<u64>)> {
         if self.config.flush_messages <= 1 {
             return None;

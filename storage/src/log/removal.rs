@@ -69,7 +69,8 @@ impl Due {
     /// Removes the files of one segment. Returns whether there are more.
     fn remove_next(&mut self, home: &Home) -> bool {
         let Some(segment) = self.segments.pop_front() else { return false };
-        // Recovery never uses a producer snapshot below the log start offset.
+        // Also remove the producer snapshots at this segment's offsets: they are below the log start offset, so
+        // recovery never uses them.
         let odd = self.odd_snapshot.take_if(|offset| *offset < segment.next());
         let snapshots = [Some(segment.base()), odd].into_iter().flatten();
         let mut paths = snapshots.map(|offset| home.dir.join(file_name(offset, FileKind::Snapshot)));

@@ -95,7 +95,7 @@ impl Log {
         let mut segments = self.segments();
         segments.push(next.clone());
         self.active = next;
-        // The size of the log stays the same: the segment is empty.
+        // The new segment is empty, so the log's published size need not be recomputed.
         self.published.segments.store(Arc::new(segments));
     }
 

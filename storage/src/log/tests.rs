@@ -55,7 +55,7 @@ pub(super) fn flush(log: &mut Log) {
     let work = log.take_flush().expect("dirty");
     work.run().expect("flushes");
     let upto = work.upto;
-    // A file is closed only when it is no longer in use.
+    // Drop the file references in `work` first, so that `flushed` can close idle segment files.
     drop(work);
     log.flushed(upto);
 }
@@ -416,7 +416,8 @@ fn a_failed_flush_during_a_start_loses_no_acknowledged_record() {
     log.append(valid(1000, WALL), 1, now(0)).expect("appends");
     flush(&mut log);
     drop(log);
-    // The process ends before the flushed offset is written to the write-ahead log.
+    // `flushed: Some(0)` simulates a crash after the flush, but before the new flushed offset reached the write-ahead
+    // log.
     let known = Known { flushed: Some(0), clean: true, ..Known::default() };
     let disk = disk.crash(CrashKind::Process);
     let (log, recovery) = open_known(&disk, config(), &known);

@@ -24,7 +24,8 @@ pub struct Truncation {
     /// start offset.
     pub to: Offset,
     epoch: LeaderEpoch,
-    /// Set when the log is reset: it then begins at `to`, with this epoch below it.
+    /// `Some` if all records are dropped and the log restarts at `to`. The inner value is the epoch that precedes `to`,
+    /// with its start offset, if there is one.
     reset: Option<Option<(LeaderEpoch, Offset)>>,
     /// Whether the log is truncated at the point of corruption. If so, later segment files exist that the log has not
     /// loaded.
@@ -127,8 +128,9 @@ impl Log {
     pub fn begin_truncation(&mut self, truncation: Truncation) -> TruncationJob {
         let to = truncation.to;
         self.ahead.void();
-        // Collect the base offsets before the list of segments changes. A corrupt log has files that belong to none of
-        // its segments. A log that is reset has files of deleted segments, whose names it may use again.
+        // If `known` is set, the job removes every segment file that it does not list. For a corrupt log it lists the
+        // current segments, so files that recovery did not load are removed. For a reset it is empty: leftover files of
+        // deleted segments must go too, since their names may be used again.
         let current = || self.segments().iter().map(|segment| segment.base()).collect();
         let known = if truncation.reset.is_some() { Some(Vec::new()) } else { truncation.to_corruption.then(current) };
         if truncation.reset.is_some() {
@@ -136,7 +138,8 @@ impl Log {
         }
         self.published.set_end(if truncation.reset.is_some() { self.log_start() } else { to });
         let mut kept = self.segments();
-        // A truncation to the log start leaves no record. The log start may lie inside a batch, so no file can stay.
+        // A reset or a truncation to the log start offset leaves no record, so all segments are dropped. Truncating the
+        // first segment would not do: the log start offset may lie inside a batch.
         let keeps_none = to == self.log_start() || truncation.reset.is_some();
         let keeps = if keeps_none { 0 } else { kept.iter().take_while(|s| s.base() < to).count() };
         let later = kept.split_off(keeps);
@@ -218,7 +221,7 @@ pub struct TruncationJob {
     known: Option<Vec<Offset>>,
     /// The last segment that stays, if it is sealed and ends at the truncation.
     sealed: Option<Arc<Segment>>,
-    /// Whether no segment is truncated, and the last one of `kept` is new.
+    /// Whether the last segment of `kept` is a new, empty one, so that no existing file has to be truncated.
     has_new_segment: bool,
     index_interval_bytes: u32,
     limit: u64,
@@ -288,7 +291,7 @@ impl TruncationJob {
         }
         drop(walk);
         if content.next() != to {
-            // Without the headers of the remaining batches the position of `to` is unknown.
+            // The batch headers do not lead to offset `to`, so the file position at which to truncate is unknown.
             let why = std::io::Error::other("the records in front of a truncation are corrupt");
             return Err(DiskError::io(segment.path(), "truncate", why));
         }

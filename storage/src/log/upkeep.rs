@@ -92,7 +92,8 @@ impl Log {
         offset < self.active.base().max(self.grown_from) || self.active.may_be_cold(self.active.position_of(offset))
     }
 
-    /// Whether the corrupt segment is still the active one. It is checked again after it was sealed.
+    /// Whether `corrupt` lies in the active segment. Such a segment has to be sealed and checked again before it can be
+    /// repaired.
     #[must_use]
     pub fn is_active(&self, corrupt: &CorruptRange) -> bool {
         corrupt.segment == self.active.base()
@@ -133,7 +134,8 @@ impl Log {
         UpkeepJob::check(segment.clone(), at, range, epochs, self.config.upkeep.clone())
     }
 
-    /// The first of `segments` with flushed records, which never change, and the offset after them.
+    /// Returns the first of `segments` that has flushed records, and the offset at which its flushed records end. Those
+    /// records no longer change, so the scrub can check them.
     fn flushed_segment<'a>(&self, segments: &'a [Arc<Segment>]) -> Option<(&'a Arc<Segment>, Offset)> {
         let flushed = self.flushed_offset();
         let mut below = segments.iter().take_while(|segment| segment.base() < flushed);

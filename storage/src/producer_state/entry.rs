@@ -86,7 +86,7 @@ impl Entry {
         self.last_sequence().checked_add(1).unwrap_or(0)
     }
 
-    /// Adds a batch with data.
+    /// Updates the producer's state with a data batch (not a transaction marker).
     pub(super) fn add(&mut self, header: &BatchHeader) {
         self.enter(header.producer_epoch);
         if header.base_sequence >= 0 {

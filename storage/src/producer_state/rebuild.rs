@@ -58,8 +58,8 @@ fn newest_snapshot(home: &Home, newest_first: impl Iterator<Item = Offset>) -> (
         let path = home.dir.join(file_name(offset, FileKind::Snapshot));
         match read_whole(&home.disk, &path).map(|bytes| decode_snapshot(offset, &bytes)) {
             Ok(Ok(state)) => return (state, offset),
-            Ok(Err(error)) => tracing::warn!(path = %path.display(), %error, "cannot use a producer snapshot"),
-            Err(error) => tracing::warn!(%error, "cannot read a producer snapshot"),
+            Ok(Err(error)) => tracing::warn!(path = %path.display(), %error, "skipping an invalid producer snapshot"),
+            Err(error) => tracing::warn!(%error, "skipping an unreadable producer snapshot"),
         }
     }
     (ProducerState::default(), 0)

@@ -26,7 +26,7 @@ impl<'a> Epochs<'a> {
     #[mutation(AcceptAnyEpoch => true)]
     pub(crate) fn allow(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
         let Some((known, latest)) = self.known.and_then(|known| Some((known, known.epoch?))) else { return true };
-        // The epochs of deleted records are not kept.
+        // Accept any epoch below the log start offset: the write-ahead log does not keep the epochs of deleted records.
         if offset < known.log_start.unwrap_or(0) {
             return true;
         }

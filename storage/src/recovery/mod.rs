@@ -22,7 +22,7 @@ pub(crate) use open::open;
 pub(crate) use scan::{Bad, Expected, scan};
 pub(crate) use truncate::{flush_truncated, sync_removed, zero_from};
 
-/// Knowledge about a log before its files are read: its hard state, and whether the page cache survived.
+/// The input of a log's recovery besides its files: its hard state, and whether unflushed writes may have been lost.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Known {
     /// Every record below this offset was made durable; bad bytes there are corruption, not a torn tail.
@@ -38,7 +38,8 @@ pub struct Known {
     pub truncating: Option<(Offset, LeaderEpoch)>,
     /// Whether records may have been acknowledged from the page cache.
     pub volatile: bool,
-    /// Whether the page cache survived: after a clean stop, or a crash of the process alone.
+    /// Whether all writes of the previous process can still be read. Either it stopped cleanly and flushed them, or
+    /// only the process crashed and the page cache survived.
     pub clean: bool,
     /// Whether a flush failed in this boot of the operating system. Then the log ends at its flushed offset, whatever
     /// the page cache shows (consensus rules, 2.2).
@@ -46,9 +47,9 @@ pub struct Known {
 }
 
 impl Known {
-    /// Builds the recovery input from a partition's hard state. `clean` is whether the page cache survived: the data
-    /// directory was left clean, or the previous start was in the same boot of the operating system. That does not
-    /// count when the previous start had lost the page cache and ended before it opened the log.
+    /// Builds the recovery input from a partition's hard state. Pass `clean` as true if the previous process stopped
+    /// cleanly or ran in the same boot of the operating system. `clean` is ignored if the page cache was lost earlier
+    /// and no process has opened the log since (`missed_loss`).
     #[must_use]
     pub fn from_state(state: &HardState, clean: bool) -> Self {
         Self {

@@ -137,7 +137,8 @@ impl Opening<'_> {
         self.known.flushed.unwrap_or(0)
     }
 
-    /// Records above the flushed offset are not trusted after a failed flush, though they may read back.
+    /// Whether a flush of this log failed in this boot of the operating system. If so, records above the flushed offset
+    /// may be readable from the page cache but missing on the disk.
     #[mutation(TrustSuspect => false)]
     pub(super) fn is_suspect(&self) -> bool {
         self.known.suspect
@@ -169,7 +170,8 @@ impl Opening<'_> {
         self.bound().1 == UNFLUSHED && self.tail.as_ref().is_some_and(|tail| tail.bad.extent > 0)
     }
 
-    /// Removes segments below the log start offset: their removal did not reach the disk.
+    /// Removes the segments that lie entirely below the log start offset. They were deleted before the restart, but
+    /// their files still exist.
     fn remove_below(&self, bases: &mut Vec<Offset>, start: Offset) -> Result<(), DiskError> {
         let below = bases.windows(2).take_while(|pair| pair.last().is_some_and(|next| *next <= start)).count();
         bases.drain(..below).try_for_each(|base| remove_segment(&self.home.disk, &self.home.dir, base))
@@ -233,7 +235,8 @@ impl Opening<'_> {
         Ok(false)
     }
 
-    /// The log ends at `next`: that is corruption if later records were flushed, and a torn tail otherwise.
+    /// Called when no valid batch follows offset `self.next`. Records corruption if flushed records are missing.
+    /// Otherwise this is just the end of the log, or a torn tail.
     fn ends_at(&mut self, file: &str, position: u64, reason: String) {
         // Records below the log start offset are deleted and may be missing.
         let lacks_flushed = self.next < self.flushed() && self.flushed() > self.known.log_start.unwrap_or(0);
@@ -248,7 +251,8 @@ impl Opening<'_> {
         }
     }
 
-    /// Compares the end of the log with the flushed offset and with the log start offset.
+    /// Records corruption if the loaded segments end below the flushed offset. Otherwise empties the log if they end
+    /// below the log start offset `start`, or if an interrupted truncation was to remove all records.
     fn check_end(&mut self, start: Offset) -> Result<(), DiskError> {
         let position = self.segments.last().map_or(0, |segment| segment.used());
         let file = file_name(self.segments.last().map_or(start, |segment| segment.base()), FileKind::Log);
@@ -292,7 +296,7 @@ impl Opening<'_> {
     }
 
     fn finish(mut self, partition: TopicPartition, start: Offset) -> Result<Opened, LogError> {
-        // A corrupt log may end below its start; then none of its records can be read.
+        // In a corrupt log, the last good batch may end below the log start offset. The log is then treated as empty.
         let end = self.next.max(start);
         if let Some(last) = self.segments.last() {
             last.set_sealed(false);
@@ -347,7 +351,8 @@ impl Opening<'_> {
         (truncated && self.corruption.is_none()).then_some(wal::Record::Truncated { tp, to, epoch })
     }
 
-    /// Records that a scan found in the page cache do not count as flushed before the next flush.
+    /// The flushed offset of the recovered log: the recorded one, clamped to the log's range. Records that the scan
+    /// found above it may be in the page cache only, so they do not count as flushed yet.
     #[mutation(NoFdatasyncAfterScan => end)]
     fn flushed_after_scan(&self, start: Offset, end: Offset) -> Offset {
         self.flushed().clamp(start, end)

@@ -35,7 +35,8 @@ impl Expected<'_> {
         self.file.is_none_or(|file| file.delivers(range))
     }
 
-    /// Describes `rest`, which does not continue the log. Bytes that the device cannot read count as not zero.
+    /// Describes `rest`, the invalid bytes from `position` on; `claimed` is the batch size that their header states.
+    /// Trailing zeros are not counted, unless the device cannot read `rest`.
     fn bad(&self, position: usize, rest: &[u8], reason: String, claimed: usize) -> Bad {
         let last = if self.delivers(position, rest) {
             rest.iter().rposition(|byte| *byte != 0)

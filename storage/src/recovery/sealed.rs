@@ -78,8 +78,8 @@ impl Opening<'_> {
 /// Result of a check of the two ends of a file.
 #[derive(Debug, Clone, Copy, Default)]
 struct Ends {
-    /// The greatest timestamp seen, if the sidecar's summary misses the timestamps of some batches. Their headers have
-    /// no valid max timestamp, but earlier versions used that field anyway.
+    /// The greatest timestamp in the checked batches. Set only if the sidecar's timestamp is unreliable: earlier
+    /// versions of Millrace took it from the batch headers even where those had no valid max timestamp.
     uncounted: Option<Timestamp>,
 }
 
@@ -114,7 +114,8 @@ fn check(home: &Home, summary: &Summary, last: Option<Entry>) -> Result<Option<E
     let (mut end, mut next) = (0, due);
     for walked in Walk::new(&tail) {
         let batch = tail.get(walked.position..walked.end()).unwrap_or_default();
-        // The last page may hold no header, so the checksums of these few batches are compared.
+        // Verify the checksums of these last few batches too. The file's last page may hold only record data, so the
+        // headers alone would not show that it was lost.
         let follows = walked.header.base_offset == next && walked.header.last_offset_delta >= 0;
         if !follows || !walked.header.is_checksum_valid(batch) {
             return Ok(None);

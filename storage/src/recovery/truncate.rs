@@ -43,7 +43,8 @@ impl Opening<'_> {
             remove_if_there(disk, &dir.join(file_name(*base, FileKind::Index)))?;
             removed = true;
         }
-        // Sync even if nothing was removed: the failed flush may have been a directory sync.
+        // After a failed flush or an interrupted truncation, sync the directory even if nothing was removed here: the
+        // previous process may have left directory changes that are not durable.
         let in_doubt = self.is_suspect() || self.truncating().is_some();
         if removed || (listed && in_doubt) {
             sync_removed(self.home)?;

@@ -96,7 +96,8 @@ impl Content {
         self.summary.used
     }
 
-    /// The greatest timestamp. Records may be newer in batches whose headers lack the greatest timestamp.
+    /// The segment's greatest timestamp according to its batch headers. A batch whose header has no max timestamp may
+    /// hold newer records.
     pub(crate) fn max_timestamp(&self) -> Timestamp {
         self.summary.max_timestamp.max(self.uncounted.unwrap_or(NO_MAX))
     }

@@ -7,7 +7,7 @@ use super::{FileKind, SPARE, Segment, file_name, remove_if_there};
 use crate::disk::{DiskError, FileRef};
 
 impl Segment {
-    /// Maximum length of the segment in this process.
+    /// The length in bytes up to which the segment's file may grow. This limit is not persisted.
     pub(crate) fn limit(&self) -> u64 {
         self.limit.load(Ordering::Acquire)
     }

@@ -38,7 +38,7 @@ pub(crate) struct Segment {
     dir: PathBuf,
     path: PathBuf,
     base: Offset,
-    /// Length of the mapping: the greatest length of the file in this process.
+    /// The length in bytes up to which the file may grow, which is also the length of its mapping. Not persisted.
     limit: AtomicU64,
     content: RwLock<Content>,
     sealed: AtomicBool,
@@ -48,7 +48,7 @@ pub(crate) struct Segment {
     slot: Mutex<Option<FileRef>>,
     /// Whether the file was used since the last eviction pass over the open segments.
     touched: AtomicBool,
-    /// Whether there are unflushed bytes. Closing the descriptor would lose the error of a failed write-back.
+    /// Whether the segment has unflushed bytes. If so, its file stays open: closing it could lose a write-back error.
     pinned: AtomicBool,
     /// The error of the latest attempt to load pages into memory. The next read of cold pages reports it.
     warm_failure: Mutex<Option<DiskError>>,

@@ -24,7 +24,7 @@ impl Segment {
     pub(crate) fn finish_seal(self: &Arc<Self>) -> Result<(), DiskError> {
         loop {
             if self.is_sealed() {
-                // The segment may have been idle for so long that its index was dropped.
+                // Reload the index for the sidecar: it is dropped from memory when a sealed segment is idle.
                 self.load_index()?;
             }
             let _indexing = self.indexing.lock();
@@ -33,17 +33,17 @@ impl Segment {
                 return Ok(());
             }
             let Some(index) = content.index() else {
-                // The index was dropped again in the meantime.
+                // The index was dropped from memory again after `load_index`, so retry.
                 continue;
             };
             let summary = content.summary();
             if sidecar_head(&self.disk, &self.dir, self.base).is_some_and(|head| head.summary == summary) {
-                // The sealed segment is finished already.
+                // A matching sidecar already exists, so there is nothing to do.
                 return Ok(());
             }
-            // `content` stays locked, so that the owner cannot append between the check above and this call. If the log
-            // was truncated here, a reader may still hold mapped bytes from after the new end, and a load beyond the
-            // end of a file ends the process. So such a file keeps its length.
+            // Shrink the file only if the log was never truncated in this segment (`life() == 0`). Otherwise a reader
+            // may still hold mapped bytes beyond the new end, and reading them would raise SIGBUS. `content` stays
+            // locked, so that no append can come between the `is_sealed` check and the shrinking.
             if self.life() == 0 {
                 self.file()?.truncate(summary.used)?;
             }

@@ -88,7 +88,8 @@ impl Segment {
             let back = if content.is_estimated() { MAX_DOUBTED } else { 0 };
             content.index().map_or(0, |index| u64::from(index.before_timestamp(sought.timestamp, back).position))
         };
-        // Batches that may hold the record, although their headers do not show it.
+        // Candidate batches to decompress. A batch whose header has no max timestamp may hold the sought record even if
+        // its header's timestamps are too low.
         let mut doubted: VecDeque<Bytes> = VecDeque::new();
         // Scan one index interval at a time. The record is in the first interval, unless the header timestamps are
         // wrong.

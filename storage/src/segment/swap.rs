@@ -15,8 +15,8 @@ impl Segment {
         *self.life.lock()
     }
 
-    /// Voids every replacement begun before this call, and waits for one that is under way. The segment is being
-    /// truncated, or its files are being removed, and no file must come back under its name.
+    /// Invalidates all repairs begun before this call, and waits for one that is replacing the file right now. Called
+    /// when the segment is truncated or removed, so that a repair cannot bring its old records back.
     pub(crate) fn end_life(&self) {
         *self.life.lock() += 1;
     }

@@ -125,8 +125,8 @@ pub(crate) fn check(
     Ok(Checked { next: position + at as u64, due: offset, bytes: at as u64, corrupt: None })
 }
 
-/// The end of the corruption that begins at `from`: the next indexed batch that is good. Each repair copies the
-/// segment, so everything in between counts as one corrupt range.
+/// Returns the position and offset at which the corruption from position `from` ends: the next good batch with an index
+/// entry, or `end`. Everything in between counts as one range, since each separate repair would copy the whole segment.
 fn end_of_corruption(
     segment: &Segment,
     from: u64,

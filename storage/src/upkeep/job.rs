@@ -182,7 +182,7 @@ fn check_range(
             UpkeepResult::Checked { next: ScrubPosition(next), upto: checked.due, corrupt }
         }
         Err(error) => {
-            tracing::warn!(%error, "cannot check a segment");
+            tracing::warn!(%error, "cannot read a segment to check it for corruption; skipping it");
             UpkeepResult::Checked { next: ScrubPosition(end), upto: range.end, corrupt: None }
         }
     }

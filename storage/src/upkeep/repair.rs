@@ -179,7 +179,8 @@ impl Inner {
         (position, if position >= self.end() { self.corrupt.to } else { at.1 + 1 })
     }
 
-    /// Whether the other replica lacks deleted records at the beginning of the corrupt range.
+    /// Whether the records from the other replica begin after the start of the corrupt range. That happens when the
+    /// first records of the range are below the log start offset.
     fn skips(&self) -> bool {
         self.first.load(Ordering::Relaxed) > self.corrupt.from
     }
@@ -221,7 +222,8 @@ impl Inner {
         let mut end = position;
         while end > start {
             let from = end.saturating_sub(COPY).max(start);
-            // A copy, since mapped bytes would change during the write.
+            // Copy the bytes with `to_vec`: source and destination may overlap, so the write could change the mapped
+            // source.
             let bytes = file.read(from, usize::try_from(end - from).unwrap_or(usize::MAX))?.to_vec();
             file.write_at(from + skipped, &[&bytes])?;
             end = from;

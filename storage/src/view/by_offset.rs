@@ -65,7 +65,8 @@ impl LogView {
         let Some(segment) = containing(&segments, from) else { return Ok(empty) };
         let range = ReadRange { from, upto, max_bytes, at_least_one };
         match segment.read(range)? {
-            // A log has no gaps. So the batch that holds `from` has a wrong base offset, which no checksum covers.
+            // The first batch claims to begin after `from`, but a log has no gaps. So its base offset, which the
+            // checksum does not cover, is corrupt. Refuse the read rather than skip records.
             Found::Batches { bytes, first, .. } if first > from && !bytes.is_empty() => {
                 Err(ReadError::Quarantined { from, to: first })
             }

@@ -63,7 +63,8 @@ fn reads_return_whole_batches_from_the_one_that_contains_the_offset() {
     assert!(view.read(0, 120, 1, false).expect("reads").bytes.is_empty());
 }
 
-/// No checksum covers the base offset of a batch.
+/// The checksum does not cover a batch's base offset, so the read itself must notice a wrong one. The flipped bits
+/// change the second batch's base offset from 3 to 0, or to 15.
 #[test]
 fn a_batch_with_a_corrupt_base_offset_is_not_skipped() {
     for bits in [[0, 1], [2, 3]] {
@@ -179,7 +180,8 @@ fn timestamps_are_found_in_batches_that_leave_out_their_greatest() {
     }
 }
 
-/// Earlier versions copied the timestamps of the headers into the sidecars.
+/// Earlier versions of Millrace copied the max timestamps of batch headers into the sidecars even where the producer
+/// had left them unset (-1).
 #[test]
 fn sidecars_with_wrong_timestamps_are_corrected_at_the_first_search() {
     for offsets in [0..120, 0..60, 60..120] {
@@ -210,7 +212,8 @@ fn write_old_sidecar(disk: &SimDisk, segment: &Segment) {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let mut content = Content::new(segment.base(), 400);
     for walked in Walk::new(&read_whole(&disk, segment.path()).expect("reads")) {
-        // With the attribute for log append time, the header's greatest timestamp is used.
+        // Attribute 8 is LogAppendTime. It makes `add` take the header's max timestamp unchecked, as earlier versions
+        // did.
         content.add(&BatchHeader { attributes: walked.header.attributes | 8, ..walked.header });
     }
     let bytes = encode_sidecar(&content.summary(), &content.take_index());

@@ -34,8 +34,8 @@ pub struct HardState {
     /// Whether a flush failed in this boot of the operating system. Records above `flushed` may read back and be in the
     /// page cache alone, so they have to be truncated.
     pub suspect: bool,
-    /// Whether the page cache was lost since the log was last opened. A new epoch serves as the evidence that the log
-    /// was opened.
+    /// Whether the machine has rebooted, losing the page cache, since the log was last opened. An `Epoch` or
+    /// `Recovering` record clears the flag, since it shows that the log was opened.
     pub(super) lost_cache: bool,
     /// Whether an earlier process started after a page cache loss, and no process has opened the log since. An
     /// unchanged boot id then does not prove that the log is complete.
@@ -165,7 +165,8 @@ impl HardState {
                 // From here on, `recovering` tracks the possible data loss, so clear the page cache flags.
                 (self.lost_cache, self.missed_loss) = (false, false);
             }
-            // After a failed flush the kernel reports success for pages that it never wrote (consensus rules, 2.2).
+            // Ignore flushed offsets that follow a failed flush: the kernel then reports success even for pages that it
+            // never wrote (consensus rules, 2.2).
             Record::Flushed { .. } if self.suspect => {}
             Record::Flushed { upto, .. } => {
                 self.flushed = self.flushed.max(Some(*upto));
@@ -214,7 +215,7 @@ impl HardState {
 
     fn records(&self, tp: TopicPartition) -> Vec<Record> {
         let mut records = Vec::with_capacity(4 + self.epochs.len());
-        // The truncation comes first: it voids epochs and lowers the flushed offset.
+        // `Truncated` must come first. Replayed later, it would drop newer epochs and lower the flushed offset.
         records.extend(self.truncated.map(|(to, epoch)| Record::Truncated { tp, to, epoch }));
         records.extend(self.truncating.map(|(to, epoch)| Record::Truncating { tp, to, epoch }));
         records.push(Record::Vote { tp, epoch: self.epoch, voted_for: self.voted_for });

@@ -24,8 +24,8 @@ impl WalModel {
     /// Loses all but the durable records and `more` of the others.
     pub(crate) fn lose_power(&mut self, more: usize) {
         self.records.truncate(self.durable + more);
-        // A reboot voids `Suspect` records: the page cache is new, and no flushed offset was recorded after the failed
-        // flush.
+        // A reboot voids `Suspect` records: the page cache is empty, so all data that reads back is on the disk. The
+        // flushed offset stays valid, since none was recorded after the failed flush.
         self.records.retain(|record| !matches!(record, wal::Record::Suspect { .. }));
         self.durable = self.records.len();
     }

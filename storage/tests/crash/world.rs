@@ -206,7 +206,8 @@ impl World {
         let Some(last) = entries.iter().rev().find(|entry| entry.name.ends_with(".log")) else { return Ok(()) };
         let base: Offset = last.name.trim_end_matches(".log").parse().map_err(|_| Stop::Disk)?;
         let file = disk.open(&Path::new(DIR).join(&last.name), 0)?;
-        // The simulated kernel may have kept any unflushed bytes: the batch goes after all of them.
+        // The stale batch goes right after the last segment's batches. It is written only if everything is flushed
+        // (`whole`), since otherwise unflushed bytes may have survived at that position.
         let inside = self.model.batches.iter().filter(|batch| batch.base >= base);
         let used: u64 = inside.map(|batch| batch.bytes.len() as u64).sum();
         let whole = self.model.flushed == self.model.end() && self.model.attempt.is_none();

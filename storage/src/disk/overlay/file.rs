@@ -34,7 +34,7 @@ impl OverlayFile {
         }
         let mut bytes = vec![0; size];
         if let Some(base) = self.base.as_ref().filter(|base| pos < base.len()) {
-            // Everything beyond the end of the base file is covered by patches.
+            // Read only up to the end of the base file. The patches applied below supply all bytes beyond it.
             let below = base.read(pos, end.min(base.len()).saturating_sub(pos) as usize)?;
             bytes[..below.len()].copy_from_slice(&below);
         }

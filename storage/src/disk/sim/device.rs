@@ -45,7 +45,7 @@ impl SimDisk {
         Self(Arc::new(Mutex::new(self.0.lock().crash(kind))))
     }
 
-    /// Injects a fault. Its call count starts now.
+    /// Injects a fault. Only calls made from now on count towards its `nth` call.
     pub fn inject(&self, fault: Fault) {
         self.0.lock().plan.faults.push(fault);
     }

@@ -25,13 +25,14 @@ impl fmt::Debug for SimFile {
     }
 }
 
-/// Returns the result of a call that has already taken effect. It still fails if the power went off during the call.
+/// Returns the result of a simulated call that has already taken effect. `late` is the error to report anyway, for
+/// example because the power went off during the call.
 pub(super) fn finish(late: Option<DiskError>) -> Result<(), DiskError> {
     late.map_or(Ok(()), Err)
 }
 
 impl SimFile {
-    /// Creates a handle that owns one count in the inode's number of open handles.
+    /// Creates a handle for inode `id`. The caller has already counted it among the inode's open handles.
     pub(super) fn new(path: &Path, id: FileId, state: &Arc<Mutex<State>>) -> Self {
         Self { path: path.to_owned(), id, state: Arc::clone(state) }
     }

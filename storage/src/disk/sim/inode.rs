@@ -20,8 +20,8 @@ pub(super) struct Inode {
     disk_len: u64,
     disk: Pages,
     dirty: BTreeSet<u64>,
-    /// Lengths that the file was given since the last successful flush, in order. A journalling filesystem keeps a
-    /// prefix of them.
+    /// The file's length changes since the last successful flush, oldest first. As on a journalling filesystem, a power
+    /// loss keeps only a prefix of this list.
     lengths: Vec<u64>,
     /// Whether a write-back failed in a sync of the whole disk. The next flush of the file reports it, once.
     unreported: bool,
@@ -143,8 +143,8 @@ impl Inode {
         };
     }
 
-    /// The kernel writes one dirty page back. Pending length changes are persisted first, since the place of a page
-    /// depends on them.
+    /// Simulates the kernel's write-back of one random dirty page. Pending length changes are persisted first, since
+    /// they decide whether the page lies inside the file on the disk.
     pub(super) fn write_back_one(&mut self, random: &mut Random) {
         for len in std::mem::take(&mut self.lengths) {
             self.apply_length(len);
@@ -156,7 +156,7 @@ impl Inode {
         }
     }
 
-    /// Keeps a failure that the next flush of the file has to report.
+    /// Records a write-back error, which the next flush of the file reports.
     pub(super) fn keep_error(&mut self) {
         self.unreported = true;
     }

@@ -22,7 +22,8 @@ pub(super) enum Node {
     Dir(DirId),
 }
 
-/// An atomic change of directory entries: each key in `sets` gets its node, or none. `needs` is the precondition.
+/// An atomic change of directory entries. `sets` lists the new value of each entry, where `None` removes it. After a
+/// power loss the change can only be on the disk if the entries there had the values in `needs`.
 #[derive(Debug, Clone)]
 struct Change {
     needs: Vec<(Key, Option<Node>)>,
@@ -126,7 +127,8 @@ impl Namespace {
         }
     }
 
-    /// Loses power. About `keep` percent of the changes are on the disk, each one only if its precondition holds there.
+    /// Simulates a power loss. About `keep` percent of the unsynced directory changes survive, each only if its
+    /// precondition (`needs`) holds on the disk.
     pub(super) fn lose_power(&mut self, keep: u8, random: &mut Random) {
         for change in std::mem::take(&mut self.pending) {
             let possible = change.needs.iter().all(|(key, node)| self.disk.get(key).copied() == *node);
@@ -138,7 +140,7 @@ impl Namespace {
         self.drop_unreachable();
     }
 
-    /// Removes the contents of lost directories.
+    /// Removes the entries of directories that can no longer be reached from the root.
     fn drop_unreachable(&mut self) {
         let mut reachable = BTreeSet::from([ROOT]);
         let mut waiting = vec![ROOT];

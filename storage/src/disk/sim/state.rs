@@ -48,8 +48,8 @@ impl State {
         }
     }
 
-    /// Counts a call and decides whether it fails: with `Err` it fails without an effect, with `Ok(Some)` after its
-    /// effect.
+    /// Counts a call and decides whether it fails. `Ok(None)`: the call succeeds. `Ok(Some(error))`: it takes effect,
+    /// but returns the error. `Err`: it fails without an effect.
     pub(super) fn admit(&mut self, operation: Operation, path: &Path) -> Result<Option<DiskError>, DiskError> {
         *self.calls.entry(operation).or_default() += 1;
         if matches!(operation, Operation::Flush | Operation::SyncAll | Operation::SyncDir) {

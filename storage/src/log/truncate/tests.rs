@@ -113,7 +113,8 @@ fn a_start_finishes_an_interrupted_truncation() {
         assert_eq!((log.log_end(), recovery.corruption), (7, None));
         assert_eq!(recovery.records, [wal::Record::Truncated { tp: partition(), to: 7, epoch: 3 }]);
         drop(log);
-        // The truncated records do not come back, even where they would continue the log.
+        // Recovery made the truncation durable: after a second crash, offsets 7 to 9 do not reappear, although they
+        // would be a valid continuation of the log.
         let disk = disk.crash(CrashKind::Power);
         let (log, recovery) = open(&disk, &Known { flushed: Some(7), ..Known::default() });
         assert_eq!((log.log_end(), recovery.truncated), (7, None));

@@ -52,7 +52,7 @@ fn repaired_from(deleted: Offset, by_start: bool, in_pieces: bool) {
     };
     is_whole(&mut log);
     drop(log);
-    // No check finds anything wrong, with the sidecar and without it.
+    // After a power loss the repaired log shows no corruption, whether or not the segment still has its sidecar.
     for sidecar in [true, false] {
         let disk = disk.crash(CrashKind::Power);
         if sidecar {
