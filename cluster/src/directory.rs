@@ -77,7 +77,7 @@ impl Directory {
     }
 
     /// Notes that a connection to `broker` has ended. If the broker still counts as reachable, leader lookups wait
-    /// until the sessions report whether it really is.
+    /// until the session layer reports whether the broker can still be reached.
     pub fn note_disconnect(&self, now: Instant, broker: BrokerId) {
         if self.hints.is_reachable(broker) {
             self.leaderless.note_disconnect(now, broker);

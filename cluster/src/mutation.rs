@@ -6,7 +6,8 @@
 pub enum Mutation {
     /// A hello from an old process of a peer is accepted, although a newer process is known.
     AcceptStale,
-    /// A hello is accepted although it does not list the process start that is stored for the sender's data directory.
+    /// A hello is accepted although it does not list the sender's last known process start, so a copied or restored
+    /// disk goes unnoticed.
     IgnoreHistory,
     /// A session begins before the peer's process start is stored durably.
     UpBeforeDurable,

@@ -77,7 +77,8 @@ pub fn apply_encoded(image: &mut Image, encoded: &[u8]) -> Result<Entry, ApplyEr
 }
 
 fn advance(image: &mut Image, entry: &Entry, encoded: &[u8]) -> Result<(), ApplyError> {
-    // Only a `Proposed` change gives the next slot an owner. An entry that a sole acceptor decided has no such change.
+    // Forget the previous entry's proposer, which was allowed to skip the prepare phase in this slot. A `Proposed`
+    // change below sets the new proposer; an entry that a sole acceptor decided has none.
     image.proposal = None;
     for change in &entry.changes {
         apply_change(image, change)?;

@@ -153,7 +153,7 @@ struct Envelope {
     min_reader: u16,
     #[serde(default = "required")]
     required: bool,
-    /// Kept as text, so that the fields stay in the order of their declaration.
+    /// The change as raw JSON text. A parsed JSON value would not keep the fields in declaration order.
     body: Box<RawValue>,
 }
 

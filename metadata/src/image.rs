@@ -218,7 +218,8 @@ impl Image {
         &self.local
     }
 
-    /// The name of the topic that collides with `name` or has that name.
+    /// Returns the name of an existing topic that equals `name` when `.` and `_` count as the same character.
+    /// Always `None` if `name` contains neither character.
     #[must_use]
     pub fn colliding(&self, name: &str) -> Option<&Arc<str>> {
         if Colliding::is_possible(name) {
@@ -315,7 +316,7 @@ impl Image {
 }
 
 fn layers<'a>(configs: &'a DynamicConfigs, local: &'a Local) -> Layers<'a> {
-    // A tool reads the metadata without being a broker, and gets the cluster's defaults only.
+    // An offline tool has no broker id. The id -1 matches no broker, so no per-broker dynamic configuration applies.
     Layers::of(configs, local.broker.unwrap_or(BrokerId(-1)), &local.config)
 }
 

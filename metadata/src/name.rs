@@ -3,11 +3,12 @@
 /// The topic in which consumer groups keep their offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
-/// The topics in which Kafka keeps transactions and share groups. This cluster keeps nothing in them. They count as
-/// internal because clients treat them so: they omit them when they list topics or subscribe to a pattern.
+/// The topics in which Kafka keeps transactions and share groups. Millrace stores nothing in them. They still count as
+/// internal, because clients omit them from topic lists and pattern subscriptions.
 const OTHERS_INTERNAL: [&str; 2] = ["__transaction_state", "__share_group_state"];
 
-/// The log of Kafka's controllers. This cluster has none, and clients would mistake a topic of this name for it.
+/// The name of Kafka's KRaft metadata topic. Millrace has no such topic, but reserves the name so that clients do not
+/// mistake a user's topic for it.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 /// The longest topic name, in characters.

@@ -150,7 +150,7 @@ fn in_turn(brokers: &[Racked<'_>], turn: usize) -> Option<BrokerId> {
 /// leader. A broker on a rack without a replica is preferred.
 fn follower(order: &[Racked<'_>], leader: usize, shift: usize, chosen: &[BrokerId]) -> BrokerId {
     let brokers = order.len();
-    // The ring of followers does not contain the leader, so that every shift gives another broker.
+    // List all brokers except the leader, rotated by `shift`, so that no shift can land on the leader.
     let ring = (0..brokers - 1).map(|step| order[(leader + 1 + (shift + step) % (brokers - 1)) % brokers]);
     let racks: Vec<Option<&str>> = order.iter().filter(|(id, _)| chosen.contains(id)).map(|(_, rack)| *rack).collect();
     let free: Vec<Racked<'_>> = ring.filter(|(id, _)| !chosen.contains(id)).collect();

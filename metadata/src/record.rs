@@ -217,8 +217,8 @@ pub fn snapshot_records(image: &Image) -> Result<Vec<Vec<u8>>, EntryError> {
 
 /// The changes that build `image` from an empty one.
 fn snapshot_changes(image: &Image) -> impl Iterator<Item = Change> {
-    // A single broker omits the acceptors, which follow from its registration, so that earlier releases can read its
-    // journal.
+    // In a single-broker cluster, `Genesis` lists no acceptors, so that earlier releases can read the snapshot.
+    // Replaying the broker's registration makes it the acceptor anyway.
     let alone = image.brokers.len() == 1
         && image.acceptors.iter().all(|one| image.broker(one.broker).is_some_and(|b| b.directory == one.directory));
     let acceptors = if alone { Vec::new() } else { image.acceptors.to_vec() };

@@ -121,7 +121,8 @@ fn reached(image: &Image) -> Option<Command> {
     Some(Command::FinishReassignment(FinishReassignment { topic: topic.id, partition, epoch, voters }))
 }
 
-/// Whether every distinct item of a command has a result.
+/// Whether the number of results fits a command with `items` items. Topic commands may return fewer results, because
+/// duplicate topics share one.
 fn answered(result: &CommandResult, items: usize) -> bool {
     let results = match result {
         CommandResult::CreatedTopics(results) => results.len(),

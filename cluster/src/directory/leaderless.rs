@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 /// Each failed candidate or split vote adds about 300 ms.
 pub const ELECTION_WAIT: Duration = Duration::from_secs(1);
 
-/// How long requests wait for the sessions to react to a closed connection. The sessions need far less than a
-/// millisecond, unless the machine is overloaded.
+/// How long leader lookups wait, after a connection to a peer has closed, to learn whether the peer is still reachable.
+/// The session layer reports that in far less than a millisecond, unless the machine is overloaded.
 const DISCONNECT_WAIT: Duration = Duration::from_millis(100);
 
 /// The maximum number of waiting requests. Further requests are answered at once.
@@ -34,8 +34,9 @@ pub enum LeaderQuery {
     Partitions(Vec<TopicPartition>),
 }
 
-/// The maximum size of `State::given_up`, which may contain deleted partitions. At this size the set is cleared, so
-/// requests may wait for its partitions once more.
+/// The maximum size of `State::given_up`, the partitions whose elections took so long that requests no longer wait for
+/// them. Deleted partitions may pile up there, so the set is cleared at this size. Requests may then wait for those
+/// elections once more.
 const MAX_GIVEN_UP: usize = 1_000_000;
 
 /// The partitions without a leader. Any thread may query them; the leader table and the hosts update them.
@@ -47,10 +48,12 @@ pub struct Leaderless {
     state: Mutex<State>,
 }
 
+/// The elections and disconnects that requests wait for.
+///
 /// Invariants:
 /// - `waiting` is the number of requests in `open` and `disconnected`.
-/// - No partition is in both `open` and `given_up`.
-/// - `order` holds the deadline of each open election.
+/// - No partition is in both `open` (elections in progress) and `given_up` (elections past their deadline).
+/// - `order` holds the deadline of each election in `open`.
 #[derive(Debug, Default)]
 struct State {
     open: BTreeMap<TopicPartition, Election>,
@@ -92,16 +95,16 @@ impl Leaderless {
         waiting
     }
 
-    /// Notes that a connection to `broker` has ended, before the sessions have reported whether the broker is
-    /// reachable.
+    /// Makes leader lookups wait briefly, because a connection to `broker` has ended and it is not yet known whether
+    /// the broker is still reachable.
     pub fn note_disconnect(&self, now: Instant, broker: BrokerId) {
         let until = now.after(DISCONNECT_WAIT);
         self.state.lock().disconnected.entry(broker).or_insert_with(|| Election { until, waiting: Vec::new() });
         self.until.fetch_max(until.as_micros(), Ordering::AcqRel);
     }
 
-    /// Notes that the sessions have reported whether `broker` is reachable. Returns the requests that waited for this
-    /// report.
+    /// Ends the wait that began when a connection to `broker` closed, now that it is known whether the broker is
+    /// reachable. Returns the requests that waited.
     #[must_use = "the returned requests must be answered"]
     pub fn resolve(&self, broker: BrokerId) -> Vec<ReplyTo> {
         let mut state = self.state.lock();
@@ -155,7 +158,8 @@ impl State {
             lasts
         });
         while let Some((until, partition)) = self.order.pop_front_if(|(until, _)| *until <= now) {
-            // The deadline may belong to an earlier election of this partition.
+            // `order` also keeps the deadlines of finished elections. Expire the partition's current election only if
+            // this deadline is its own.
             if self.open.get(&partition).is_some_and(|election| election.until == until) {
                 self.waiting -= self.open.remove(&partition).map_or(0, |election| election.waiting.len());
                 if self.given_up.len() >= MAX_GIVEN_UP {
@@ -166,8 +170,8 @@ impl State {
         }
     }
 
-    /// Finds a requested partition that is electing a leader. In a range of partitions it picks the last one, because
-    /// elections run in ascending order.
+    /// Finds a requested partition that is electing a leader. In a range of partitions it picks the last one: elections
+    /// run in ascending order, so that partition should be the last to get a leader.
     fn find(&self, asked: &LeaderQuery) -> Option<TopicPartition> {
         match asked {
             LeaderQuery::All => self.open.last_key_value().map(|(partition, _)| *partition),
@@ -226,7 +230,8 @@ mod tests {
     fn a_partition_that_has_had_no_leader_for_long_is_not_waited_for_again() {
         let leaderless = Leaderless::default();
         leaderless.begin(at(0), tp(1, 0));
-        // A replica reports the missing leader again each time that it requests votes.
+        // Partition 0 is reported as leaderless again, as happens each time that a replica requests votes. Its wait of
+        // one second has expired by then, and must not start over.
         leaderless.begin(at(1_100), tp(1, 0));
         leaderless.begin(at(1_200), tp(1, 1));
         assert_eq!(leaderless.wait(at(1_300), &LeaderQuery::Partitions(vec![tp(1, 0)]), from(1)), None);

@@ -73,7 +73,7 @@ impl Balance {
             }
         }
         self.since = eligible;
-        // A broker that is still catching up on any partition is too busy to lead more.
+        // Request no transfer while this broker is out of sync on any partition: it is too busy catching up.
         if !catches_up {
             out.extend(
                 asked

@@ -72,7 +72,8 @@ impl Leaders {
         }
     }
 
-    /// Updates the partition's entry from the local replica's view, if this broker leads or led the partition.
+    /// Reads the local replica's view, and announces to the peers if this broker has gained or lost the partition's
+    /// leadership, or now leads with another epoch or other in-sync replicas.
     fn view(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
         let view = self.directory.partition(&partition);
         let led = view.as_ref().and_then(|view| view.leader_epoch().map(|epoch| (epoch, view.in_sync_brokers())));
@@ -243,7 +244,8 @@ impl Leaders {
         self.owned.len()
     }
 
-    /// Answers the waiting leader lookups and ElectLeaders calls that the partition's current leader satisfies.
+    /// Answers the requests that waited for the partition's current leader: lookups that wait for any leader, and
+    /// ElectLeaders calls that asked for this particular one.
     fn settle(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
         let waiting = self.directory.settle(now, &partition).into_iter();
         out.extend(waiting.map(|to| LeadersEffect::Elected { to, error: ErrorCode::None }));

@@ -10,7 +10,7 @@ use crate::sessions::PlaneMessage;
 /// An input of the leader table.
 #[derive(Debug, Clone)]
 pub enum LeadersEvent {
-    /// The leader or the in-sync replicas have changed in the view of a local replica.
+    /// A local replica has published a new leader or new in-sync replicas in its read view.
     View(TopicPartition),
     /// The local replica was removed.
     Unhosted(TopicPartition),

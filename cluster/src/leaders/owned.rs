@@ -59,8 +59,9 @@ impl Owned {
         self.by_version.last_key_value().is_none_or(|(last, _)| *last <= version)
     }
 
-    /// Drops the `Left` entries up to `version`, which all reachable brokers have acknowledged. A broker that connects
-    /// later gets the full list and discards all other entries.
+    /// Drops the `Left` entries (lost leaderships) up to `version`, which all reachable brokers have acknowledged. A
+    /// broker that connects later does not need them: it gets the full list of this broker's leaderships, and forgets
+    /// those that are not listed.
     pub(super) fn forget_left(&mut self, version: u64) {
         while let Some(at) = self.left.first().copied().filter(|at| *at <= version) {
             self.left.remove(&at);

@@ -219,7 +219,7 @@ fn the_greater_epoch_wins_whatever_comes_first() {
     net.view(2, 0, (6, Some(2)), &[2]);
     net.settle();
     assert_eq!(net.leader(3, 0), Some((2, 6, vec![2])));
-    // The previous leader was paused and announces its old epoch late. The newer epoch still wins.
+    // Broker 1, the previous leader, announces epoch 5 late, as after a pause. Epoch 6 of broker 2 still wins.
     net.view(1, 0, (5, Some(1)), &[1, 4]);
     net.settle();
     assert_eq!(net.leader(3, 0), Some((2, 6, vec![2])));
@@ -227,15 +227,15 @@ fn the_greater_epoch_wins_whatever_comes_first() {
     assert_eq!(net.leader(3, 0), None, "an older epoch does not replace an unreachable leader");
 }
 
-/// Pitfall 23: a topic that is recreated with the same name restarts its epochs. A late hint for the deleted topic has
-/// a greater epoch, but must not win.
+/// A topic that is recreated with the same name restarts its leader epochs. A late hint for the deleted topic has a
+/// greater epoch, but must not override the new topic's leader (pitfall 23).
 #[test]
 fn hole_23_hints_of_a_deleted_topic_do_not_apply_to_a_recreated_one() {
     let mut net = Net::joined();
     let again = TopicPartition::new(TopicId(Uuid::from_u128(8)), 0);
     net.view_of(3, again, (1, Some(3)), &[3, 4]);
     net.settle();
-    // The replica of the deleted topic does not know of the deletion yet.
+    // Broker 2 does not know of the deletion yet, and announces that it leads the old topic in epoch 9.
     net.view(2, 0, (9, Some(2)), &[2]);
     net.settle();
     for at in 1..=BROKERS {
@@ -391,7 +391,7 @@ fn tables_agree_when_sessions_hold() {
                     }
                 }
                 3 => {
-                    // A replica learns of the new leader, which ends its own leadership.
+                    // Broker `a` learns that another broker leads. If `a` still acted as the leader, it stops now.
                     if let Some((epoch, leader)) = truth.get(&number).copied().filter(|(_, leader)| *leader != a) {
                         net.view(a, number, (epoch, Some(leader)), &[]);
                     }
@@ -505,7 +505,8 @@ fn a_waiting_request_is_answered_when_a_leader_is_known() {
     net.part(1, 3);
     net.part(1, 4);
     assert!(wait(&net, 3, 2).is_some() && wait(&net, 4, 3).is_some());
-    // Broker 4 reaches the old leader again before it learns that broker 2 leads.
+    // Broker 4 reconnects to the old leader, broker 1, which ends its wait. The request on broker 3 keeps waiting until
+    // broker 2 announces that it is the new leader.
     net.join(1, 4);
     assert_eq!(net.sides[&4].elected, [(3, ErrorCode::None)]);
     net.view(2, 0, (6, Some(2)), &[2]);

@@ -94,8 +94,8 @@ impl Campaigns {
         }
     }
 
-    /// The time at which [`Campaigns::next`] returns a slice even if no election finishes. `NEVER` if no partition
-    /// waits.
+    /// The time at which [`Campaigns::next`] starts the next group of waiting elections, even if no running election
+    /// finishes. `NEVER` if no partition waits.
     pub(super) fn deadline(&self) -> Instant {
         if self.waiting.is_empty() {
             return Instant::NEVER;

@@ -110,7 +110,8 @@ impl Sessions {
             _ => None,
         });
         let Some((at, refusals)) = delivery.filter(|(_, refusals)| !refusals.is_empty()) else { return };
-        // Insert the effects of refusing these fetches directly after the `Deliver` effect.
+        // Send the "not leader" responses. Their effects go directly after the `Deliver` effect, so the later effects
+        // are set aside and appended again below.
         let later = out.split_off(at + 1);
         self.with_peer(now, broker, out, |peer, out| {
             refusals.into_iter().for_each(|refusal| peer.send(now, refusal, false, out));
@@ -175,7 +176,7 @@ impl Core for Sessions {
     fn step(&mut self, now: Now, event: SessionsEvent, out: &mut Vec<SessionsEffect>) {
         let now = now.instant;
         match event {
-            // An empty update is enough: every update of a peer starts the dials that are due.
+            // The closure has nothing to do: `with_each_peer` itself starts the dials that are due for each peer.
             SessionsEvent::Start => self.with_each_peer(now, out, |_, _| {}),
             SessionsEvent::Peer { broker, event } => self.peer_event(now, broker, event, out),
             SessionsEvent::Accepted { connection, frame } => self.accepted(now, connection, frame, out),

@@ -62,8 +62,8 @@ pub enum SessionsEvent {
     Unhosted(TopicPartition),
     /// The leader has changed in the view of the local replica.
     Leader(TopicPartition),
-    /// The delay of the host's event loop. The host reports it about once per keepalive interval, and before a late
-    /// timer.
+    /// How far the host's event loop is running behind. The host reports this about once per keepalive interval, and
+    /// before it delivers an overdue `Timer` event.
     Lag(Duration),
     /// The timer of the latest `Timer` effect has fired. The host has delivered all input up to the given time, so
     /// timeouts are checked against that time.
@@ -98,8 +98,8 @@ pub enum PeerEvent {
         /// The frame, without its length prefix.
         frame: Bytes,
     },
-    /// Bytes have arrived: a part of a frame, or a keepalive other than the first. The host may delay this report until
-    /// just before the next event.
+    /// Bytes have arrived, which shows that the peer is alive: a part of a frame, or a keepalive (only the first
+    /// keepalive must be delivered as a `Frame`). The host may delay this report until just before the next event.
     Progress {
         /// The connection.
         connection: LinkId,
@@ -169,13 +169,13 @@ pub enum SessionsEffect {
     Socket(SocketEffect),
     /// Store a peer's process start durably, then report [`PeerEvent::Remembered`].
     Remember {
-        /// Identifies the write among those for `seen.broker`.
+        /// Identifies this write in the `Remembered` event. Tokens are unique per peer.
         token: u64,
         /// The process start to store. It replaces the one stored for the same data directory.
         seen: Remembered,
     },
-    /// Record durably, after all earlier writes, that a peer has stored this broker's process start. The core does not
-    /// wait for the write.
+    /// Record in the write-ahead log, after all earlier writes, that a peer has stored this broker's current process
+    /// start. Hellos to that peer must list this start after a restart. The core does not wait for the write.
     Reported {
         /// The peer.
         broker: BrokerId,

@@ -40,7 +40,8 @@ impl LostLeaders {
         due
     }
 
-    /// Returns all notifications still held back for `broker`, which is reachable again.
+    /// Returns the `Down` notifications that are still held back for the followers of `broker`. Called when the broker
+    /// is reachable again.
     pub(super) fn end(&mut self, broker: BrokerId) -> Vec<Notification> {
         let of_it =
             |(partition, (leader, _)): (&TopicPartition, &(BrokerId, _))| (*leader == broker).then_some(*partition);

@@ -68,7 +68,8 @@ impl LocalReplicas {
     }
 
     pub(super) fn session_up(&mut self, now: Instant, peer: ReplicaInstance, out: &mut Vec<SessionsEffect>) {
-        // Each replica must first learn that the previous session ended, because the peer may have lost state since.
+        // First deliver the `Down` notifications that are still held back. Each replica must learn that the previous
+        // session ended, because the peer may have lost state since.
         for (partitions, news) in self.lost_leaders.end(peer.key.broker) {
             notify(partitions, news, out);
         }
@@ -77,7 +78,8 @@ impl LocalReplicas {
         self.start_campaigns(now, out);
     }
 
-    /// Notifies the followers of `broker` slice by slice, and all other replicas at once.
+    /// Notifies the local replicas that the session with `broker` has ended. Replicas that follow `broker` will
+    /// campaign, so they are notified in groups, one after another. All others are notified at once.
     pub(super) fn session_down(
         &mut self,
         now: Instant,
@@ -95,8 +97,8 @@ impl LocalReplicas {
         let written = |partition: &TopicPartition| {
             self.directory.partition(partition).map(|replica| replica.log.newest_timestamp())
         };
-        // Internal topics go first, because groups and transactions need them. Recently written partitions follow,
-        // because most producers wait for those.
+        // Order the elections. Internal topics go first, because groups and transactions need them. The most recently
+        // written partitions follow, because most producers wait for those.
         led.sort_by_cached_key(|partition| (!is_internal(partition), Reverse(written(partition)), *partition));
         self.lost_leaders.begin(broker, last_received, led);
         out.push(SessionsEffect::Unreachable(broker));

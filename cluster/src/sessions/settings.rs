@@ -10,7 +10,7 @@ use super::codec::Start;
 /// The default number of partitions whose elections start together. Their votes share one frame, and one flush at each
 /// voter.
 pub(crate) const SLICE: usize = 512;
-/// The default number of slices whose elections a broker runs at once.
+/// The default number of slices (groups of partitions that campaign together) that a broker runs at once.
 pub(crate) const SLICES_IN_FLIGHT: usize = 4;
 
 /// The identity of this broker process.
@@ -42,7 +42,8 @@ pub struct PeerSettings {
     pub keepalive: Duration,
     /// The time limit of a dial or a handshake. A session also ends if one of its shards is disconnected for this long.
     pub handshake_timeout: Duration,
-    /// The first pause between two dials; it doubles with each failure. Half of it is drawn at random.
+    /// The initial backoff between two dials; it doubles with each failure. The actual pause is random, between half of
+    /// the backoff and all of it.
     pub backoff_min: Duration,
     /// The longest pause between two dials.
     pub backoff_max: Duration,

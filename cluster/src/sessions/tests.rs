@@ -339,7 +339,8 @@ fn replicas_learn_of_a_lost_leader_slice_by_slice() {
     );
     assert_eq!(slices.iter().map(|(to, _)| to.len()).collect::<Vec<_>>(), [SLICE; SLICES_IN_FLIGHT]);
     assert!(slices.iter().all(|(_, news)| is_down(*news)));
-    // A waiting replica learns of a new leader from another broker. It is still notified that the session ended.
+    // The last partition, which still waits for its turn to campaign, gets a new leader. Its held-back `Down`
+    // notification is delivered at once.
     pair.sides[&1].lead(tp(LED - 1), Some(1), 2, &log);
     pair.step(1, SessionsEvent::Leader(tp(LED - 1)));
     assert!(matches!(pair.notified().as_slice(), [(to, news)] if *to == [tp(LED - 1)] && is_down(*news)));
@@ -354,7 +355,7 @@ fn replicas_learn_of_a_lost_leader_slice_by_slice() {
     let notified = pair.notified();
     assert!(matches!(notified.as_slice(), [(to, news)] if to.len() == SLICE && is_down(*news)), "{}", notified.len());
     assert_eq!(pair.sides[&1].core.waiting(), LED - 5 * SLICE - 1);
-    // The other slices time out, which makes room for the remaining partitions.
+    // After one second the slices still in progress time out, so the remaining partitions may campaign.
     pair.pass(Duration::from_secs(1));
     assert_eq!(pair.notified().iter().map(|(to, _)| to.len()).sum::<usize>(), LED - 5 * SLICE - 1);
     assert_eq!(pair.sides[&1].core.waiting(), 0);

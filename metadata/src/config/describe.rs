@@ -51,8 +51,8 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
 pub fn describe_broker(layers: &Layers<'_>) -> Vec<Described> {
     let describe = |key: &'static Key| {
         let mut candidates = layers.broker_candidates(key);
-        // Kafka's clients expect that the keys which identify a broker are set. The process has determined the value,
-        // so it is shown as set, even if the configuration does not mention the key.
+        // Kafka's clients expect the keys that identify a broker to be set explicitly. So a value that the process
+        // determined at startup is reported as `Static` instead of `Default`, even if the configuration omits the key.
         if key.decided_at_start && candidates.first().is_some_and(|first| first.source == Source::Default) {
             let decided = candidates.iter().take(1).map(|first| Candidate { source: Source::Static, ..first.clone() });
             let decided: Vec<Candidate> = decided.collect();
@@ -75,8 +75,8 @@ pub fn describe_client_metrics(overrides: &BTreeMap<String, String>) -> Vec<Desc
     CLIENT_METRICS_KEYS.iter().map(describe).collect()
 }
 
-/// Describes every configuration key of a group with these `overrides`. As in Kafka, the default has the name of the
-/// broker key from which it is taken.
+/// Describes every configuration key of a group with these `overrides`. As in Kafka, a default value is listed under
+/// the name of the broker key that supplies it.
 #[must_use]
 pub fn describe_group(overrides: &BTreeMap<String, String>) -> Vec<Described> {
     let candidate = |name, value: String, source| Candidate { name, value, factor: 1, source };
@@ -89,7 +89,7 @@ pub fn describe_group(overrides: &BTreeMap<String, String>) -> Vec<Described> {
     GROUP_KEYS.iter().map(describe).collect()
 }
 
-/// The keys that are set for all brokers at run time. Like Kafka, it lists no other keys for this resource.
+/// Describes the cluster-wide broker defaults. As in Kafka, only the keys that were set at run time are listed.
 #[must_use]
 pub fn describe_cluster_default(dynamic: &DynamicConfigs) -> Vec<Described> {
     let describe = |key: &'static Key| {

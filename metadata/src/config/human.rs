@@ -115,7 +115,7 @@ const fn plural(unit: Unit) -> &'static str {
     }
 }
 
-/// The number of bytes or milliseconds in one of the key's units.
+/// The size of one `unit` in bytes or milliseconds, for example 1,000 for seconds.
 const fn own_factor(unit: Unit) -> u128 {
     match unit {
         Unit::None | Unit::Records | Unit::Bytes | Unit::Millis => 1,
@@ -125,14 +125,16 @@ const fn own_factor(unit: Unit) -> u128 {
     }
 }
 
-/// The number of bytes or milliseconds in the unit `word`; `None` if it is not a unit of this kind.
+/// The size of the unit suffix `word` in bytes or milliseconds. `None` if the suffix is unknown or does not fit the
+/// key's `unit`, such as `MiB` for a duration.
 fn factor(word: &str, unit: Unit) -> Result<Option<u128>, String> {
     let lower = word.to_lowercase();
     match unit {
         Unit::None | Unit::Records => Ok(None),
         Unit::Bytes => Ok(bytes(&lower)),
         Unit::Millis | Unit::Seconds | Unit::Minutes | Unit::Hours => {
-            // If `3M` were three minutes, a user who means three months would lose nearly all records.
+            // Reject `M` instead of reading it as minutes: a user who means a retention of three months by `3M` would
+            // lose nearly all records.
             if word == "M" || lower.starts_with("mo") || lower.starts_with('y') {
                 return Err("months and years have no fixed length: write days, as 90d; minutes are min".to_owned());
             }

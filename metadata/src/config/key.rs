@@ -17,7 +17,8 @@ pub struct Key {
     pub doc: &'static str,
     /// Whether its value is a secret, which no response may contain.
     pub sensitive: bool,
-    /// Whether the process determines the value at its start. Such a value is never shown as a default.
+    /// Whether the broker determines the value at startup. DescribeConfigs then reports the value's source as the
+    /// static configuration, never as the default.
     pub decided_at_start: bool,
     /// Set if the key accepts only one value, because Kafka's other values need an unsupported feature.
     pub only: Option<Only>,
@@ -50,7 +51,8 @@ pub enum Kind {
     Short(Number),
     /// A 32-bit number.
     Int(Number),
-    /// A 32-bit number within the range, or the default, which is outside of the range.
+    /// A 32-bit number within the range. The default is also valid, although it is a special value (such as -1) outside
+    /// of the range.
     IntOrDefault(Number),
     /// A 64-bit number.
     Long(Number),

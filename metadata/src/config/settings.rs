@@ -203,7 +203,7 @@ pub struct Defaults {
     pub delete_topic_enable: bool,
     /// Partitions of `__consumer_offsets`.
     pub offsets_topic_partitions: i32,
-    /// Replicas of `__consumer_offsets`, except with a single broker.
+    /// The replication factor of `__consumer_offsets`. A cluster with a single data broker uses 1 instead.
     pub offsets_topic_replication_factor: i16,
     /// `segment.bytes` of `__consumer_offsets`.
     pub offsets_topic_segment_bytes: i32,

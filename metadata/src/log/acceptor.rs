@@ -58,8 +58,10 @@ impl Log {
         written.max(self.owner().map(|by| Ballot { n: 0, by }))
     }
 
-    /// Whether this broker may vote in `slot`. If not, it sends the proposer the chosen entries (for a slot that is
-    /// already decided), `Behind` or `NotAcceptor`.
+    /// Whether this broker may vote in `slot`. If not, it answers the proposer with:
+    /// - the chosen entries, if the slot is already decided;
+    /// - `Behind`, if this broker lacks earlier entries;
+    /// - `NotAcceptor`, if this broker is not an acceptor of the slot.
     fn may_vote(&mut self, from: Proposer, slot: u64) -> bool {
         let applied = self.head.epoch();
         if slot <= applied {
@@ -145,7 +147,8 @@ impl Log {
     /// Whether the entry can be applied to the latest image. An invalid entry would halt every broker once it is
     /// chosen.
     fn applies(&self, value: &Value) -> bool {
-        // Reject any bytes around the JSON list: the journal would drop them, so the hash would differ after a restart.
+        // The entry must be a bare JSON list. The journal would drop surrounding whitespace, so the entry's hash would
+        // differ after a restart.
         let is_bare_list = value.first() == Some(&b'[') && value.last() == Some(&b']');
         is_bare_list && apply_encoded(&mut self.head.clone(), value).is_ok()
     }

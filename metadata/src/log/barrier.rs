@@ -48,16 +48,17 @@ impl Log {
             return;
         }
         if applied >= slot {
-            // This broker is behind. The commands are planned again on the newer state.
+            // The acceptor has already applied this slot, so the commands were checked against an outdated image. Queue
+            // them again, to be checked after this broker has caught up.
             self.round.stage = Stage::Idle;
             self.round.resend = None;
             self.requeue();
             self.note_reach(from, applied);
             self.back_off();
         } else if undecided {
-            // This acceptor has accepted an entry, which may be chosen unless a majority has accepted nothing. Run a
-            // Paxos round to decide the slot only once such a majority is impossible. An earlier round would disturb
-            // the proposer of that entry.
+            // The sender has accepted an entry, which may already be chosen. The barrier can still pass if a majority
+            // reports that it has accepted nothing. Start a Paxos round to decide the slot only when too few acceptors
+            // remain for that majority, because the round would preempt the entry's proposer.
             accepted.insert(from.broker);
             if voters - accepted.len() < quorum {
                 self.start_round();

@@ -61,7 +61,7 @@ pub(super) struct PendingAnswer {
     results: Vec<CommandResult>,
 }
 
-/// Requests that were planned in order, starting from the latest image.
+/// Requests that were validated and turned into log entries, each against the image that the previous one left.
 struct PlannedBatch {
     /// Each request with its results, and the length of `entries` after it was planned.
     requests: Vec<(Request, Vec<CommandResult>, usize)>,
@@ -72,7 +72,8 @@ struct PlannedBatch {
 }
 
 impl Log {
-    /// Makes a batch of the queued requests and begins to decide it. Returns whether it has done anything.
+    /// Makes a batch of the queued requests and starts committing it. Returns `false` if the batch could not be planned
+    /// or encoded.
     pub(super) fn begin_batch(&mut self) -> bool {
         let Some(PlannedBatch { requests, entries, .. }) = self.plan_batch() else { return false };
         if requests.is_empty() {
@@ -130,8 +131,8 @@ impl Log {
             }
             let registered = batch.requests.iter().any(|(request, ..)| request.origin == Origin::Registration);
             if registered || batch.after.acceptors() != self.head.acceptors() {
-                // End the batch here. Other commands must wait for the registration, and commands after a change of
-                // acceptors must be decided by the new acceptors.
+                // End the batch after this broker's registration or a change of acceptors. Later commands must wait
+                // until the broker is registered, or must be decided by the new acceptors.
                 break;
             }
         }
@@ -303,7 +304,8 @@ impl Log {
             std::mem::take(&mut batch.requests).into_iter().partition(|(request, _)| request.deadline <= now);
         batch.deadline = earliest(&rest);
         batch.requests = rest;
-        // Drop an empty batch only if its proposal was never sent, so that no slot is left half decided.
+        // If all requests have timed out, drop the batch, unless its proposal was already sent. Acceptors may have
+        // accepted a sent proposal, so its round continues until the slot is decided.
         if batch.requests.is_empty() && !batch.sent {
             self.batch = None;
             self.round.stage = Stage::Idle;

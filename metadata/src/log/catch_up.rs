@@ -156,7 +156,8 @@ impl Log {
         } else if let Some((image, records)) = self.read_snapshot(epoch, &bytes) {
             self.install(image, records);
         } else {
-            // The snapshot is unusable. The broker is asked again after the timeout.
+            // The complete snapshot cannot be read. Mark the fetch as pending, so that the next attempt waits for the
+            // fetch timeout.
             self.catch_up.asked = Some((from.broker, self.now.after(self.settings.fetch_timeout)));
         }
     }

@@ -223,7 +223,8 @@ impl Log {
             Message::Accepted { slot, ballot } => self.on_accepted(from, slot, ballot),
             Message::Chosen { first, values, hash } => self.on_chosen(from, first, values, hash),
             Message::Behind { applied, .. } => self.on_behind(from, applied),
-            // Either the sender or this broker is behind. The next `Status` message shows which one.
+            // No action is needed. The two brokers disagree about the acceptors because one of them lacks entries. That
+            // broker catches up after the next `Status` message.
             Message::NotAcceptor { .. } => {}
             Message::Status { applied, hash } => self.on_status(from, applied, hash),
             Message::Query { id, slot } => self.on_query(from, id, slot),

@@ -53,9 +53,9 @@ impl Log {
         self.queue.push_back(Request { origin: Origin::Forwarded { from, id, slot, number }, commands, deadline });
     }
 
-    /// Whether the request's commands may be proposed in the open slot. Forwarded commands were already proposed by
-    /// their sender, and must not be chosen twice. So they may be proposed only in the sender's slot, or after a
-    /// different entry was chosen there (M11).
+    /// Whether the request's commands may be proposed in the next slot. The sender of forwarded commands has already
+    /// proposed them in some slot, and they must not be chosen twice. So this broker may propose them only in that same
+    /// slot, or once a different entry was chosen there (M11).
     #[mutation(ForwardChosen => true)]
     pub(super) fn may_propose(&self, request: &Request) -> bool {
         let Origin::Forwarded { from, slot, number, .. } = request.origin else { return true };
@@ -82,8 +82,8 @@ impl Log {
                 self.batch = Some(batch);
                 self.abandon_batch();
             }
-            // The other broker did not execute the commands. This broker's own proposal can still be chosen, but only
-            // in its slot.
+            // The receiver did not execute the forwarded commands. Their slot is still undecided, so this broker's
+            // original proposal may yet be chosen: retry that same proposal after a backoff.
             None if batch.slot == self.head.epoch() + 1 => {
                 self.batch = Some(batch);
                 self.back_off();

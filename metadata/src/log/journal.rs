@@ -182,8 +182,8 @@ impl Log {
             return;
         }
         self.journal.pending.clear();
-        // On a sole acceptor, the failed write means that the entry was not decided. An entry that other acceptors have
-        // chosen stays decided, and they will send it again.
+        // A sole acceptor decides an entry by writing it, so its commands have definitely failed. With other acceptors
+        // the entry stays chosen and they will send it again, so report a timeout (outcome unknown).
         let failure = if self.is_sole() { storage_failed() } else { timed_out() };
         self.head = self.durable.clone();
         self.tail.truncate(self.durable.epoch());

@@ -44,8 +44,8 @@ impl Log {
         }
     }
 
-    /// Learns the entry that this broker has accepted as the only acceptor. It is chosen as soon as it is durable.
-    /// Returns whether there is such an entry.
+    /// If this broker is the only acceptor and has accepted an entry, applies that entry once the acceptance is
+    /// durable, which makes it chosen. Returns whether there is such an entry, durable or not.
     pub(super) fn learn_own_cell(&mut self) -> bool {
         let accepted = self.cell.as_ref().and_then(|cell| cell.accepted.clone());
         let Some((ballot, value)) = accepted.filter(|_| self.is_sole()) else { return false };

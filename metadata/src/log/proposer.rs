@@ -51,8 +51,8 @@ pub(super) struct Round {
 }
 
 impl Log {
-    /// Starts a Paxos round for the batch's entry. If there is no such entry, the round decides the slot with the entry
-    /// that other acceptors have accepted.
+    /// Starts a Paxos round for the batch's entry. Without an entry of its own, as in a read barrier, the proposer
+    /// completes any entry that the acceptors report as accepted.
     pub(super) fn start_round(&mut self) {
         let value = self.batch.as_ref().and_then(|batch| batch.value.clone());
         let slot = self.head.epoch() + 1;
@@ -120,15 +120,15 @@ impl Log {
     }
 
     /// Sends the request again to the acceptors that have not answered. If a higher ballot blocks the round, the
-    /// proposer backs off instead.
+    /// proposer forwards its batch or backs off instead.
     pub(super) fn ask_again(&mut self) {
         if !self.round.nacks.is_empty() {
             self.step_back();
             return;
         }
         if matches!(&self.round.stage, Stage::Barrier { undecided, .. } if !undecided.is_empty()) {
-            // The acceptors that could complete the barrier are unreachable. Decide the slot with a Paxos round
-            // instead, which any majority can complete.
+            // The read barrier is stuck: some acceptors have accepted an entry, and too few of the others have
+            // answered. Decide the slot with a Paxos round instead, which any majority can complete.
             self.start_round();
             return;
         }
@@ -163,7 +163,8 @@ impl Log {
                     self.start_accepting(ballot, genesis);
                 }
             }
-            // A majority had accepted nothing when it promised, so nothing was chosen before: the barrier is complete.
+            // There is nothing to propose, so this round serves a read barrier. A majority had accepted nothing when it
+            // promised, so no entry was chosen in this slot, and the barrier passes.
             None => self.on_barrier_passed(),
         }
     }
@@ -197,7 +198,8 @@ impl Log {
         }
     }
 
-    /// Gives way to a higher ballot: forwards the batch to its proposer, or waits for a moment to let it finish.
+    /// Gives way to the proposer of a higher ballot: forwards the batch to that proposer, or else backs off so that it
+    /// can finish.
     fn step_back(&mut self) {
         let Some(highest) = self.round.nacks.values().max().copied() else { return };
         self.round.highest = self.round.highest.max(highest.n);

@@ -43,7 +43,8 @@ fn add(image: &Image, request: &NewPartitions, total: &mut usize) -> Result<NewA
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let topic = image.topic(&request.name).ok_or_else(|| ItemError::new(unknown, unknown.message()))?;
     if holds_state(&topic.name) {
-        // The number of partitions determines each group's coordinator, by a hash of the group's name.
+        // A group's coordinator is chosen by the hash of the group's name modulo the number of partitions. Adding
+        // partitions would move groups away from their stored offsets.
         let text = format!("The number of partitions of the internal topic '{}' cannot be changed.", topic.name);
         return Err(ItemError::new(ErrorCode::InvalidTopicException, text));
     }

@@ -29,8 +29,8 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
     let defaults = image.defaults();
     let factor = match (image.data_brokers().count(), defaults.offsets_topic_replication_factor) {
         (0, _) => return Planned::refused(ErrorCode::InvalidReplicationFactor, "No broker is registered."),
-        // With a single data broker, the offsets topic gets one replica. With more, it always gets the configured
-        // replication factor.
+        // With a single data broker, the offsets topic gets one replica. With more, the configured replication factor
+        // applies, and the command fails if there are too few brokers for it.
         (1, _) => 1,
         (brokers, factor) if usize::try_from(factor).is_ok_and(|factor| factor > brokers) => {
             return Planned { entry: None, result: CommandResult::Failed(manual::too_few_brokers(factor, image)) };

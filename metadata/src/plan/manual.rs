@@ -40,7 +40,7 @@ pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], factor: Optio
 /// The error for a replication factor above the number of brokers.
 pub(super) fn too_few_brokers(factor: i16, image: &Image) -> ItemError {
     let brokers = image.data_brokers().count();
-    // The text is Kafka's, except in a cluster with registered witnesses, which cannot hold replicas.
+    // Use Kafka's message, but add "that hold data" if the count leaves out witness-only brokers.
     let kind = if brokers == image.brokers().len() { "broker(s)" } else { "broker(s) that hold data" };
     let message = format!(
         "Unable to replicate the partition {factor} time(s): The target replication factor of {factor} cannot be \

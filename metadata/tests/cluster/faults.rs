@@ -110,8 +110,9 @@ impl World {
         self.start_later(host, after);
     }
 
-    /// Whether a disk may be wiped without losing chosen entries. Before the cluster is founded, only one wipe is
-    /// allowed. Afterwards, all brokers must be caught up, and every acceptor must still have its registered directory.
+    /// Whether a disk may be wiped without losing chosen entries. All brokers must be running. Before the cluster is
+    /// founded, only one wipe is allowed. Afterwards, all brokers must be caught up, and there must be at least three
+    /// acceptors, each still on its registered directory.
     fn may_wipe(&self, host: usize) -> bool {
         let epoch = self.history.last();
         if self.hosts.iter().any(|one| one.log.is_none()) {
@@ -153,7 +154,7 @@ impl World {
         }
     }
 
-    /// Checks L2: each command is decided within two seconds.
+    /// Checks liveness (L2): each command sent after the faults have ended is answered within two seconds.
     pub(crate) fn check_answered(&mut self) {
         if let Some(late) = self.history.late() {
             self.violate("L2", late);

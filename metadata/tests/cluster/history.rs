@@ -1,4 +1,5 @@
-//! The chosen entries and the answers to clients, checked against the invariants I14 to I17.
+//! Records the chosen entries and the answers to clients. Checks that all brokers agree on the entries, and that the
+//! answers match them (invariants I14 to I17).
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,7 @@ pub(crate) struct History {
     asked: BTreeMap<u64, Asked>,
     /// The highest metadata epoch in any answer so far.
     answered: u64,
-    /// When the faults have ended.
+    /// The time at which the fault-free phase began. Commands sent from then on must be answered.
     rest: u64,
 }
 
@@ -50,7 +51,8 @@ impl History {
         Some(&self.chosen.get(epoch.checked_sub(1)? as usize)?.1)
     }
 
-    /// Checks I14, I15 and I16 for entries that are durable at a broker.
+    /// Checks entries that have become durable on a broker: all brokers have the same entry (I14) and the same hash
+    /// (I15) at each epoch, and the resulting image is consistent (I16).
     pub(crate) fn applied(&mut self, after: &Image, entries: &[Entry]) -> Result<(), Violated> {
         let first = after.epoch() - entries.len() as u64 + 1;
         for (epoch, entry) in (first..).zip(entries) {
@@ -73,7 +75,8 @@ impl History {
         self.replaced(after)
     }
 
-    /// Checks I15 and I16 for the durable state of a broker.
+    /// Checks that a broker's durable image is consistent (I16), and matches the image that the chosen entries give for
+    /// its epoch (I15).
     pub(crate) fn replaced(&self, image: &Image) -> Result<(), Violated> {
         if let Err(text) = image.check() {
             return violated("I16", text);

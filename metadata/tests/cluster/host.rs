@@ -63,8 +63,8 @@ impl Host {
         }
     }
 
-    /// Starts the process from its journal and returns the journal's state and entries: a write may have become durable
-    /// just before the crash.
+    /// Starts the process from its journal. Returns the replayed image and entries for checking, because a write may
+    /// have become durable just before the crash without being reported.
     pub(crate) fn start(&mut self, plan: &Plan) -> (Image, Vec<Entry>) {
         self.incarnation += 1;
         self.boot += 1;

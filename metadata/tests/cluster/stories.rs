@@ -42,18 +42,19 @@ impl World {
     }
 }
 
-/// The owner of a slot sends its entry without a prepare phase, crashes and restarts. The new process does not own the
-/// slot.
+/// The proposer of the last entry owns the next slot, so it sends its next entry without a prepare phase. It then
+/// crashes and restarts. The new process must not skip the prepare phase in that slot.
 pub(crate) fn owner_restarts() -> Result<(), String> {
     let mut world = cluster(4);
     world.create(3, "t1");
     world.pass(100_000);
-    // Broker 4 owns the slot. Brokers 1 and 2 accept its entry, and broker 3 alone learns it.
+    // Broker 4 (host index 3) proposed `t1`, and so owns the next slot. Brokers 1 and 2 accept `t2`, but are then cut
+    // off. Only broker 3 hears from broker 4 that `t2` was chosen.
     world.create(3, "t2");
     world.pass(1_500);
     world.lose(&[(4, 1), (4, 2), (3, 1), (3, 2)]);
     world.pass(2_000);
-    // The write in progress of broker 4 is lost.
+    // Broker 4 (host index 3) crashes, and loses the journal write that was in progress.
     world.hosts[3].writing = None;
     world.crash(3);
     world.pass(20_000);
@@ -64,12 +65,14 @@ pub(crate) fn owner_restarts() -> Result<(), String> {
     world.end()
 }
 
-/// The owner of a slot restarts with a wiped disk. The incarnation of its new process equals that of the owner.
+/// The proposer of the last entry restarts with a wiped disk, so its incarnation number repeats. The new process must
+/// not be mistaken for the old one, which was allowed to skip the prepare phase.
 pub(crate) fn owner_is_wiped() -> Result<(), String> {
     let mut world = cluster(3);
     world.create(2, "t3");
     world.pass(100_000);
-    // Broker 3 owns the slot. Brokers 1 and 3 choose its entry, and no other broker learns it.
+    // Broker 3 (host index 2) proposed `t3`, and so owns the next slot. Brokers 1 and 3 accept `t4`, but only broker 3
+    // learns that it was chosen.
     world.lose(&[(3, 2)]);
     world.create(2, "t4");
     world.pass(1_500);
@@ -82,10 +85,12 @@ pub(crate) fn owner_is_wiped() -> Result<(), String> {
     world.end()
 }
 
-/// A wiped disk has lost what the acceptor had accepted, so the broker that restarts with it is not an acceptor.
+/// A broker that restarts with a wiped disk has forgotten the entry that it accepted, so it must no longer count as an
+/// acceptor.
 pub(crate) fn acceptor_is_wiped() -> Result<(), String> {
     let mut world = cluster(3);
-    // Brokers 1 and 2 choose the entry of broker 1, and no other broker learns it.
+    // Broker 1 (host index 0) proposes `t5` to become the owner of the next slot. Brokers 1 and 2 then accept `t6`, but
+    // only broker 1 learns that it was chosen.
     world.create(0, "t5");
     world.pass(100_000);
     world.lose(&[(1, 3), (3, 1)]);
@@ -102,8 +107,8 @@ pub(crate) fn acceptor_is_wiped() -> Result<(), String> {
     world.end()
 }
 
-/// A second process registers the id of a running broker with another directory. That is a mistake, and the running
-/// broker keeps its registration.
+/// A second process tries to register the id of a running broker with another data directory. The running broker must
+/// keep its registration.
 pub(crate) fn old_directory_lives() -> Result<(), String> {
     let mut world = cluster(3);
     let known = world.history.state(world.history.last()).and_then(|state| state.broker(world.hosts[1].id).cloned());

@@ -34,7 +34,7 @@ enum What {
 /// storm.
 const MAX_STEPS: u64 = 300_000;
 
-/// Interval at which sessions begin and end, in microseconds.
+/// How often the simulation checks which sessions must begin or end, in microseconds.
 const SESSION_TICK: u64 = 10_000;
 
 pub(crate) struct World {

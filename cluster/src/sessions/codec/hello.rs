@@ -6,8 +6,8 @@ use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use super::fields::{Fields, put_count};
 use super::{PROTOCOL, PeerWireError};
 
-/// The maximum number of process starts that a hello may list. Brokers send only the starts that their write-ahead log
-/// keeps, which are fewer.
+/// The maximum number of process starts that a hello may list. A broker stays below this limit, because its write-ahead
+/// log keeps fewer starts than this.
 pub const MAX_STARTS: usize = 64;
 /// The longest cluster id, in bytes.
 const MAX_CLUSTER_ID: usize = 255;

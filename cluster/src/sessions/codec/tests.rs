@@ -249,7 +249,7 @@ fn golden() -> Vec<(&'static str, Bytes)> {
     frames
 }
 
-/// Any intended change of these bytes needs a new layout version.
+/// The encoded frames must match `golden.txt`. Changing an encoding on purpose requires a new layout version.
 #[test]
 fn the_bytes_are_those_of_the_document() {
     let hex = |bytes: &Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();

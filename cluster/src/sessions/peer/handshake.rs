@@ -135,7 +135,8 @@ impl Peer {
             if busy && known.directory != remote.directory {
                 return Err(Refusal::Taken);
             }
-            // The dialer keeps a control connection that is in its handshake, because the new hello arrived on it.
+            // If this broker dials, it keeps a control connection that still waits for the peer's hello: the restarted
+            // peer answers on that connection.
             let keep = if self.dials() { Some(CONTROL) } else { None };
             self.end_session(now, "the peer has restarted", keep, out);
             if !self.dials() {
@@ -172,7 +173,7 @@ impl Peer {
     }
 
     fn note_refusal(&mut self, by_remote: bool, reason: Refusal, out: &mut Output<'_>) {
-        tracing::debug!(broker = %self.broker, by_remote, ?reason, "hello refused");
+        tracing::debug!(broker = %self.broker, by_remote, ?reason, "peer handshake failed: hello refused");
         self.counters.refused += 1;
         out.push(SessionsEffect::Refused { broker: self.broker, by_remote, reason });
     }

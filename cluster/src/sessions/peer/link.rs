@@ -28,7 +28,8 @@ pub(crate) enum LinkState {
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) state: LinkState,
-    /// The number of the latest dial. On the accepting broker, the greatest number seen from the peer's incarnation.
+    /// The number of the latest connection attempt. On the accepting broker, the highest attempt number received from
+    /// the peer's current process.
     pub(crate) attempt: u64,
     /// The number of consecutive failures, which determines the backoff.
     pub(crate) failures: u32,

@@ -41,7 +41,8 @@ const BURST: Duration = Duration::from_millis(100);
 /// frame.
 #[derive(Debug, Default)]
 pub(crate) struct Quota {
-    /// The time at which all bytes sent so far would have been sent at exactly the rate.
+    /// The time at which sending all bytes so far would finish at exactly the rate limit. It lies in the future while
+    /// the sender is ahead of that rate.
     paid: Instant,
 }
 
@@ -58,7 +59,8 @@ impl Quota {
     }
 }
 
-/// The lag of this broker's event loop, which can make healthy peers look silent (Lifeguard's local health).
+/// The lag of this broker's event loop. Lag can make healthy peers look silent, so it extends the session timeout (like
+/// "local health" in Lifeguard, the extension of the SWIM failure detector).
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     lag: Duration,
@@ -68,7 +70,7 @@ impl Health {
     /// The maximum factor by which lag extends the session timeout.
     const SCALE_MAX: u32 = 4;
 
-    /// Records a lag sample. Each new sample halves the weight of the earlier ones.
+    /// Records a lag sample. The estimate rises to a higher sample at once, but falls by at most half per sample.
     #[mutation(IgnoreLag)]
     pub(crate) fn observe(&mut self, lag: Duration) {
         self.lag = lag.max(self.lag / 2);

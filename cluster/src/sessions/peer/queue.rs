@@ -55,7 +55,7 @@ impl Queue {
         Some(frame)
     }
 
-    /// Accounts for a message of `length` bytes, unless it exceeds the limit of the queue or of a frame.
+    /// Adds `length` to the queued bytes. Fails if the queue is full, or if the message is too large for any frame.
     fn reserve(&mut self, length: usize, settings: &PeerSettings) -> Result<(), Overflow> {
         if self.is_full_for(length, settings) || length > MAX_FRAME - FRAME_OVERHEAD {
             return Err(Overflow);
@@ -64,9 +64,9 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether `length` more bytes would overflow the queue. The queue's limit is on memory, not on the number of
-    /// messages. Every partition sends a message when a session begins, so a limit on the number could end every
-    /// session at once.
+    /// Whether `length` more bytes would exceed the queue's memory limit. The number of messages has no limit, because
+    /// every partition sends one when a session begins. With many partitions, such a limit would end each session as
+    /// soon as it began.
     #[mutation(QueueWithoutBound => false)]
     #[mutation(BoundByNumber => self.len() >= 65_536)]
     fn is_full_for(&self, length: usize, settings: &PeerSettings) -> bool {

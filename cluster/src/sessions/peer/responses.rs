@@ -77,8 +77,8 @@ impl Responses {
         self.frames.push_back((self.written, self.number.saturating_sub(left as u64)));
     }
 
-    /// Forgets responses written at least `timeout` ago. `unwritten` bytes were passed to the socket but are not yet
-    /// written.
+    /// Stops tracking responses that were written to the socket at least `timeout` ago, so that a repeated fetch is
+    /// answered again. `unwritten` is the number of bytes that the host has not yet reported as written.
     pub(crate) fn settle(&mut self, now: Instant, unwritten: usize, timeout: Duration) {
         let left = self.written.saturating_sub(unwritten as u64) + UNREPORTED_BYTES as u64;
         while let Some((_, number)) = self.frames.pop_front_if(|(end, _)| *end <= left) {

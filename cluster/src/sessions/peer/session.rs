@@ -72,8 +72,8 @@ impl Peer {
         self.write_queued(now, shard, out);
     }
 
-    /// Records that the peer has stored this broker's process start; otherwise the session could not have begun. Later
-    /// hellos must list that start.
+    /// Notes in the write-ahead log that the peer has stored this broker's current process start. The new session
+    /// proves that, because a peer stores the start before it completes the handshake. Later hellos must list it.
     fn record_reported_start(&mut self, out: &mut Output<'_>) {
         let Some(start) = self.local.starts.last().copied() else { return };
         if self.local.reported.insert(self.broker, start) != Some(start) {
@@ -104,7 +104,7 @@ impl Peer {
             out.push(SocketEffect::Close { connection, why }.into());
         }
         (link.unwritten, link.responses) = (0, Responses::default());
-        // In `Confirming` this broker has sent no message yet, but messages of the peer may be in flight.
+        // A connection in `Confirming` can lose messages too: this broker has sent none yet, but the peer may have.
         link.lost |= matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
         if link.open().is_some() {
             self.counters.resets += 1;
@@ -134,7 +134,7 @@ impl Peer {
             }
             self.lose(now, shard, why, true, out);
             if let Some(link) = self.link(shard) {
-                // Queued messages are dropped with the session. Replicas are notified when the next session begins.
+                // Drop the queued messages. Replicas need no loss report now: they fetch again in the next session.
                 link.lost |= !link.queue.is_empty();
                 link.responses = Responses::default();
                 let dropped = link.queue.clear() as u64;

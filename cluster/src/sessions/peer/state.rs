@@ -248,10 +248,11 @@ impl Peer {
     /// Drops all messages of a full queue, and closes a connection so that both brokers notice the loss.
     fn overflow(&mut self, now: Instant, shard: u8, out: &mut Output<'_>) {
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
-        tracing::warn!(broker = %self.broker, shard, "the send queue is full: dropping its messages");
+        tracing::warn!(broker = %self.broker, shard, "the send queue to a peer is full: dropping its messages");
         self.counters.overflows += 1;
         self.counters.dropped += 1 + link.queue.clear() as u64;
-        // If the shard has no connection to close, only the end of the session signals the loss to the peer.
+        // The peer learns of the loss from a closed connection. If this shard has no connection, close the control
+        // connection instead, which ends the session.
         let is_connected = matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
         self.lose(now, if is_connected { shard } else { CONTROL }, "the queue is full", true, out);
     }
@@ -271,7 +272,7 @@ impl Peer {
         let timeout = self.health.timeout(&self.settings);
         let links = self.links.iter().zip(0_u8..).map(|(link, shard)| match link.state {
             LinkState::Open { .. } => {
-                // A write that the rate limit already allows needs no timer: it happens at the end of the turn.
+                // Set a timer only if the rate limit delays the next write. Otherwise `end_turn` does the write.
                 let ready = Some(self.quota_ready(shard)).filter(|ready| *ready > now);
                 link.last_received.after(timeout).min(ready.unwrap_or(Instant::NEVER))
             }
@@ -309,8 +310,8 @@ fn uses_control(message: &Message) -> bool {
     !is_response(message)
 }
 
-/// Prepends the process start that the peer `broker` has stored to this broker's recent starts, if it is older than all
-/// of them. So the hello still lists that start after any number of restarts.
+/// Adds the process start by which the peer `broker` last knew this broker to the front of `local.starts`, if it has
+/// aged out of that list. The peer refuses a hello without that start, however many restarts ago it was.
 fn prepend_reported_start(local: &mut LocalBroker, broker: BrokerId) {
     let oldest = local.starts.first().map_or(0, |start| start.incarnation);
     let reported = local.reported.get(&broker).filter(|reported| reported.incarnation < oldest);

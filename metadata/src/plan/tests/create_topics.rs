@@ -90,7 +90,7 @@ fn numbers_are_checked() {
                 .to_owned()
         )
     );
-    // A witness is a registered broker, too, but holds no data.
+    // A third broker does not help if it is witness-only: the error still counts two brokers that hold data.
     let mut witness = crate::image::tests::broker(3);
     witness.role = crate::broker::BrokerRole::Witness;
     cluster.run(Command::RegisterBroker(witness));

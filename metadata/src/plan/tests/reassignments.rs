@@ -102,7 +102,8 @@ fn invalid_reassignments_are_refused_with_the_codes_of_kafka() {
     let codes: Vec<_> = outcomes.into_iter().map(|outcome| outcome.err().map(|error| error.code)).collect();
     let unknown = Some(ErrorCode::UnknownTopicOrPartition);
     assert_eq!(codes, [unknown, unknown, unknown, None, None]);
-    // During a reassignment, the number of replicas in the target must not change.
+    // With `allow_factor_change` off, two replicas are refused: they are compared with the target of the reassignment
+    // in progress, `[3]`, which has one.
     let refused = alter(&mut cluster, vec![to(Some(&[1, 2]))], false).remove(0).unwrap_err();
     assert_eq!(
         (refused.code, &*refused.message),
@@ -140,7 +141,8 @@ fn brokers_of_earlier_targets_stay_until_the_reassignment_is_completed() {
 
 #[test]
 fn a_report_about_an_earlier_target_changes_nothing() {
-    // Both targets have the same brokers, so that only the epoch tells them apart.
+    // The cancelled target `[2, 3, 4]` and the current target `[4, 3, 2]` have the same brokers, so only the epoch
+    // shows that the completion report is outdated.
     let story = || {
         let mut cluster = scene(4, &[1, 2, 3], &[]);
         one(&mut cluster, Some(&[2, 3, 4])).unwrap();
@@ -211,12 +213,14 @@ fn a_reassignment_to_an_even_number_of_replicas_has_a_witness() {
     let others: Vec<i32> = (3..=5).filter(|id| BrokerId(*id) != first).collect();
     one(&mut cluster, Some(&[1, others[0]])).unwrap();
     assert_eq!(assignment(&cluster).target_witness(), Some(first), "the present witness can stay");
-    // The witness gets a replica, so another broker that cannot have records becomes the witness.
+    // The new target puts a replica on the witness's broker, `first`. `others[0]` may hold records from the previous
+    // target, so `others[1]`, which never had a replica, becomes the witness.
     one(&mut cluster, Some(&[1, first.0])).unwrap();
     let moving = assignment(&cluster);
     assert_eq!(moving.target_witness(), Some(BrokerId(others[1])), "{moving:?}");
     assert!(moving.has_replica(first) && !moving.has_witness(first), "it is no longer a witness");
-    // Three replicas need no witness, so the new witness is dropped from the target.
+    // Three replicas need no witness, so `others[1]` is dropped from the target. It still counts as a possible witness
+    // until the reassignment completes.
     one(&mut cluster, Some(&[1, 2, first.0])).unwrap();
     let moving = assignment(&cluster);
     assert_eq!(moving.target_witness(), None);

@@ -8,7 +8,7 @@ use super::process::accepted;
 use super::world::{Action, FAULTS_END, World};
 use crate::sessions::SessionsEvent;
 
-/// More restarts would not fit into the duration of a run.
+/// The maximum number of process restarts in a run. More would not fit into the run's duration.
 const RESTARTS_MAX: u64 = 30;
 
 impl World {
@@ -54,7 +54,7 @@ impl World {
         open.get(drawn).copied()
     }
 
-    /// Resets a random connection. One of its ends may not be notified.
+    /// Breaks a random connection. One random end sees the reset; the other end sees it only if `both` is set.
     fn break_connection(&mut self, both: bool) {
         let Some(connection) = self.living_connection() else { return };
         self.connections[connection].mute = [true; 2];
@@ -103,7 +103,7 @@ impl World {
         self.processes[process].disk
     }
 
-    /// Delivers the last hello again, on a connection without a dialer.
+    /// Replays the last hello to the accepting broker, on a new connection that has no process at its other end.
     fn duplicate(&mut self) {
         let (Some(hello), Some(process)) = (self.hellos[1].clone(), self.living(1).first().copied()) else { return };
         self.connections.push(Connection::new(None, process, hello.shard));
@@ -134,7 +134,8 @@ impl World {
         }
     }
 
-    /// Restores a disk to the snapshot taken at the previous fault of this kind.
+    /// Saves a copy of the disk of `side`. If an earlier call saved a copy, restarts the process on that older copy, as
+    /// after a restore from backup.
     fn restore(&mut self, side: usize) {
         let living = self.living(side);
         let Some(process) = living.first().copied() else { return };

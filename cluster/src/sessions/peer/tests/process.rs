@@ -35,7 +35,8 @@ pub(crate) fn partition(slot: usize) -> TopicPartition {
     TopicPartition::new(TopicId(Uuid::from_u128(0x70)), i32::try_from(slot / CLASSES).expect("small"))
 }
 
-/// A core that hosts all partitions of the test. They have no views, so their notifications are never held back.
+/// Creates a sessions core that hosts all partitions of the test. The partitions have no read views and so no known
+/// leader. They are therefore notified at once when a session ends, without waiting for a turn to campaign.
 pub(crate) fn new_core(local: &LocalBroker, seen: &[Remembered], settings: &PeerSettings, seed: u64) -> Sessions {
     let image = Image::new(Local { broker: Some(local.broker), config: BrokerConfig::default() });
     let mut core = Sessions::new(local, [0, 1].map(broker), seen, settings, Arc::new(Directory::new(image)), seed);
@@ -62,7 +63,7 @@ pub(crate) fn send_event(side: usize, message: PeerMessage, catch_up: bool) -> S
     SessionsEvent::Send { partition, to, message, records: records.to_bytes(), catch_up }
 }
 
-/// The shard that a slot's messages use.
+/// Returns the shard that carries the messages of `slot`, which is one message class of one partition.
 pub(crate) fn shard(slot: usize, shards: u8) -> u8 {
     match slot % CLASSES {
         CONTROL => 0,
@@ -80,10 +81,11 @@ pub(crate) struct Disk {
     pub(crate) directory: DirectoryId,
     /// All process starts on this disk, oldest first.
     pub(crate) starts: Vec<Start>,
-    /// The process start of this disk that the peer is known to have stored.
+    /// This disk's newest process start that the peer is known to have stored.
     pub(crate) reported: Option<Start>,
     pub(crate) remembered: BTreeMap<DirectoryId, Start>,
-    /// Only for the invariants: the peer's start in the last session that began on this disk.
+    /// For each data directory of the peer, the process start with which the last session began. Only the invariant
+    /// checks use it.
     pub(crate) accepted: BTreeMap<DirectoryId, Start>,
 }
 
@@ -100,7 +102,8 @@ pub(crate) struct Process {
     /// The number of the latest timer. Earlier timers are ignored.
     pub(crate) timer: u64,
     pub(crate) up: bool,
-    /// The shard that opened last. A request to fetch again reports the losses of this shard.
+    /// The shard whose connection opened last. A `Refetch` notification names no shard, so the test attributes it to
+    /// this one.
     pub(crate) opened: u8,
     pub(crate) ever_lagged: bool,
     /// The start time of the process, in microseconds.
@@ -110,13 +113,14 @@ pub(crate) struct Process {
     /// Bytes written to the catch-up shard.
     pub(crate) caught_up: usize,
     pub(crate) sessions: u64,
-    /// For each slot, the number of messages passed to the core while the session was up.
+    /// For each partition and message class, the number of messages passed to the core while the session was up.
     pub(crate) sent: [i64; SLOTS],
     /// The value of `sent` when the replicas were last notified of a possible loss.
     pub(crate) notified: [i64; SLOTS],
-    /// The serial of the last message received in each slot, by sender.
+    /// By sending process, the sequence number of the last message received for each partition and message class.
     pub(crate) received: BTreeMap<usize, [i64; SLOTS]>,
-    /// For each slot, whether a possible loss was reported since its last message arrived.
+    /// For each partition and message class, whether a possible loss was reported since the last message arrived. Only
+    /// then may messages be missing.
     pub(crate) excused: [bool; SLOTS],
 }
 

@@ -39,6 +39,7 @@ fn seeds_keep_every_invariant() {
     assert_eq!(seen, wanted, "the seeds must cover exactly these cases");
 }
 
+/// Runs a chosen range of seeds:
 /// `MILLRACE_SEEDS=first..end cargo test --release -p millrace-cluster -- --ignored many_peer_seeds`
 #[test]
 #[ignore = "takes minutes"]

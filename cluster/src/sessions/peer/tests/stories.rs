@@ -30,7 +30,7 @@ fn local(side: usize) -> LocalBroker {
     }
 }
 
-/// A hello of `side`, for the first dial of a shard.
+/// Builds the hello that the broker on `side` sends for connection attempt 1 of `shard`.
 fn hello(side: usize, shard: u8) -> Hello {
     let local = local(side);
     Hello {
@@ -80,8 +80,8 @@ impl Story {
         out
     }
 
-    /// Creates the accepting side with all connections open: 10 for the control shard, 11 and 12 for the partition
-    /// shards, and 13 for the catch-up shard.
+    /// Creates the accepting broker with all four connections open. Their ids are 10 for the control shard, 11 and 12
+    /// for the partition shards, and 13 for the catch-up shard.
     fn accepted(settings: PeerSettings) -> Self {
         let mut story = Self::new(1, settings);
         for (shard, connection) in (0_u8..).zip(10..14) {
@@ -422,8 +422,8 @@ fn a_later_start_ends_the_session_of_the_earlier_one() {
     assert!(matches!(frames(&stale)[..], [(31, PeerFrame::HelloRefused(Refusal::Stale { known: 5 }))]));
 }
 
-/// The incarnations in the first hello, if the disk keeps the starts `kept` and the peer has stored the start
-/// `reported`.
+/// Returns the incarnations that a broker lists in its first hello. `kept` are the recent incarnations on its disk, and
+/// `reported` is the incarnation that the peer has stored for it.
 fn starts_in_hello(kept: std::ops::Range<u64>, reported: Option<u64>) -> Vec<u64> {
     let start = |incarnation| Start { incarnation, nonce: incarnation * 10 };
     let reported = reported.map(|reported| (broker(1), start(reported))).into_iter().collect();

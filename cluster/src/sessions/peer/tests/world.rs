@@ -17,9 +17,9 @@ use crate::frame::Frame;
 use crate::sessions::codec::{Hello, LENGTH_LEN, PeerFrame, decode, keepalive_frame};
 use crate::sessions::{LinkId, News, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect};
 
-/// When faults end.
+/// The simulated time at which fault injection ends, in microseconds.
 pub(crate) const FAULTS_END: u64 = 1_800_000;
-/// When the last messages are sent.
+/// The simulated time at which the last test messages are sent, in microseconds.
 pub(crate) const PROBE: u64 = 4_600_000;
 const END: u64 = 5_400_000;
 const TURN: u64 = 25_000;
@@ -60,7 +60,7 @@ pub(crate) struct World {
     pub(crate) connections: Vec<Connection>,
     /// For each side, the time until which all its incoming traffic is delayed.
     pub(crate) blocked: [u64; 2],
-    /// The last hello that a side has accepted.
+    /// For each side, the last hello that it has received on an incoming connection.
     pub(crate) hellos: [Option<Hello>; 2],
     pub(crate) snapshots: [Option<Disk>; 2],
     pub(crate) restarts: u64,
@@ -276,7 +276,7 @@ impl World {
         }
     }
 
-    /// Sends the next message of a slot, if the session is up.
+    /// Sends the next test message of `slot` (one message class of one partition), if the session is up.
     pub(crate) fn send(&mut self, process: usize, slot: usize) {
         let length = usize::try_from(self.dice.roll(self.plan.records)).expect("small");
         let source = &mut self.processes[process];

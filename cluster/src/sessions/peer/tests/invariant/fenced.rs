@@ -7,7 +7,8 @@ use crate::sessions::codec::PeerMessage;
 use crate::sessions::peer::tests::process::{broker, read};
 use crate::sessions::peer::tests::world::World;
 
-/// Checks a new session: a process with this start exists, and its history contains the previously accepted start.
+/// Checks a new session with `from`: that process must exist, and the history of its disk must contain the process
+/// start that was accepted for the previous session.
 pub(crate) fn session(world: &mut World, process: usize, from: ReplicaInstance) {
     let (side, disk) = (world.processes[process].side, world.processes[process].disk);
     let accepted = world.disks[disk].accepted.get(&from.key.directory).copied();
@@ -25,8 +26,8 @@ pub(crate) fn session(world: &mut World, process: usize, from: ReplicaInstance) 
     match known {
         Some((start, true)) => drop(world.disks[disk].accepted.insert(from.key.directory, start)),
         Some((start, false)) => world.violate("fenced", format!("a session with {start:?} after {accepted:?}")),
-        // The process is also unknown if its start is not durable yet, but the `durable` invariant reports that case
-        // first.
+        // The search above can also fail because the peer's process start is not stored durably yet. The `durable`
+        // invariant is checked first and reports that case.
         None => world.violate("fenced", format!("a session with the unknown process {from:?}")),
     }
     if from.key.broker != broker(1 - side) {

@@ -21,8 +21,8 @@ pub(crate) fn check(world: &mut World) {
             return world.violate("healed", format!("process {from}: {status:?}"));
         }
         let received = receiver.received.get(&from).copied().unwrap_or([0; SLOTS]);
-        // A message may be missing if the catch-up rate limit still delays it, or if its loss in a full queue was
-        // reported.
+        // Every message must have arrived, with two exceptions: the catch-up rate limit still delays it, or a full
+        // queue dropped it and the loss was reported. `paid` means that the rate limit has delayed nothing for 200 ms.
         let paid = sender.core.peer().quota.ready().after(Duration::from_millis(200)) < world.instant();
         let late = |slot: usize| {
             let link = &sender.core.peer().links[usize::from(shard(slot, sender.core.peer().shards()))];
@@ -34,7 +34,7 @@ pub(crate) fn check(world: &mut World) {
             let text = format!("slot {slot}: {} of {} came from process {from}", received[slot], sender.sent[slot]);
             return world.violate("healed", text);
         }
-        // A queue overflow closes a connection even if no fault was injected.
+        // Without injected faults, expect one session and no resets, unless a queue overflow has closed a connection.
         let overflows = status.overflows + receiver.core.peer().status().overflows;
         let calm = world.plan.profile != Profile::Faults && overflows == 0;
         if calm && (sender.sessions, status.resets) != (1, 0) {

@@ -16,7 +16,8 @@ pub(crate) fn is_past(world: &mut World, process: usize, last_received: Instant)
     }
 }
 
-/// Checks that no connection stays open beyond its timeout. It counts as open after the hello and one more frame.
+/// Checks that no open connection stays silent for longer than the session timeout. A connection counts as open once it
+/// has received the hello and one more frame.
 pub(crate) fn silence(world: &mut World) {
     let mut found = None;
     for (number, connection) in world.connections.iter().enumerate() {
