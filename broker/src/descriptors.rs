@@ -11,7 +11,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The maximum number of file descriptors reserved for uses other than client connections and segment files.
 const RESERVE_MAX: u64 = 512;
-/// Up to this many file descriptors are guaranteed to segment files, however many clients connect.
+/// An eighth of the descriptors, but at most this many, is reserved for segment files however many clients connect.
 const FILES_MAX: u64 = 1_024;
 /// The maximum number of accepted connections that wait for their arbiter.
 const WAITING_MAX: u64 = 1_024;
@@ -23,7 +23,8 @@ pub(crate) struct Shares {
     pub(crate) clients: usize,
     /// The maximum number of connections of the HTTP interface.
     pub(crate) http: usize,
-    /// The maximum number of accepted connections that wait for their arbiter. Each has a second descriptor until then.
+    /// The maximum number of accepted connections that no arbiter has taken over yet. Each of them also holds a
+    /// duplicate descriptor, through which another thread can close it.
     pub(crate) waiting: usize,
     /// Descriptors for client connections and segment files together.
     common: u64,
@@ -60,7 +61,8 @@ impl Shares {
     }
 }
 
-/// Raises the soft limit on open files to the hard one: the soft default of 1,024 is for programs that use `select`.
+/// Raises the soft limit on open files to the hard limit. The default soft limit of 1,024 only protects programs that
+/// call `select`.
 pub(crate) fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current == limit.maximum {

@@ -29,7 +29,7 @@ pub enum StartError {
     /// The configuration has several errors.
     #[error("the configuration has {} faults:{}", .0.len(), lines(.0))]
     Several(Vec<StartError>),
-    /// The configuration file cannot be parsed, or has a value of a type that no key has.
+    /// The configuration file cannot be parsed, or has a value of a type that no configuration key accepts.
     #[error("{place}: {reason}")]
     ConfigSyntax {
         /// File, line and column.
@@ -100,7 +100,7 @@ pub enum StartError {
     /// Settings contradict each other.
     #[error("{0}")]
     Contradiction(String),
-    /// The admin interface has no authentication, so it must not be reachable from other machines.
+    /// `admin.listener` is not a loopback address. That is refused, since the admin interface has no authentication.
     #[error(
         "`admin.listener` is {0}: the admin interface has no authentication yet, so it listens on loopback addresses \
          only (127.0.0.1 or [::1]); put a proxy that authenticates in front of it to reach it from elsewhere"

@@ -20,7 +20,8 @@ const BACKLOG: u32 = 1_024;
 /// How long to wait after a failed accept, usually because the process has no descriptor left.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How long to wait while too many accepted connections wait for their arbiters. The kernel queues further ones.
+/// How long accepting pauses while too many accepted connections have not been taken over by an arbiter yet. New
+/// connections stay in the kernel's backlog meanwhile.
 const CROWDED_PAUSE: Duration = Duration::from_millis(1);
 
 /// A bound listener.
@@ -46,11 +47,11 @@ impl Listener {
             candidate.set_port(port);
             match bind(candidate) {
                 Ok(socket) => {
-                    // All addresses of one listener have the same port, even if the kernel has chosen it.
+                    // Bind the listener's remaining addresses to this port too, in case port 0 let the kernel choose.
                     port = socket.local_addr().map_err(failed)?.port();
                     sockets.push(socket);
                     if address.host.is_empty() {
-                        // The IPv6 socket accepts IPv4 connections too.
+                        // One wildcard socket is enough: IPv6 is tried first, and accepts IPv4 connections too.
                         break;
                     }
                 }
@@ -99,7 +100,7 @@ async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>)
             }
             Err(error) => {
                 // The process has no descriptor left, or the connection was reset before it was accepted.
-                tracing::warn!(%error, "accept failed");
+                tracing::warn!(%error, "cannot accept a client connection; retrying after a pause");
                 tokio::time::sleep(PAUSE).await;
             }
         }

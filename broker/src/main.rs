@@ -5,8 +5,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use millrace_broker::cli::{self, Cli};
 
-/// With the system's allocator, request frames of a megabyte take twice the processor time, since it maps new memory
-/// for each of them.
+/// Use mimalloc: the system allocator maps new memory for each 1 MB request frame, which doubles the frame's CPU cost.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

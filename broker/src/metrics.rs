@@ -257,66 +257,66 @@ metrics! {
 /// Metric handles, cached so that serving a request needs no lookup.
 #[derive(Debug)]
 pub(crate) struct Meters {
-    /// [`CONNECTIONS_ACCEPTED`].
+    /// Accepted client connections ([`CONNECTIONS_ACCEPTED`]).
     pub(crate) connections_accepted: Counter,
-    /// [`CONNECTIONS_IDLE`].
+    /// Client connections closed for being idle ([`CONNECTIONS_IDLE`]).
     pub(crate) connections_idle: Counter,
-    /// [`CONNECTIONS_REFUSED`] by `max.connections`.
+    /// Connections refused because of `max.connections` ([`CONNECTIONS_REFUSED`]).
     pub(crate) refused_in_all: Counter,
-    /// [`CONNECTIONS_REFUSED`] by `max.connections.per.ip`.
+    /// Connections refused because of `max.connections.per.ip` ([`CONNECTIONS_REFUSED`]).
     pub(crate) refused_per_ip: Counter,
-    /// [`FRAMES_INVALID`].
+    /// Connections closed because of an invalid or oversized frame ([`FRAMES_INVALID`]).
     pub(crate) frames_invalid: Counter,
-    /// [`REQUESTS_REFUSED`].
+    /// Connections closed because of a malformed or unsupported request ([`REQUESTS_REFUSED`]).
     pub(crate) requests_refused: Counter,
-    /// [`NETWORK_RECEIVED`].
+    /// Bytes received from clients ([`NETWORK_RECEIVED`]).
     pub(crate) bytes_in: Counter,
-    /// [`NETWORK_SENT`].
+    /// Bytes sent to clients ([`NETWORK_SENT`]).
     pub(crate) bytes_out: Counter,
-    /// [`ARBITER_CALLS_REFUSED`].
+    /// Calls refused because the called actor is missing or its queue is full ([`ARBITER_CALLS_REFUSED`]).
     pub(crate) calls_refused: Counter,
-    /// [`STORAGE_PARKED`].
+    /// Jobs that wait for room in a storage queue ([`STORAGE_PARKED`]).
     pub(crate) storage_parked: Gauge,
-    /// [`WITNESSES`].
+    /// Witnesses (voters without records) on this broker ([`WITNESSES`]).
     pub(crate) witnesses: Gauge,
-    /// [`GROUPS`].
+    /// Groups that this broker coordinates ([`GROUPS`]).
     pub(crate) groups: Gauge,
-    /// [`GROUP_MEMBERS`].
+    /// Members of the groups that this broker coordinates ([`GROUP_MEMBERS`]).
     pub(crate) group_members: Gauge,
-    /// [`GROUP_OFFSETS`].
+    /// Committed offsets of the groups that this broker coordinates ([`GROUP_OFFSETS`]).
     pub(crate) group_offsets: Gauge,
-    /// [`GROUP_WAITING`].
+    /// Unanswered requests to group coordinators ([`GROUP_WAITING`]).
     pub(crate) group_waiting: Gauge,
-    /// [`GROUP_QUEUED_BYTES`].
+    /// Bytes of group records that wait to be written to the log ([`GROUP_QUEUED_BYTES`]).
     pub(crate) group_queued_bytes: Gauge,
-    /// [`METADATA_COMMANDS`].
+    /// Changes of topics and settings that wait for the metadata journal ([`METADATA_COMMANDS`]).
     pub(crate) metadata_commands: Gauge,
-    /// [`RECOVERY_CUTS`].
+    /// Logs whose incomplete end was truncated at startup ([`RECOVERY_CUTS`]).
     pub(crate) recovery_cuts: Counter,
-    /// [`RECOVERY_LOSSES`].
+    /// Logs that may have lost acknowledged records ([`RECOVERY_LOSSES`]).
     pub(crate) recovery_losses: Counter,
-    /// [`LOGS_DAMAGED`].
+    /// Logs with corrupt bytes below the flushed offset ([`LOGS_DAMAGED`]).
     pub(crate) logs_damaged: Counter,
-    /// [`REPLICAS_FAILED`].
+    /// Replicas that are offline because their log could not be opened ([`REPLICAS_FAILED`]).
     pub(crate) replicas_failed: Counter,
     /// The metric handles of the peer sockets.
     pub(crate) peers: PeerMeters,
-    /// [`REQUEST_SECONDS`], by API key.
+    /// Request latencies, indexed by API key ([`REQUEST_SECONDS`]).
     request_seconds: Vec<Histogram>,
 }
 
 /// The cached metric handles of the peer sockets.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerMeters {
-    /// [`PEER_CONNECTIONS`].
+    /// Open connections to other brokers ([`PEER_CONNECTIONS`]).
     pub(crate) connections: Gauge,
-    /// [`PEER_CONNECTIONS_GIVEN_UP`].
+    /// Peer connections closed because the queue to their sockets was full ([`PEER_CONNECTIONS_GIVEN_UP`]).
     pub(crate) given_up: Counter,
-    /// [`PEER_CONNECTIONS_REFUSED`].
+    /// Incoming peer connections closed for being too many or sending no hello ([`PEER_CONNECTIONS_REFUSED`]).
     pub(crate) refused: Counter,
-    /// [`PEER_RECEIVED`].
+    /// Bytes received from other brokers ([`PEER_RECEIVED`]).
     pub(crate) bytes_in: Counter,
-    /// [`PEER_SENT`].
+    /// Bytes sent to other brokers, without keepalives ([`PEER_SENT`]).
     pub(crate) bytes_out: Counter,
 }
 
@@ -332,7 +332,8 @@ impl PeerMeters {
         }
     }
 
-    /// Returns [`PEER_HELLOS_REFUSED`] for a reason. It is not cached, since hellos are rare.
+    /// Returns the counter of peer handshakes refused for `reason` ([`PEER_HELLOS_REFUSED`]). The handle is not cached,
+    /// since handshakes are rare.
     #[allow(clippy::unused_self, reason = "the same form as for the other counters")]
     pub(crate) fn hellos_refused(&self, reason: Refusal) -> Counter {
         metrics::counter!(PEER_HELLOS_REFUSED, "reason" => reason.name())
@@ -416,7 +417,7 @@ const TIMED_REQUESTS: usize = 128;
 /// The arrival times of one connection's requests.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
-    /// Correlation id, API key and arrival, in the order of arrival.
+    /// Correlation id, API key and arrival time of each unanswered request, oldest first.
     pending: VecDeque<(i32, i16, Instant)>,
 }
 

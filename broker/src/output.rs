@@ -19,7 +19,7 @@ pub(crate) fn write(to: BorrowedFd<'_>, mut bytes: &[u8], mut taken: impl FnMut(
                 bytes = bytes.get(count..).unwrap_or_default();
             }
             Err(Errno::INTR) => {}
-            // Another program that shares the terminal or the pipe has set it to non-blocking mode.
+            // Another program that shares the terminal or pipe has made it non-blocking. Wait until it is writable.
             Err(Errno::AGAIN) => {
                 let _interrupted = poll(&mut [PollFd::from_borrowed_fd(to, PollFlags::OUT)], None);
             }

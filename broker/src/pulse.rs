@@ -70,7 +70,7 @@ impl Pulse {
         match ThreadState::of_this_thread() {
             Ok(state) => drop(self.threads.get(arbiter).map(|thread| thread.set(state))),
             Err(error) => {
-                tracing::warn!(%error, "/proc is not readable: an arbiter that computes for a second counts as hung")
+                tracing::warn!(%error, "cannot read /proc: an arbiter that is busy for a second will be taken for hung")
             }
         }
     }
@@ -201,7 +201,8 @@ fn watch_arbiters(pulse: &Pulse, clock: Clock, after_check: impl Fn()) {
             Some(Some(seconds)) => tracing::info!(seconds, "the arbiters have resumed"),
             None => {}
         }
-        // An arbiter that resumes after a hang may briefly report finished flushes as overdue.
+        // Report a hung disk only if two consecutive checks see it: an arbiter that resumes after a hang may briefly
+        // report finished flushes as overdue.
         let waits = pulse.hung() > 0;
         match hung.note(now, std::mem::replace(&mut waited, waits) && waits) {
             Some(None) => {
@@ -213,7 +214,7 @@ fn watch_arbiters(pulse: &Pulse, clock: Clock, after_check: impl Fn()) {
     }
 }
 
-/// The moment since which a condition holds.
+/// The time at which a monitored condition, such as a hung disk, became true; `None` while it is false.
 #[derive(Default)]
 struct Since(Option<Instant>);
 
@@ -277,7 +278,7 @@ mod tests {
             })
         });
         (0..2).for_each(|_| begun.recv().expect("it begins"));
-        // The second thread parks soon after its start.
+        // Arbiter 1 may not have parked yet, so check until it is reported as hung, and at least 100 times.
         let patience = std::time::Instant::now();
         let (mut silent, mut round) = (Vec::new(), 0);
         while (silent != [1] || round < 100) && patience.elapsed() < Duration::from_secs(60) {

@@ -21,7 +21,7 @@ const WRITTEN: u64 = 5;
 /// The maximum number of distinct causes that are tracked. Beyond it, all lines from one call site count as one cause.
 const CAUSES: usize = 512;
 
-/// The log fields that give the cause of a line. All other fields identify its subject.
+/// The log fields that give the cause of a line. Lines that differ only in other fields count as repeats.
 const REASONS: [&str; 5] = ["broker", "code", "error", "reason", "why"];
 
 /// The log fields that identify one of thousands of subjects, such as a single partition.
@@ -84,7 +84,8 @@ fn admit(repeated: &mut BTreeMap<Cause, Repeated>, place: &'static str, level: L
 /// seconds, and at shutdown.
 pub(crate) fn write_counts() {
     for (level, message, count) in take_counts(&mut REPEATED.lock()) {
-        // The lock must be released here, since these lines pass through the layer too.
+        // `REPEATED` stays locked during the loop. Logging here does not deadlock only because this module is in
+        // `EXEMPT`, so the layer does not take the lock for these lines.
         match level {
             Level::ERROR => tracing::error!(count, "repeated: {message}"),
             Level::WARN => tracing::warn!(count, "repeated: {message}"),
@@ -110,7 +111,7 @@ struct Line {
 }
 
 impl Line {
-    /// Adds the words of a reason, without paths and numbers, which differ between partitions.
+    /// Hashes `text` into the line's cause. Skips words with paths or numbers, since they differ between partitions.
     fn add_reason(&mut self, text: &str) {
         let words = text.split_whitespace().filter(|word| !word.contains(|c: char| c == '/' || c.is_ascii_digit()));
         words.for_each(|word| word.hash(&mut self.reasons));

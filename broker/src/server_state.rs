@@ -135,7 +135,7 @@ pub(crate) struct Parts {
 pub(crate) struct PeerReport {
     /// The session status of each peer broker.
     pub(crate) sessions: Vec<(BrokerId, PeerStatus)>,
-    /// Replicas that wait for the notification that their leader is unreachable.
+    /// The number of replicas that have yet to be notified that their leader is unreachable.
     pub(crate) waiting: usize,
 }
 

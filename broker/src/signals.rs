@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// How long after the first signal another Ctrl-C still counts as the same request. Supervisors and `timeout` signal
-/// both the process and its group, and a pressed key repeats.
+/// For this long after the first signal, a further Ctrl-C does not force an immediate exit. Such duplicates are often
+/// unintended: supervisors and `timeout` signal both the process and its group, and a held key repeats.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A signal that requests a clean stop.
@@ -17,7 +17,7 @@ pub(crate) enum Ending {
     HangUp,
     /// SIGINT: Ctrl-C.
     Interrupt,
-    /// SIGQUIT: Ctrl-\. Users of Java send it to print a thread dump.
+    /// SIGQUIT: Ctrl-\. Operators who are used to Java brokers may send it, expecting a thread dump.
     Quit,
     /// SIGTERM: `kill`, and supervisors.
     Terminate,
@@ -65,8 +65,8 @@ impl Signals {
     /// # Errors
     /// When the process cannot handle them.
     pub(crate) fn listen() -> io::Result<Self> {
-        // With a handler for this signal, a write beyond the file size limit (`ulimit -f`) fails like one to a full
-        // disk.
+        // Handle SIGXFSZ, so that a write beyond the file size limit (`ulimit -f`) fails like one to a full disk
+        // instead of killing the process.
         let _unread = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?;
         let hang_up = if is_ignored(SignalKind::hangup()) { None } else { Some(signal(SignalKind::hangup())?) };
         let [terminate, interrupt, quit] =

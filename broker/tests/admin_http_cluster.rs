@@ -34,7 +34,7 @@ fn coordinator(cluster: &Cluster, group: &str) -> usize {
     })
 }
 
-/// Creates a group that has read two records of a partition.
+/// Creates a group by committing offset 2 in a partition of `t`, as if it had read two records.
 fn read_two(cluster: &Cluster, group: &str, partition: usize) {
     let mut client = cluster.broker(coordinator(cluster, group)).connect();
     commit(&mut client, group, "t", i32::try_from(partition).expect("small"), 2);

@@ -112,7 +112,7 @@ fn a_torn_tail_is_reported_as_truncated_at_the_next_start() {
     assert!(findings[0]["next_start"].as_str().expect("text").starts_with("truncates 10 bytes"), "{findings:?}");
 }
 
-/// Returns the position after the last batch, where the zeros begin.
+/// Returns the position after the last batch of a segment file, where its preallocated zeros begin.
 fn end_of_batches(bytes: &[u8]) -> u64 {
     let mut end = 0;
     while let Some(length) = bytes.get(end + 8..end + 12) {

@@ -117,7 +117,7 @@ fn metadata_requests_during_an_election_get_its_outcome() {
             cluster.kill(old);
         } else {
             cluster.broker(old).signal();
-            // The stopping broker itself returns the new leader.
+            // While it stops, the old leader must refuse writes and name the new leader in its own metadata.
             let refused = until("its leadership has ended", || producer.produce(TOPIC, 0, &["a"]).err());
             assert_eq!(refused, 6, "NOT_LEADER_OR_FOLLOWER");
             next_leader(&mut producer, old);

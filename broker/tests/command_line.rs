@@ -46,7 +46,7 @@ impl Shell {
         let mut child = self.spawn(line);
         let mut stdin = child.stdin.take().expect("piped");
         let input = input.to_vec();
-        // The command may end before it has read everything.
+        // Ignore write errors: the command may exit before it has read all its input.
         let writing = std::thread::spawn(move || drop(stdin.write_all(&input)));
         let output = child.wait_with_output().expect("it ends");
         writing.join().expect("no panic");
@@ -156,7 +156,7 @@ fn an_invalid_line_is_reported_and_the_lines_before_it_are_sent() {
     let output = shell.run("produce t --acks 0", &large);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && errors.contains("line 2: "), "{errors}");
-    // The broker appends the record some time after the command has ended.
+    // With acks=0 the command may exit before the broker has appended the record, so retry.
     assert!((0..100).any(|_| shell.printed("consume t --exit-at-end").ends_with(b"\nz\n")));
 }
 
@@ -272,7 +272,8 @@ fn groups_are_moved_to_a_time_and_described_together() {
         text(&format!("consume t -g {group} -b -e"));
     }
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_secs();
-    // Use a time one minute in the future, so that all records are older.
+    // A time one minute ahead (in seconds, then milliseconds) is after all three records, so the offset stays at 3. The
+    // two past times are before all records, and move it to 0.
     for (time, moved) in [
         (format!("{}", now + 60), "t-0: 3 -> 3\n"),
         (format!("{}", (now + 60) * 1000), "t-0: 3 -> 3\n"),

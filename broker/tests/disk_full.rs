@@ -35,7 +35,7 @@ const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// Topics with their `flush.messages`.
 const TOPICS: [(&str, &str); 3] = [("flushed", "1"), ("cached", "9223372036854775807"), ("victim", "1")];
-/// More records than a small filesystem has space for.
+/// A bound for the loops that fill the disk: more records than the small filesystem can hold.
 const FAR_TOO_MANY: usize = 20_000;
 
 /// The broker settings used for every start in this test.
@@ -85,8 +85,8 @@ impl Scene {
         }
     }
 
-    /// Fills the filesystem: with records, then with the filler file, then the preallocated segments. In the end every
-    /// topic refuses the smallest record.
+    /// Fills the filesystem. Produces ever smaller records, each size until all topics refuse it, and grows the filler
+    /// file after each size. In the end not even the preallocated segments have room for the smallest record.
     fn fill(&mut self) {
         let mut topics: Vec<&'static str> = self.acknowledged.keys().copied().collect();
         for size in [100_000, 10_000, 0] {
@@ -120,7 +120,7 @@ impl Scene {
         for size in [64 << 10, 4096, 1] {
             let zeros = vec![0; size];
             while file.write_all(&zeros).is_ok() {}
-            // With delayed allocation, the space is only used after a flush.
+            // Flush, since a filesystem with delayed allocation assigns the blocks only then.
             let _full = file.sync_data();
         }
     }
@@ -266,7 +266,7 @@ impl Scene {
         self.client.call(&heartbeat, 4).error_code
     }
 
-    /// Checks that metadata changes succeed, which use reserved disk space.
+    /// Checks that metadata changes succeed on the full disk, since disk space is reserved for them.
     fn assert_metadata_changes_work(&mut self, round: usize) {
         let name = format!("late-{round}");
         assert_eq!(self.client.create_topic(&name, 1, &[]), NONE, "CreateTopics");
@@ -288,8 +288,8 @@ impl Scene {
         self.client.call(&request, 6).responses[0].error_code
     }
 
-    /// Deletes the first half of the records of `victim`. Whole segments remain too, so that deleting the topic later
-    /// also frees space.
+    /// Deletes the first half of the records of the topic `victim`. The second half still fills whole segments, so that
+    /// deleting the topic later frees more space.
     fn delete_records(&mut self) {
         let before = i64::try_from(self.acknowledged["victim"].len() / 2).expect("fits");
         let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(before);
@@ -347,7 +347,7 @@ fn scenario(root: &Path) {
     scene = scene.restart(true);
     scene.assert_reads_work();
 
-    // Another program frees space.
+    // Now free space from outside the broker, by deleting the filler file.
     std::fs::remove_file(scene.filler()).expect("removed");
     scene.await_writes("another file went");
     scene.assert_reads_work();
@@ -396,7 +396,8 @@ fn on_tmpfs() {
     on_filesystem("on_tmpfs", &["--user", "--map-root-user", "--mount"], "mount -t tmpfs -o size=64m tmpfs \"$DIR\"");
 }
 
-/// ext4 has delayed allocation, unwritten extents and a journal.
+/// Runs the full-disk scenario on ext4, whose delayed allocation, unwritten extents and journal affect when writes
+/// fail.
 #[test]
 #[ignore = "needs root and loop devices"]
 fn on_ext4() {

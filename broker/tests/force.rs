@@ -26,7 +26,7 @@ fn create(cluster: &Cluster) {
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
     until("the topic is created", || {
         let code = cluster.broker(1).connect().call(&request, 7).topics.first().expect("one topic").error_code;
-        // Not all brokers are registered yet.
+        // Retry on any error: the creation fails until all assigned brokers have registered.
         (code == 0).then_some(())
     });
 }
@@ -67,7 +67,7 @@ fn returning_replicas_follow_the_forced_configuration() {
     cluster.await_in_sync(1, TOPIC, 3);
     assert_eq!(refused(&cluster, &json!({"voters": [1], "accept_loss": true})), "LEADER_KNOWN");
 
-    // One disk is lost. The other broker is stopped, and its replica does not learn of the forced configuration.
+    // Broker 2 loses its disk. Broker 4 keeps its data, but is down while the configuration is forced.
     cluster.kill(2);
     cluster.kill(4);
     std::fs::remove_dir_all(cluster.directory(2)).expect("removed");

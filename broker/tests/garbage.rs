@@ -98,14 +98,14 @@ fn incomplete_requests_use_bounded_memory_and_do_not_block_others() {
     for client in &mut silent {
         client.stream.set_write_timeout(Some(Duration::from_millis(20))).expect("set");
         client.stream.write_all(&100_000_000i32.to_be_bytes()).expect("sent");
-        // The write blocks when the broker stops reading.
+        // Ignore a write timeout: the broker stops reading once it reaches its memory limit for requests.
         let _unread = client.stream.write_all(&part);
     }
     let large = "x".repeat(900_000);
     for offset in 0..5 {
         assert_eq!(honest.produce("t", 0, &[&large]), Ok(offset));
     }
-    // The incomplete requests announce 3 GB and have sent up to 480 MB.
+    // The 30 clients have announced 3 GB of requests and sent up to 480 MB. The broker must stay below `MEMORY`.
     broker.is_sound(MEMORY);
     let (_, metrics) = broker.http("GET", "/metrics", "");
     assert!(metrics.contains("millrace_requests_bytes_bound 33554432\n"), "{metrics}");

@@ -20,8 +20,8 @@ const CORRUPT_MESSAGE: i16 = 2;
 const MESSAGE_TOO_LARGE: i16 = 10;
 const INVALID_RECORD: i16 = 87;
 
-/// The codes for batches for which Kafka has no specific error: it returns an unexpected exception as
-/// UNKNOWN_SERVER_ERROR.
+/// The error codes accepted for a defect that has no specific code in Kafka. A Kafka broker may answer such a batch
+/// with UNKNOWN_SERVER_ERROR, its code for an unexpected exception.
 const NO_SPECIFIC_CODE: &[i16] = &[INVALID_RECORD, UNKNOWN_SERVER_ERROR];
 
 // Positions of the fields of a batch's header.
@@ -62,7 +62,7 @@ fn sealed(bytes: &[u8]) -> Vec<u8> {
     with(&bytes, CRC, crc32c(&bytes[ATTRIBUTES..]).to_be_bytes())
 }
 
-/// The kind of error, the topic, the records, and the allowed error codes.
+/// A test case: the name of the defect, the topic, the batch's bytes, and the acceptable error codes.
 type Case = (&'static str, &'static str, Vec<u8>, &'static [i16]);
 
 /// Batches with an invalid length, checksum or format.
@@ -187,7 +187,8 @@ fn invalid_batches_are_rejected_with_kafkas_codes() {
         assert_eq!(produce(&mut client, topic, batch(codec, &[b"good"]).to_vec()), 0, "{topic} takes good batches");
     }
     if let Some(mut broker) = broker {
-        // The compressed batch has 200 MB of zeros, and is far below the topic's limit. Kafka decompresses all of it.
+        // A decompression bomb: 200 MB of zeros compress to far below the topic's size limit. The case is skipped
+        // against Kafka, which would decompress all of it.
         let zeros = vec![0; 200 << 20];
         let bomb = batch(Codec::Zstd, &[&zeros]).to_vec();
         assert_eq!(produce(&mut client, "gzip", bomb), MESSAGE_TOO_LARGE);

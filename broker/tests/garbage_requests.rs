@@ -152,8 +152,8 @@ fn corruptions(whole: &[u8], at: usize) -> [Vec<u8>; 3] {
     };
     let mut cut = whole[..at].to_vec();
     cut[..4].copy_from_slice(&i32::try_from(at - 4).expect("fits").to_be_bytes());
-    // The three variants: 2^31-1 in four bytes; 2^31 as a varint, which means a length of 2^31-1; and a frame that ends
-    // here.
+    // The three variants: a 4-byte length of 2^31-1; the same length in compact form (the varint 2^31); and the frame
+    // truncated at `at`.
     [over(&i32::MAX.to_be_bytes()), over(&[0x80, 0x80, 0x80, 0x80, 0x08]), cut]
 }
 

@@ -16,7 +16,7 @@ fn a_broker_without_a_majority_is_not_ready_and_gives_the_reason() {
     let mut cluster = Cluster::start(3, &[SharedTopic { name: "t", partitions: 1, configs: &[] }], &[]);
     (1..=3).for_each(|id| until("ready", || (ready(&cluster, id).0 == 200).then_some(())));
 
-    // One of three brokers may fail: clients use the others, which have every group.
+    // With only broker 2 down, a majority remains: broker 1 stays ready, and listing the groups still succeeds.
     let bootstrap = cluster.broker(1).address.to_string();
     let groups = || {
         let listed = program().args(["group", "list", "--timeout", "2", "--bootstrap", &bootstrap]).output();
@@ -40,7 +40,8 @@ fn a_broker_without_a_majority_is_not_ready_and_gives_the_reason() {
     cluster.restart(3);
     until("ready again", || (ready(&cluster, 1).0 == 200).then_some(()));
 
-    // Without a cluster file, the broker would wait for others to which it never connects.
+    // Started without its cluster file, broker 1 must exit with an error. Otherwise it would wait for the other brokers
+    // without ever connecting to them.
     cluster.kill(1);
     let mut alone = command(&cluster.directory(1), &["node.id=1"]);
     let mut child = alone.stderr(std::process::Stdio::piped()).spawn().expect("it runs");
@@ -52,7 +53,7 @@ fn a_broker_without_a_majority_is_not_ready_and_gives_the_reason() {
 
 #[test]
 fn an_unreachable_broker_is_not_ready() {
-    // The first broker connects to the second at a wrong address.
+    // Give broker 1 a wrong address for broker 2, so that they get no session and neither reaches a majority.
     let elsewhere = lasting_address();
     let way = |id: usize, other: usize, address: &str| {
         if id == 1 && other == 2 { elsewhere.clone() } else { address.to_owned() }

@@ -158,7 +158,8 @@ fn a_broker_with_a_wiped_disk_has_a_new_directory_id_and_no_records() {
     assert_ne!(session["directory"], before, "it is another one");
     assert_eq!(session["incarnation"], 1);
     assert_eq!(client.produce(TOPIC, 0, &["after"]), Ok(1), "the other two have the record");
-    // The new disk has no log of the partition, even if the broker already knows its assignment.
+    // The wiped broker must refuse the write: with UNKNOWN_TOPIC_OR_PARTITION (3), or with NOT_LEADER_OR_FOLLOWER (6)
+    // if it already knows the partition's assignment.
     let view = cluster.broker(wiped).connect().produce(TOPIC, 0, &["nobody"]);
     assert!(matches!(view, Err(3 | 6)), "{view:?}");
     assert_eq!(client.fetch_all(TOPIC, 0).len(), 2);
@@ -169,7 +170,7 @@ fn no_record_is_lost_when_connections_are_cut() {
     let partitions = usize::try_from(PARTITIONS).expect("small");
     let configs = [("min.insync.replicas", "2")];
     let topic = SharedTopic { name: TOPIC, partitions, configs: &configs };
-    // The broker with the smaller id connects to the other one.
+    // Only the direction from broker 1 to broker 2 needs the proxy, since the smaller id opens the connections.
     let proxy = Proxy::new();
     let cluster = Cluster::start_by(2, &[topic], &[], |id, other, address| {
         if (id, other) != (1, 2) {

@@ -63,7 +63,8 @@ fn records_without_acks_are_appended_after_their_producer_has_disconnected() {
     let directory = tempdir().expect("a directory");
     let broker = Broker::start(directory.path(), &[]);
     let mut client = broker.connect();
-    // The compression takes a while, and the connection ends meanwhile.
+    // Make the broker compress the records with gzip. That is slow, so the producer disconnects before all are
+    // appended.
     assert_eq!(client.create_topic("t", 1, &[("compression.type", "gzip")]), 0);
     client.await_leaders("t");
     let text = (0..100_000).map(|number| number.to_string()).collect::<String>();
@@ -310,7 +311,7 @@ fn few_descriptors_serve_many_partitions_and_leave_the_admin_interface_reachable
     let started = Starting::run(limited).within(Duration::from_secs(30));
     let broker = started.unwrap_or_else(|starting| starting.give_up());
     let mut client = broker.connect();
-    // No flush happens, so every written partition keeps unflushed records.
+    // Set `flush.messages` to `i64::MAX`, so that all 600 partitions keep unflushed records.
     assert_eq!(client.create_topic("many", 600, &[("flush.messages", "9223372036854775807")]), 0);
     client.await_leaders("many");
     for offset in 0..2 {
@@ -318,7 +319,7 @@ fn few_descriptors_serve_many_partitions_and_leave_the_admin_interface_reachable
             assert_eq!(client.produce("many", partition, &["value"]), Ok(offset), "partition {partition}");
         }
     }
-    // More than half of the broker's file descriptors are available for client connections.
+    // Of the broker's 256 file descriptors, 152 are available for client connections. Connect more clients than that.
     let _others: Vec<Client> = (0..200).map(|_| broker.connect()).collect();
     until("every place is taken", || {
         let (_, metrics) = broker.http("GET", "/metrics", "");

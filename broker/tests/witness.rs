@@ -40,7 +40,7 @@ fn writes_continue_after_the_kill_of_either_replica() {
     let producer = produce(&cluster.bootstrap(), &progress);
     let mut acknowledged = progress.await_acknowledged(1_000);
     for (dies, other) in [(1, 2), (2, 1), (1, 2)] {
-        // The remaining replica must be in sync, since otherwise it must not lead.
+        // Wait until both replicas are in sync before killing one: the survivor may only lead if it is in sync.
         cluster.await_in_sync(WITNESS, TOPIC, 2);
         acknowledged = progress.await_acknowledged(acknowledged + 500);
         cluster.kill(dies);
@@ -69,7 +69,7 @@ fn a_replica_without_all_acknowledged_records_does_not_lead() {
     cluster.kill(stale);
     write(&cluster, stays, "alone");
     cluster.kill(stays);
-    // The witness keeps its state over a restart.
+    // Restart the witness too: it must still know that `stale` lacks a record, and refuse to elect it.
     cluster.kill(WITNESS);
     cluster.restart(WITNESS);
     cluster.restart(stale);

@@ -47,7 +47,7 @@ pub(super) struct Local {
     pub(super) replicas: RefCell<HashMap<TopicPartition, Rc<Mail<ReplicaEvent>>>>,
     /// The mail of this arbiter's group coordinators, by partition of `__consumer_offsets`.
     pub(super) groups: RefCell<BTreeMap<i32, Rc<Mail<GroupEvent>>>>,
-    /// The event queue of the metadata store. Like `journal`, it is set only on the arbiter that runs the store.
+    /// The event queue of the metadata store. This field and `journal` are set only on the arbiter that runs the store.
     pub(super) metadata: OnceCell<Rc<Mail<MetadataInput>>>,
     pub(super) journal: OnceCell<JournalThread>,
     /// Handle to the actor of the peer sessions. Set only on the arbiter that runs that actor.
@@ -172,7 +172,7 @@ impl Local {
         }
     }
 
-    /// Calls the supervisor of this arbiter.
+    /// Runs `act` on this arbiter's supervisor. If the current shutdown stage is then complete, drops its countdown.
     pub(super) fn supervise(self: &Rc<Self>, act: impl FnOnce(&mut Supervisor, &mut ArbiterHost<'_>)) {
         let mut supervisor = self.supervisor.borrow_mut();
         act(&mut supervisor, &mut ArbiterHost(self));

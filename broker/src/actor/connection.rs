@@ -44,7 +44,7 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
     let readiness = actix_rt::spawn(Rc::clone(&socket).wait_ready(move || waker.schedule()));
     local.connections.insert(id, Rc::clone(&mail), Some(Rc::clone(&socket)));
     local.shared.load(local.number).fetch_add(1, Ordering::Relaxed);
-    tracing::debug!(%client, listener = &*listener, connection = id.0, "connected");
+    tracing::debug!(%client, listener = &*listener, connection = id.0, "a client has connected");
     let origin = Origin { listener, client_host: client.ip().to_canonical().to_string().into() };
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
     let client = Client {
@@ -74,8 +74,8 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
 enum End {
     /// The connection serves requests.
     Open,
-    /// The client has closed its side. A producer with acks=0 does so right after its records, which must still be
-    /// appended.
+    /// The client has closed its side, but the requests already received are still processed. A producer with acks=0
+    /// may close right after sending records, and those must still be appended.
     Ended,
     /// The socket is closed, and the core does not know it yet.
     Lost,
@@ -116,9 +116,9 @@ struct Client {
     counted: Counted,
     /// The number of consecutive idle checks (sweeps) without a byte read or written.
     silent_for: u32,
-    /// Whether the socket had more bytes than one turn may read.
+    /// Whether reading stopped at the byte limit of one turn, so that the socket may hold more bytes.
     has_more: bool,
-    /// Whether the last read was skipped because too many responses wait for the client.
+    /// Whether the last read was skipped because the client has left too many response bytes unread.
     congested: bool,
     end: End,
     _permit: Permit,
@@ -160,7 +160,7 @@ impl Client {
                 return None;
             }
             Incoming::Invalid(error) => {
-                tracing::debug!(connection = self.id.0, %error, "closed");
+                tracing::debug!(connection = self.id.0, %error, "closed a client connection: invalid frame length");
                 meters.frames_invalid.increment(1);
             }
         }
@@ -194,7 +194,8 @@ impl Client {
         self.counted.set(core.load());
         let drained = self.socket.is_drained();
         let has_more = std::mem::take(&mut self.has_more);
-        // Bytes that were left in the socket cause no new wake-up, so the actor takes another turn.
+        // If reading stopped early, at the turn's byte limit or for congestion, the bytes left in the socket cause no
+        // new wake-up. So `has_more` and `uncongested` make the actor take another turn.
         let uncongested = self.congested && !self.socket.is_congested();
         let served = self.local.connections.is_stopping() && core.is_idle() && drained;
         if self.end == End::Open && (served || self.socket.is_broken()) {
@@ -220,7 +221,7 @@ impl ClientSocket for Client {
     }
 
     fn close(&mut self, why: &'static str) {
-        tracing::debug!(connection = self.id.0, why, "closed");
+        tracing::debug!(connection = self.id.0, why, "closing a client connection: a request was refused");
         self.local.shared.meters.requests_refused.increment(1);
         self.end = End::Closing { drain: true };
     }

@@ -40,7 +40,7 @@ pub(crate) struct Connections {
     killed: Cell<bool>,
     /// The requests in flight, summed over all connections of this arbiter.
     load: Cell<ConnectionLoad>,
-    /// Dropped when the broker stops and the last connection has ended.
+    /// Set at shutdown, and dropped when the last connection has ended, which lets the shutdown continue.
     countdown: RefCell<Option<Countdown>>,
 }
 
@@ -90,7 +90,7 @@ impl Connections {
         }
     }
 
-    /// Returns the mail of a connection.
+    /// Returns the event queue of a connection.
     pub(crate) fn mail(&self, id: ConnectionId) -> Option<Rc<Mail<ConnectionEvent>>> {
         self.entries.borrow().get(&id).map(|entry| Rc::clone(&entry.mail))
     }

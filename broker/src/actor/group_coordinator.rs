@@ -21,7 +21,7 @@ pub(super) fn start(local: &Rc<Local>, hosted: HostedGroup) {
 
 struct GroupActor {
     hosted: HostedGroup,
-    /// This coordinator's share of the gauges, which are sums over all coordinators.
+    /// The values that this coordinator has last added to the group gauges, which are sums over all coordinators.
     reported: GroupCoordinatorStats,
 }
 

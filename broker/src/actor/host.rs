@@ -1,4 +1,5 @@
-//! An arbiter as the host of cores: real threads, disk, sockets and timers behind the traits of `millrace_node::host`.
+//! Implements the traits of `millrace_node::host` for an arbiter: the effects of the cores are carried out with real
+//! threads, disk, sockets and timers.
 
 use std::rc::Rc;
 use std::sync::Arc;

@@ -26,7 +26,7 @@ impl JournalThread {
     /// # Errors
     /// When the process can start no thread.
     pub(crate) fn start(mut journal: Journal, inbox: Arc<Inbox>) -> io::Result<Self> {
-        // The actor sends the next batch only after it has seen the completions of the one before.
+        // One slot is enough: the metadata actor sends the next batch only after the previous one has completed.
         let (batches, jobs) = bounded::<Vec<JournalWrite>>(1);
         let run = move || {
             for batch in jobs {
@@ -37,7 +37,7 @@ impl JournalThread {
         Ok(Self { batches: Some(batches), thread: Some(thread) })
     }
 
-    /// Writes a batch; each write has a completion of its own.
+    /// Passes a batch of writes to the journal thread, which reports a separate completion for each write.
     pub(super) fn write(&self, batch: Vec<JournalWrite>) {
         let Some(batches) = &self.batches else { return };
         let refused = batches.try_send(batch).is_err();

@@ -18,7 +18,8 @@ use super::timers::{Fire, TimerSlot};
 #[rtype(result = "()")]
 pub(crate) struct Wake;
 
-/// The capacity that an empty queue keeps. Ten thousand partitions must not each keep the memory of a burst of calls.
+/// The capacity to which an empty queue shrinks. Otherwise each of thousands of partitions would keep the memory that
+/// its largest burst of calls needed.
 const KEPT_CAPACITY: usize = 64;
 
 /// The events that wait for one actor. It stays on the arbiter of its actor.
@@ -52,7 +53,7 @@ impl<E> Mail<E> {
         self.schedule();
     }
 
-    /// The next event.
+    /// Removes and returns the oldest queued event.
     pub(crate) fn pop(&self) -> Option<E> {
         self.queue.borrow_mut().pop_front()
     }
@@ -62,7 +63,7 @@ impl<E> Mail<E> {
         self.queue.borrow().len()
     }
 
-    /// Records that the wake-up has arrived, so that the next event sends another one.
+    /// Records that the actor has received its `Wake` message, so that the next queued event sends a new `Wake`.
     pub(crate) fn woken(&self) {
         self.scheduled.set(false);
     }

@@ -15,7 +15,7 @@ use crate::server_state::ServerState;
 /// one such job.
 const LOGS_PER_JOB: usize = 32;
 
-/// Above this many logs, threads are started to open them.
+/// If more than this many logs are opened at once, temporary threads open them instead of the storage threads.
 const MANY: usize = 128;
 
 /// The maximum number of temporary threads that open logs.

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// other tasks.
 pub(crate) const SHARE: Duration = Duration::from_millis(10);
 
-/// A turn above this duration counts as long.
+/// A connection's turn of at least this duration counts as long, and the connection's next turn is throttled.
 const LONG: Duration = Duration::from_millis(5);
 
 /// Wakes the connection whose turn was postponed.
@@ -32,7 +32,7 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Whether a turn was long.
+    /// Whether a turn of duration `took` is long enough for the connection's next turn to be throttled.
     pub(crate) fn is_long(took: Duration) -> bool {
         took >= LONG
     }
@@ -43,8 +43,8 @@ impl Pace {
         if long { !self.resting.get() } else { self.spent.get() < SHARE }
     }
 
-    /// Postpones a connection's turn. With `long`, `wake` is called when the turn may begin; otherwise, when the
-    /// connection may ask for admission again.
+    /// Postpones a connection's turn. `long` says that its last turn was long: then the call of `wake` grants the turn.
+    /// Otherwise `wake` only tells the connection to call `admits` again.
     pub(crate) fn postpone(&self, long: bool, wake: Wake) {
         debug_assert!(self.resting.get(), "a turn is postponed only while others have taken the time");
         if long {
@@ -126,7 +126,7 @@ mod tests {
                 connection.await.expect("it ends");
             }
             clock.abort();
-            // Without pacing, the timer would fire only twice during the 80 turns.
+            // Without pacing, the 1 ms timer would fire only twice during the 80 turns (2 for each of 40 connections).
             assert!(ticks.get() >= 30, "{} times", ticks.get());
             while pace.resting.get() {
                 tokio::task::yield_now().await;

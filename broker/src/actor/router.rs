@@ -99,7 +99,7 @@ impl StreamHandler<()> for Router {
     }
 
     fn finished(&mut self, _context: &mut Self::Context) {
-        // The stream of wake-ups never ends.
+        // Nothing to do: the inbox's stream of wake-ups never ends.
     }
 }
 

@@ -27,7 +27,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// The minimum interval between log lines about a session that is refused for the same reason.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The reason of a refusal, and the time at which it was logged.
+/// The reason why a peer session was refused, and the time at which the refusal was logged.
 type Logged = (&'static str, Instant);
 
 /// Everything needed to start the sessions actor.
@@ -56,7 +56,7 @@ pub(super) struct SessionsHandle {
     /// Pending drain requests. Each countdown is dropped once the actor has handled all queued events.
     draining: RefCell<Vec<Countdown>>,
     next_report: Cell<Instant>,
-    /// The last logged refusal, by broker and by the side that has refused.
+    /// The last logged refusal of a session, keyed by the peer and by whether the peer (true) or this broker refused.
     refusals: RefCell<BTreeMap<(BrokerId, bool), Logged>>,
 }
 
@@ -70,7 +70,7 @@ impl SessionsHandle {
         self.mail.schedule();
     }
 
-    /// Moves the events from the thread of the sockets into the mail.
+    /// Moves the events that the peer socket thread has queued into the event queue of the sessions actor.
     pub(super) fn take_arrivals(&self) {
         self.arrivals.take().for_each(|arrival| self.mail.push(arrival));
     }
@@ -95,14 +95,14 @@ impl SessionsHandle {
         self.for_leaders.borrow().len()
     }
 
-    /// Returns the timer of the sessions, which the caller sets to `at`.
+    /// Records `at` as the deadline of the sessions actor, and returns the timer for the caller to schedule.
     pub(super) fn timer_for(self: &Rc<Self>, at: Instant) -> Rc<dyn Fire> {
         self.due.set(at);
         Rc::<Self>::clone(self)
     }
 
-    /// Sets the timer of the leader table. It fires at the first periodic timer-lag measurement after `at`, which is
-    /// precise enough.
+    /// Sets the deadline for the table of partition leaders. The table needs no exact timer: the periodic `measure_lag`
+    /// task wakes the actor soon enough after `at`.
     pub(super) fn wake_leaders_at(&self, at: Instant) {
         self.leaders_due.set(at);
     }
@@ -112,7 +112,8 @@ impl SessionsHandle {
         self.next_report.set(Instant::ZERO);
     }
 
-    /// Logs a refused session, unless the same reason was logged recently. Brokers dial many times a second.
+    /// Logs a refused session, unless the same reason was logged recently: a refused broker reconnects many times a
+    /// second, which would flood the log.
     pub(super) fn log_refusal(&self, broker: BrokerId, by_remote: bool, reason: Refusal) {
         let (now, name, mut refusals) = (self.clock.instant(), reason.name(), self.refusals.borrow_mut());
         let is_recent = |(logged, at): &Logged| *logged == name && now < at.after(REFUSAL_INTERVAL);
@@ -147,7 +148,7 @@ impl Fire for SessionsHandle {
 /// Starts the actor on the calling thread's arbiter.
 pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
     let SessionsParts { hosted, sockets, arrivals, lag_interval } = parts;
-    // This timer event is only a placeholder: the real timer fires through `SessionsHandle`.
+    // `Mail::new` requires a timer event, but this one is a placeholder: the timer fires through `SessionsHandle`.
     let mail = Rc::new(Mail::new(local.timers.slot(), || SessionsEvent::Timer(Instant::ZERO).into()));
     let handle = Rc::new(SessionsHandle {
         mail: Rc::clone(&mail),
@@ -169,7 +170,7 @@ pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
     actix_rt::spawn(measure_lag(handle, lag_interval));
 }
 
-/// Reports how late the timers of the arbiter are; never returns.
+/// Periodically measures how late this arbiter's timers fire, and tells the sessions core; never returns.
 async fn measure_lag(handle: Rc<SessionsHandle>, interval: Duration) {
     loop {
         let due = handle.clock.instant().after(interval);

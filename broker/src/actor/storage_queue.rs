@@ -38,7 +38,7 @@ pub(super) struct StorageQueue {
 }
 
 impl StorageQueue {
-    /// Completions go to `inbox`, and `depth` counts the parked work.
+    /// Creates the queue. Completions go to `inbox`, and the gauge `depth` counts jobs that wait for a retry.
     pub(super) fn new(handle: StorageHandle, inbox: Arc<Inbox>, depth: Gauge) -> Rc<Self> {
         Rc::new(Self { handle, inbox, parked: RefCell::default(), depth })
     }
@@ -70,7 +70,7 @@ impl StorageQueue {
         }
     }
 
-    /// Passes work to the storage threads. Returns it if its queue is full.
+    /// Passes `work` to the storage threads. Gives `work` back if their queue is full.
     fn offer(&self, work: Work) -> Option<Work> {
         let inbox = Arc::clone(&self.inbox);
         let (error, work) = match work {

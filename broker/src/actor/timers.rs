@@ -20,7 +20,7 @@ pub(crate) trait Fire {
     fn fire(&self, at: Instant);
 }
 
-/// One timer.
+/// The state of one actor's timer: its deadline, and its place in the arbiter's timer queue.
 #[derive(Debug)]
 pub(crate) struct TimerSlot {
     key: u64,

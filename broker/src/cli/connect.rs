@@ -48,7 +48,7 @@ impl Connect {
     /// Builds the client configuration from the flags.
     #[must_use]
     pub(super) fn client(&self) -> ClientConfig {
-        // Docker Compose sets an empty variable for an unset value.
+        // Treat an empty value as not given, since Docker Compose passes unset variables as empty ones.
         let bootstrap = if self.bootstrap.trim().is_empty() { DEFAULT_BOOTSTRAP } else { &self.bootstrap };
         let mut config = ClientConfig::new(bootstrap);
         config.client_id = "millrace-cli".to_owned();
@@ -114,7 +114,7 @@ impl CliError {
         Self { code: 1, message: message.into() }
     }
 
-    /// A failure with an exit code of its own.
+    /// A failure with the given exit code.
     #[must_use]
     pub(super) fn with_code(code: u8, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }

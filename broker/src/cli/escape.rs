@@ -16,7 +16,7 @@ pub(super) fn unescape(text: &str) -> Vec<u8> {
             (None, Some(b't')) => (b'\t', 1),
             (None, Some(b'0')) => (0, 1),
             (None, Some(b'\\')) | (None, None) => (b'\\', rest.len().min(1)),
-            // Only the backslash is removed.
+            // Unknown escape sequence: drop the backslash and keep the character after it.
             (None, Some(_)) => continue,
         };
         out.push(byte);

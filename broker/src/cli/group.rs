@@ -110,7 +110,7 @@ pub(super) fn run(args: &GroupArgs) -> CliResult {
 async fn dispatch(connect: &Connect, admin: &Admin, command: &GroupCommand) -> Result<(), CliError> {
     match command {
         GroupCommand::List => list(connect, admin).await,
-        // With --all, the list of names is empty.
+        // `all` can be ignored: with --all, `groups` is empty, which `describe` takes to mean all groups.
         GroupCommand::Describe { groups, all: _ } => describe(connect, admin, groups).await,
         GroupCommand::Delete { groups } => {
             let names: Vec<&str> = groups.iter().map(String::as_str).collect();

@@ -36,7 +36,7 @@ impl Row {
     }
 }
 
-/// Shows the groups `names`, or all if it is empty.
+/// Prints the groups in `names`, or all groups if `names` is empty.
 pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String]) -> Result<(), CliError> {
     let all = names.is_empty();
     let names: Vec<String> =

@@ -22,8 +22,8 @@ impl Kind {
         }
     }
 
-    /// Lists the names of the existing topics or groups. Empty if the request fails, since they only improve an error
-    /// message.
+    /// Lists the names of the existing topics or groups. Returns an empty list if the request fails, since the names
+    /// are only used for a suggestion in an error message.
     async fn names(self, admin: &Admin) -> Vec<String> {
         match self {
             Self::Topic => admin.list_topics().await.unwrap_or_default().into_iter().map(|topic| topic.name).collect(),
@@ -68,7 +68,7 @@ fn nearest<'a>(wanted: &str, known: &'a [String]) -> Option<&'a str> {
     let limit = length / 3;
     known
         .iter()
-        // The distance is at least the difference in length, which is faster to compute.
+        // A cheap first filter: the edit distance is at least the difference in length.
         .filter(|name| name.chars().count().abs_diff(length) <= limit)
         .map(|name| (strsim::osa_distance(&wanted, &name.to_lowercase()), name.as_str()))
         .filter(|(distance, _)| *distance <= limit)

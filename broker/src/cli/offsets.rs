@@ -16,7 +16,7 @@ pub(super) struct Found {
     pub(super) failed: Option<CliError>,
 }
 
-/// The partitions with a leader. A lookup for the others would wait until they have one.
+/// Returns the partitions that have a leader. An offset lookup for a leaderless one would wait for an election.
 pub(super) fn led<'a>(topics: impl IntoIterator<Item = &'a TopicDescription>) -> Vec<TopicPartition> {
     let partitions = |topic: &'a TopicDescription| {
         let led = topic.partitions.iter().filter(|partition| partition.leader >= 0);
@@ -25,8 +25,8 @@ pub(super) fn led<'a>(topics: impl IntoIterator<Item = &'a TopicDescription>) ->
     topics.into_iter().flat_map(partitions).collect()
 }
 
-/// Looks up the offsets of all partitions at once. Every lookup refreshes the metadata of all topics of earlier
-/// lookups. So the time for one lookup per topic would grow with the square of their number.
+/// Looks up the offsets of all partitions at once. One lookup per topic would take quadratic time, because each lookup
+/// also refreshes the metadata of all topics looked up before.
 ///
 /// # Errors
 /// The cluster cannot be reached.

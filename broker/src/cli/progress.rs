@@ -20,7 +20,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// `bytes` is the total size, if it is known. Nothing is shown unless `wanted`.
+    /// Creates the progress line. `bytes` is the total size, if known. Nothing is shown unless `wanted` is set.
     pub(super) fn new(wanted: bool, bytes: Option<u64>) -> Self {
         let bar = ProgressBar::with_draw_target(bytes, ProgressDrawTarget::hidden());
         let template = match bytes {

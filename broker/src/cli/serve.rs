@@ -64,7 +64,7 @@ impl ServeArgs {
             let (key, value) = pair.split_once('=').ok_or_else(|| format!("flag --set: `{pair}` is not KEY=VALUE"))?;
             values.push(("--set", key.trim().to_owned(), value.trim().to_owned()));
         }
-        // Docker Compose sets an empty variable for an unset value.
+        // Treat an empty file name as not given, since Docker Compose passes unset variables as empty ones.
         let config = self.config.as_deref().filter(|file| !file.is_empty()).map(config::expand).transpose()?;
         Ok(Flags { config: config.map(Into::into), values })
     }

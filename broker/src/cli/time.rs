@@ -12,7 +12,8 @@ use crate::clock::Clock;
 pub(super) const FORMS: &str = "a date such as 2026-01-31 or 2026-01-31T14:00:00+01:00 (UTC without a zone), a time \
                                 ago such as -2h or -1d12h, or seconds or milliseconds since 1970";
 
-/// Smaller numbers are refused: as seconds or milliseconds, they would be a time before 1973.
+/// The smallest numeric time accepted, apart from 0. As seconds since 1970 it is in March 1973, so a smaller number is
+/// probably a mistake.
 const SMALLEST: i64 = 100_000_000;
 
 /// How far in the future a time may be, in milliseconds. It matches the brokers' default limit for record timestamps.
@@ -49,9 +50,8 @@ fn seconds(at: Timestamp) -> impl Display {
     Timestamp::from_second(at.as_second()).unwrap_or(at)
 }
 
-/// Parses a number of seconds, milliseconds, microseconds or nanoseconds. The size of the number gives the unit, since
-/// each unit has a thousand times the range of the one before. A fraction is allowed. `None` if the text is not a
-/// number.
+/// Parses a Unix time, which may have a fraction. The magnitude selects the unit: seconds below 10^11, milliseconds
+/// below 10^14, microseconds below 10^17, otherwise nanoseconds. `None` if the text is not a number.
 fn number(text: &str) -> Option<Result<Timestamp, String>> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
@@ -96,7 +96,7 @@ fn date(text: &str) -> Option<Timestamp> {
             text = format!("{before}Z");
         }
     }
-    // `date` and git put a space before the zone.
+    // Remove the space that the `date` command and git print before the UTC offset, as in `14:00:00 +0100`.
     text = text.replace(" +", "+").replace(" -", "-");
     let after_date = text.get(10..).unwrap_or_default();
     if after_date.contains(['+', '-', 'Z', 'z', '[']) {
@@ -111,7 +111,7 @@ fn date(text: &str) -> Option<Timestamp> {
 mod tests {
     use super::*;
 
-    /// 2026-01-31T12:00:00Z.
+    /// The current time in these tests: 2026-01-31T12:00:00Z, in milliseconds since 1970.
     const NOW: i64 = 1_769_860_800_000;
     const HOUR: i64 = 3_600_000;
 

@@ -132,7 +132,7 @@ async fn dispatch(connect: &Connect, admin: &Admin, command: &TopicCommand) -> R
             )
         }
         TopicCommand::List { internal } => list(connect, admin, *internal).await,
-        // With --all, the list of names is empty.
+        // `all` can be ignored: with --all, `topics` is empty, which `describe` takes to mean all topics.
         TopicCommand::Describe { topics, all: _ } => describe(connect, admin, topics).await,
         TopicCommand::Alter { topic, set, delete, partitions } => {
             alter(connect, admin, topic, (set, delete, *partitions)).await

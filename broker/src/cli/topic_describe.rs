@@ -13,7 +13,7 @@ use super::offsets;
 /// The number of topics in one request for configurations. It limits the response to a few megabytes.
 const CONFIGS_AT_ONCE: usize = 1000;
 
-/// Shows the topics `names`, or all except internal ones if it is empty.
+/// Prints the topics in `names`, or all non-internal topics if `names` is empty.
 pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String]) -> Result<(), CliError> {
     let mut failures = Failures::default();
     let mut topics = Vec::new();

@@ -23,7 +23,7 @@ use super::members::{Member, MemberRole, Members, PeerAddress};
 use super::place::Source;
 use crate::error::StartError;
 
-/// The highest id of a broker. Producer ids contain the broker's id.
+/// The highest allowed broker id. The limit exists because a broker's id must fit into the producer ids it issues.
 const MAX_ID: i32 = ProducerIds::MAX_BROKER;
 /// The longest cluster id, in bytes. It is sent in the handshake between brokers.
 const MAX_CLUSTER_ID: usize = 255;

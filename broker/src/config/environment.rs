@@ -12,7 +12,8 @@ const PREFIX: &str = "MILLRACE_";
 /// Variables that set command-line flags, not configuration keys.
 const OTHERS: [&str; 3] = ["MILLRACE_CONFIG", "MILLRACE_BOOTSTRAP", "MILLRACE_BOOTSTRAP_SERVER"];
 
-/// Variables named after the flags of `serve`, with the keys that they set. A key's own variable takes precedence.
+/// Variables named after the flags of `serve`, with the keys that they set. A variable named after the key takes
+/// precedence: `MILLRACE_LOG_DIR` overrides `MILLRACE_DATA_DIR`.
 const FLAGS: [(&str, &str); 4] = [
     ("MILLRACE_ADMIN", "admin.listener"),
     ("MILLRACE_ADVERTISE", "advertised.listeners"),
@@ -32,7 +33,8 @@ pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: 
     let flags = FLAGS.map(|(name, key)| (name.to_owned(), key));
     let keys: BTreeMap<String, &'static str> =
         broker_keys().map(|key| (variable(key.name), key.name)).chain(flags).collect();
-    // Sorted by name, so that the messages are deterministic and a key's variable comes after that of its flag.
+    // Sort by name, so that the messages are deterministic. The order also lets a variable named after a key
+    // (`MILLRACE_LOG_DIR`) override the one named after its flag (`MILLRACE_DATA_DIR`).
     let mine: BTreeMap<String, String> =
         environment.filter(|(name, _)| name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str())).collect();
     for (name, value) in mine {

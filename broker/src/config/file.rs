@@ -113,8 +113,8 @@ fn flatten<'a, 'i>(prefix: &str, table: &'a DeTable<'i>, found: &mut Vec<(String
     }
 }
 
-/// The value as text, in the form that [`Values::set`] reads. An array becomes a list with commas. `None` for a type
-/// that no key has.
+/// Converts a TOML value to the text that [`Values::set`] reads. An array becomes a comma-separated list. `None` for a
+/// TOML type that no configuration key accepts.
 fn plain(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),

@@ -60,8 +60,8 @@ pub(super) fn settle(values: &mut Values) {
     }
 }
 
-/// Returns an error text if a broker configured as a member of a Kafka cluster would start standalone. Clients would
-/// then spread their records over unconnected brokers.
+/// Returns an error text if `controllers` lists several Kafka controllers but `cluster.file` is not set. The broker
+/// would start standalone, and clients would spread their records over unconnected brokers.
 fn others(values: &Values, controllers: &str) -> Option<String> {
     let controllers: Vec<&str> = controllers.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
     if controllers.len() < 2 || values.known.contains_key("cluster.file") {

@@ -44,7 +44,7 @@ impl Values {
     /// Sets a key, or records why it cannot be set.
     pub(super) fn set(&mut self, key: &str, value: &str, place: String, origin: Origin) {
         let value = match origin {
-            // Docker Compose and `env` keep the quotation marks of values from an environment file.
+            // Strip quotation marks: Docker Compose and `env` leave them in the values of an environment file.
             Origin::Environment | Origin::Properties => unquoted(value.trim()),
             Origin::Toml | Origin::Flag => value,
         };
@@ -101,7 +101,7 @@ impl Values {
         if why_no_effect(key).is_some() {
             self.foreign.insert(key.to_owned(), Setting { value: value.to_owned(), place });
         } else if origin == Origin::Properties {
-            // Kafka passes unknown keys to its plugins, so its configuration files may contain any key.
+            // In a file written for Kafka, an unknown key is only a warning: it may belong to a Kafka plugin.
             let hint = similar(key).map(|similar| format!(" (did you mean `{similar}`?)")).unwrap_or_default();
             self.notice(place, key, &format!("there is no such key{hint}"));
         } else {
@@ -114,7 +114,7 @@ impl Values {
         self.faults.push(fault);
     }
 
-    /// Returns the value, or records the error with the place where `key` is set, if any.
+    /// Returns the `Ok` value. Otherwise records the error, with the place where `key` was set, and returns `None`.
     pub(super) fn noted<T>(&mut self, key: &str, result: Result<T, StartError>) -> Option<T> {
         let error = match result {
             Ok(value) => return Some(value),
@@ -143,7 +143,8 @@ impl Values {
         self.known.get(key).map(|setting| setting.place.as_str())
     }
 
-    /// Builds the configuration. Contradicting values are recorded as an error, with the place of one of them.
+    /// Builds the configuration from all values. If values contradict each other, records an error that names where one
+    /// of them was set.
     pub(super) fn together(&mut self) -> BrokerConfig {
         let (config, errors) = BrokerConfig::gather(self.known.iter().map(|(key, setting)| (*key, &setting.value)));
         for error in errors {

@@ -65,7 +65,7 @@ impl Advertised {
         const KEY: &str = "advertised.listeners";
         let text = broker.value(KEY).unwrap_or_default();
         let mut advertised = parse(KEY, &text)?;
-        // A single address without a name belongs to the single listener, whatever its name is.
+        // If there is only one listener name, a single advertised address without `NAME://` takes that name.
         let one_name = listeners.windows(2).all(|pair| matches!(pair, [a, b] if a.name == b.name));
         if let ([only], Some(listener)) = (advertised.as_mut_slice(), listeners.first())
             && one_name

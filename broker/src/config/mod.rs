@@ -119,7 +119,8 @@ pub(crate) fn own_id(broker: &BrokerConfig) -> BrokerId {
     BrokerId(i32::try_from(broker.number("node.id")).unwrap_or(i32::MAX))
 }
 
-/// Adds the broker's rack from the cluster file, unless a rack is already set. Tools read it from the configuration.
+/// Copies this broker's rack from the cluster file to `broker.rack`, unless that key is set, so that tools which read
+/// the broker's configuration see the rack.
 fn with_rack(broker: BrokerConfig, members: Option<&Members>) -> Result<BrokerConfig, StartError> {
     const KEY: &str = "broker.rack";
     let told = members.and_then(|members| members.brokers.get(&own_id(&broker))?.rack.as_deref());

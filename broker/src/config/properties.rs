@@ -65,7 +65,7 @@ fn property(text: &str, line: usize) -> Result<Property, BadEscape> {
 
 /// The text without its escapes; `None` when `\u` is not followed by four hexadecimal digits.
 fn unescape(text: &str) -> Option<String> {
-    // Java's escapes are UTF-16, so a character above U+FFFF takes two of them.
+    // Collect UTF-16 code units: Java writes a character above U+FFFF as two `\uXXXX` escapes (a surrogate pair).
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {

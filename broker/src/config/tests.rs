@@ -1,4 +1,4 @@
-//! Tests of the layers of configuration.
+//! Tests of loading the configuration from files, environment variables and flags.
 
 use super::*;
 use std::path::Path;

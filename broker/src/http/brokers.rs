@@ -106,7 +106,7 @@ pub(crate) async fn list(state: Data<State>) -> Result<Json<Vec<Broker>>, ApiErr
 }
 
 async fn describe(state: &State) -> Result<DescribeClusterResponse, ApiError> {
-    // The list includes unreachable brokers, with their addresses.
+    // Ask for fenced brokers too, so that the response includes unreachable brokers with their addresses.
     let response = state.client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(true), 2).await?;
     ApiError::check(response.error_code, response.error_message.as_deref())?;
     Ok(response)

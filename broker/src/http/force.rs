@@ -15,7 +15,7 @@ use super::State;
 use super::error::{ApiError, ErrorBody};
 use crate::inbox::parcel::{ForceRequest, Parcel};
 
-/// How long the write to the write-ahead log may take.
+/// How long the HTTP request waits for the replica to write the forced configuration to the write-ahead log.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The remaining voters of a partition that has lost its majority for good.

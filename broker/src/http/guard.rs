@@ -16,8 +16,8 @@ use actix_web::{Error, ResponseError};
 
 use super::error::ApiError;
 
-/// Passes on a request if its `Host` names this machine. A request without `Host` also passes: no browser sends one,
-/// and the server accepts it only with HTTP/1.0.
+/// Passes on a request if its `Host` header names this machine. A request without `Host` also passes, since browsers
+/// always send the header. The HTTP server accepts such a request only with HTTP/1.0.
 pub(super) async fn own_host(
     request: ServiceRequest,
     next: Next<impl MessageBody + 'static>,

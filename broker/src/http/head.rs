@@ -6,7 +6,8 @@ use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::Method;
 use actix_web::middleware::Next;
 
-/// Lets the handler of `GET` answer a `HEAD`. The server has already stored the original method, and sends no body.
+/// Changes a `HEAD` request to `GET`, so that the `GET` handler answers it. The HTTP server remembers that the request
+/// was `HEAD`, and omits the response body.
 pub(super) async fn as_get(
     mut request: ServiceRequest,
     next: Next<impl MessageBody>,

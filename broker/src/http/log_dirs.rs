@@ -1,4 +1,4 @@
-//! Returns the contents of the data directory. Sizes are used bytes, not preallocated ones.
+//! The HTTP endpoint for the sizes of the data directory and its partitions. Sizes exclude preallocated space.
 
 use actix_web::get;
 use actix_web::web::{Data, Json};

@@ -47,7 +47,7 @@ const BODY_MAX: usize = 1 << 20;
 /// The maximum number of connections of the HTTP interface.
 const CONNECTIONS_MAX: usize = 256;
 
-/// How long pending requests have to complete when the broker stops, in seconds.
+/// The time limit for pending HTTP requests when the broker stops, in seconds.
 const SHUTDOWN_SECONDS: u64 = 1;
 
 /// The state that all handlers share.
@@ -58,7 +58,7 @@ pub(crate) struct State {
     client: LocalClient,
     /// The client for the other brokers.
     others: RemoteClient,
-    /// The source of `/metrics`.
+    /// The Prometheus recorder that renders `/metrics`.
     recorder: PrometheusHandle,
 }
 

@@ -1,5 +1,5 @@
-//! Tests of the routes, their OpenAPI document, and the `Host` check. The handlers have no broker here: an existing
-//! route answers 500 or 200, a missing one 404.
+//! Tests of the routes, their OpenAPI document, and the `Host` check. No broker runs behind the handlers, so status 500
+//! shows that a route exists just as 200 does. A missing route answers 404.
 
 use std::collections::BTreeSet;
 

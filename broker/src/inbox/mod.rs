@@ -28,7 +28,8 @@ pub(crate) const PARCEL_BOUND: usize = 65_536;
 /// The capacity of the completion queue. Storage threads block while it is full.
 pub(crate) const COMPLETION_BOUND: usize = 16_384;
 
-/// The capacity that an empty batch keeps. The loss of a broker makes a parcel for each of thousands of partitions.
+/// The capacity to which an emptied parcel buffer shrinks. This frees the memory of a burst, as when the loss of a
+/// broker creates a parcel for each of thousands of partitions.
 const KEPT_CAPACITY: usize = 2_048;
 
 #[derive(Debug, Default)]
@@ -106,7 +107,8 @@ impl Inbox {
         self.completions.try_recv().ok()
     }
 
-    /// Returns the numbers of waiting calls and completions, which are the two bounded kinds.
+    /// Returns the numbers of queued calls and of queued storage completions. Other parcels have no limit, and are not
+    /// counted.
     pub(crate) fn depth(&self) -> (usize, usize) {
         (self.parcels.lock().calls.min(PARCEL_BOUND), self.completions.len())
     }

@@ -14,7 +14,7 @@ use super::countdown::Countdown;
 use crate::net::hang_up::HangUp;
 use crate::net::limits::Permit;
 
-/// Work for an arbiter. The arbiter drops a [`Countdown`] when the work is done.
+/// Work for an arbiter. If a variant carries a [`Countdown`], the arbiter drops it to signal that the work is done.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all parcels are messages, and a box would allocate for each")]
 pub(crate) enum Parcel {
@@ -32,7 +32,8 @@ pub(crate) enum Parcel {
     StopConnections(Countdown),
     /// Close the connections, even those with pending requests.
     KillConnections,
-    /// Pass all queued messages for other brokers to the sockets. Only the arbiter of the sessions has any.
+    /// Pass all queued messages for other brokers to the sockets. Only the arbiter that runs the sessions actor has
+    /// such messages.
     DrainSessions(Countdown),
     /// Run one shutdown stage on the arbiter's partitions and coordinators.
     Stop(Stage, Countdown),
@@ -71,8 +72,8 @@ pub(crate) struct ForceRequest {
     pub(crate) reply: oneshot::Sender<Result<Forced, ForceRefusal>>,
 }
 
-/// The result of work on a storage thread. The contents are boxed, since the queue allocates all its slots at the
-/// start.
+/// The result of work on a storage thread. The contents are boxed to keep the enum small, since the completion queue
+/// preallocates all its slots.
 #[derive(Debug)]
 pub(crate) enum Completion {
     /// A storage job has finished, and its result is a message for a core.

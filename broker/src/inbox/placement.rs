@@ -1,4 +1,5 @@
-//! Assigns actors to arbiters. The arbiter is a function of the actor's name, so no table is needed.
+//! Assigns actors to arbiters. The arbiter is computed from the actor's identity, such as its partition or connection
+//! id, so no lookup table is needed.
 
 use millrace_replica::ConnectionId;
 use millrace_types::{TopicId, TopicPartition};
@@ -40,7 +41,8 @@ impl Placement {
         0
     }
 
-    /// The arbiter of the sessions with other brokers: the last, so that they share no thread with the metadata store.
+    /// Returns the arbiter of the sessions with other brokers. It is the last arbiter, to keep the sessions off the
+    /// thread of the metadata store, which runs on the first.
     pub(crate) const fn sessions(self) -> usize {
         self.arbiters - 1
     }

@@ -47,6 +47,6 @@ fn read_disk_space(shared: &Arc<ServerState>) {
         Err(error) => tracing::warn!(%error, "the free disk space cannot be read"),
     });
     if let Err(error) = shared.storage.run(job) {
-        tracing::debug!(%error, "postponed the free disk space check");
+        tracing::debug!(%error, "cannot queue the free disk space check; it runs again later");
     }
 }

@@ -69,7 +69,7 @@ pub(crate) fn forget(
     Ok(())
 }
 
-/// Lets a storage thread remove the directories of deleted topics. The next start finds those that cannot be removed.
+/// Queues a storage job that removes the directories of deleted topics. If a removal fails, the next start tries again.
 pub(crate) fn remove(orphans: &Orphans, disk: &Arc<dyn Disk>, storage: &StorageHandle) {
     if orphans.deleted().is_empty() {
         return;
@@ -89,6 +89,6 @@ pub(crate) fn remove(orphans: &Orphans, disk: &Arc<dyn Disk>, storage: &StorageH
         !removals.is_empty()
     });
     if let Err(error) = storage.run(job) {
-        tracing::warn!(%error, "directories of deleted partitions are removed at the next start");
+        tracing::warn!(%error, "cannot queue the removal of deleted partitions' directories; the next start retries");
     }
 }

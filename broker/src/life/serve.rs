@@ -197,7 +197,8 @@ fn open(data_dir: &DataDir) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>
     };
     let options = JournalOptions { create: data_dir.is_fresh(), ..JournalOptions::default() };
     let wal = Wal::open(data_dir.disk(), Path::new(WAL_DIR), options, boot)?;
-    // Unless the machine has rebooted, no written data is lost: the page cache survives even a killed process.
+    // The logs have lost no written data if the last stop flushed them, or if the machine has not rebooted since: the
+    // page cache survives even a killed process.
     let clean = data_dir.was_clean() || wal.starts().same_boot();
     let remembered = wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect();
     Ok((wal, remembered))
@@ -223,13 +224,14 @@ fn metadata(
     bound: &[ListenerAddress],
 ) -> Result<(MetadataStore, Journal), StartError> {
     let disk: &Arc<dyn Disk> = data_dir.disk();
-    // If a first start ended before the metadata journal was created, the write-ahead log has no partition.
+    // Allow creating the journal also while the write-ahead log has no partition: the directory's first start may have
+    // ended before it created the journal.
     let create = data_dir.is_fresh() || wal.partitions().next().is_none();
     let options = JournalOptions { create, ..JournalOptions::default() };
     disk.create_dir(Path::new(METADATA_DIR))?;
     disk.sync_dir(Path::new(""))?;
     let (journal, records, report) = Journal::open(disk, Path::new(METADATA_DIR), "metadata", options)?;
-    tracing::debug!(records = records.len(), ?report, "metadata journal");
+    tracing::debug!(records = records.len(), ?report, "opened the metadata journal");
     let id = own_id(&config.broker);
     let member = config.members.as_ref().and_then(|members| members.brokers.get(&id));
     let role = member.map_or(BrokerRole::Data, |member| member.role.of_log());

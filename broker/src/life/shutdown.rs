@@ -25,25 +25,26 @@ use crate::peer::thread::PeerThread;
 use crate::repeated_log;
 use crate::server_state::ServerState;
 
-/// How long pending requests and connections have to complete at shutdown.
+/// The time limit at shutdown for answering pending requests and closing the connections.
 const DRAIN: Duration = Duration::from_secs(2);
 
-/// How long the replicas have to hand over their leadership; the other brokers elect leaders for the remaining
-/// partitions.
+/// The time limit for handing over leaderships at shutdown. The other brokers elect leaders for any partitions that
+/// remain.
 const HAND_OVER: Duration = Duration::from_secs(5);
 
-/// How long this broker still answers clients after other brokers have taken over. A request on a closed connection
-/// costs common clients a pause of 0.1 to 5 seconds, while a redirected one costs none. Active producers and consumers
-/// send a request within this time.
+/// How long a stopping broker keeps answering clients after handing over its leaderships, to redirect them to the new
+/// leaders. Common clients pause for 0.1 to 5 seconds after a closed connection, but follow a redirect at once. Active
+/// producers and consumers send a request within this time.
 const REDIRECT: Duration = Duration::from_secs(1);
 
 /// How often to check whether clients are still connected.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long the last messages of replicas have to reach the other brokers.
+/// The time limit at shutdown for passing on the replicas' last messages to the other brokers.
 const DRAIN_PEERS: Duration = Duration::from_secs(1);
 
-/// How long the replicas have to flush. After that the stop is not clean, and the next start recovers.
+/// The time limit for flushing the replicas at shutdown. If it expires, the stop is not clean, and the next start runs
+/// recovery.
 const FLUSH: Duration = Duration::from_secs(60);
 
 /// The parts of a running broker.
@@ -72,8 +73,8 @@ impl Running {
             if !everywhere(&self.shared, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
                 tracing::warn!("not all partitions were handed over to other leaders");
             }
-            // Give clients time to move to the new leaders. A client that is still connected after the timeout has sent
-            // no request.
+            // Give clients time to move to the new leaders. A timeout is no error: idle clients send no request, so
+            // they are not redirected and stay connected.
             let _expired = tokio::time::timeout(REDIRECT, without_clients(&self.shared)).await;
         }
         for task in &self.accepting {

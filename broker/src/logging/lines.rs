@@ -58,7 +58,8 @@ impl Lines {
         self.counts.lost.load(Ordering::Relaxed)
     }
 
-    /// Writes a last line after all lines in the queue; waits for at most `patience` in each step.
+    /// Queues `line`, if any, and waits until all queued lines are written. Each of the up to three waits is limited to
+    /// `patience`.
     pub(super) fn finish(&self, line: Option<String>, patience: Duration) {
         if let Some(line) = line {
             self.counts.waiting.fetch_add(line.len(), Ordering::Relaxed);
@@ -135,7 +136,7 @@ mod tests {
         let written = Arc::new(Mutex::new(Vec::new()));
         let kept = Arc::clone(&written);
         let out = move |line: &[u8], taken: &mut usize| {
-            // Waits until the test drops the sender.
+            // Simulate a stuck reader: block the writer thread until the test drops `release`.
             let _released = released.recv();
             kept.lock().expect("no panic").extend_from_slice(line);
             *taken += line.len();

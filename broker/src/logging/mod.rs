@@ -40,8 +40,8 @@ pub(crate) fn start(broker: &BrokerConfig, notices: &[String]) -> Result<Filter,
         |line: &[u8], taken: &mut usize| crate::output::write(std::io::stderr().as_fd(), line, |count| *taken += count);
     let report = |lines| tracing::warn!(lines, "log lines were lost: standard error was slow or failed");
     let lines = Arc::new(Lines::start(out, report).map_err(StartError::Thread)?);
-    // A line that cannot be formatted is dropped. Reporting that on standard error could fail too, which would be a
-    // panic.
+    // `log_internal_errors(false)` silently drops a line that cannot be formatted. Otherwise the subscriber would
+    // report it on standard error, and panic if that write failed.
     let format = fmt().with_env_filter(filter).with_writer(Arc::clone(&lines)).log_internal_errors(false);
     let (set, started): (Set, _) = if broker.value("log.format").as_deref() == Some("json") {
         let format = format.json().with_filter_reloading();
@@ -86,8 +86,8 @@ pub(crate) fn finish() {
 /// The levels for `log.level`.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// The default log levels of the HTTP server. Without them it would log each of its threads, and every invalid request
-/// of a client as an error. `log.level` can override them.
+/// Default filter directives for the HTTP server. Without them, actix would log a line for each of its threads, and an
+/// error for each invalid request. `log.level` can override them.
 const HTTP_SERVER: &str = "actix_server=warn,actix_http::h1::dispatcher=off";
 
 /// These crates were part of `millrace_node` in 0.1. They inherit its log level unless the filter names them
@@ -111,7 +111,7 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     }
     let of_node = directives.iter().filter_map(|directive| directive.strip_prefix("millrace_node="));
     let inherited = of_node.flat_map(|level| ONCE_IN_NODE.map(|target| format!("{target}={level},")));
-    // The later of two directives for one target wins.
+    // The user's directives come last, so that they override the defaults for the same target.
     let text = format!("{HTTP_SERVER},{}{}", inherited.collect::<String>(), directives.join(","));
     EnvFilter::try_new(text).map_err(|error| error.to_string())
 }

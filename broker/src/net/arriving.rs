@@ -30,8 +30,8 @@ pub(crate) const AGAIN: Duration = Duration::from_millis(20);
 struct Begun {
     arrived: usize,
     missing: usize,
-    /// When the request last made progress, and its size then. Growing by [`SMALL`] bytes and waiting for memory both
-    /// count as progress.
+    /// When the request last made progress, and the bytes received by then. Progress means receiving another [`SMALL`]
+    /// bytes. The time is also reset while the broker itself pauses reading for lack of memory.
     moved: (Instant, usize),
 }
 
@@ -160,12 +160,13 @@ impl Arrival {
         Self { all, connection, arrived: 0 }
     }
 
-    /// Lets other threads close the connection through its own socket, which frees its second descriptor.
+    /// Shares the socket with `HangUps`, so that other threads can close the connection. This replaces the duplicate
+    /// descriptor that `HangUps` has held since the accept.
     pub(super) fn share_socket(&self, stream: Arc<tokio::net::TcpStream>) {
         self.all.hang_ups.share(self.connection, stream);
     }
 
-    /// Whether the connection may be read, with these numbers of received and missing bytes of its request.
+    /// Whether the memory limit allows reading more of a request that has `arrived` bytes and still lacks `missing`.
     pub(crate) fn may_read(&mut self, arrived: usize, missing: usize, now: impl FnOnce() -> Instant) -> bool {
         if arrived < SMALL || !self.all.is_full() {
             return true;

@@ -9,7 +9,8 @@
 use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
 
-/// Bytes to read at a time before the first frame: enough for a handshake, and little for a client that sends none.
+/// The read size until the first frame is complete. It fits a handshake, and wastes little memory on a client that
+/// never sends a frame.
 const FIRST_ROOM: usize = 4 * 1024;
 
 /// Bytes to read at a time when the length of the next frame is unknown.
@@ -106,7 +107,8 @@ impl FrameReader {
             ..READ_ROOM => usual,
             _ => TRUSTED_LENGTH,
         };
-        // Beyond the trusted length the buffer at most doubles, and only once it is full.
+        // The length prefix may be false: beyond `trust` bytes, the buffer grows only when it is full, and at most
+        // doubles.
         let trusted = missing.min(trust.saturating_sub(arrived).max(arrived));
         let free = self.buffer.capacity() - arrived;
         let enough = if arrived < trust { free >= trusted } else { free > 0 };

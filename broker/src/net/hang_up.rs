@@ -53,7 +53,7 @@ impl HangUps {
         Ok(HangUp { all: Arc::clone(self), number })
     }
 
-    /// Replaces the second descriptor of a connection with the socket of its arbiter.
+    /// Replaces a connection's duplicate descriptor with `stream`, the socket that its arbiter now serves.
     pub(super) fn share(&self, number: u64, stream: Arc<tokio::net::TcpStream>) {
         let old = self.streams.lock().get_mut(&number).map(|handle| std::mem::replace(handle, Handle::Served(stream)));
         self.release(old);
@@ -102,7 +102,7 @@ impl HangUp {
 
 impl Drop for HangUp {
     fn drop(&mut self) {
-        // The descriptor is closed after the lock is released.
+        // Two statements, so that the lock is released before the descriptor is closed.
         let handle = self.all.streams.lock().remove(&self.number);
         self.all.release(handle);
     }

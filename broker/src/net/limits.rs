@@ -29,16 +29,16 @@ pub(crate) struct Permit {
 /// The limit that a connection would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exceeded {
-    /// `max.connections`.
+    /// The limit on all client connections, `max.connections`.
     Total,
-    /// `max.connections.per.ip`.
+    /// The limit on connections from one IP address, `max.connections.per.ip`.
     PerAddress,
 }
 
 impl Limits {
     /// Returns a permit for a connection from `address`, unless a limit is reached.
     pub(crate) fn acquire(self: &Arc<Self>, address: IpAddr, total: usize, per_ip: usize) -> Result<Permit, Exceeded> {
-        // A dual-stack socket reports the mapped address of an IPv4 client.
+        // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`. Count it under its plain IPv4 address.
         let address = address.to_canonical();
         let mut counts = self.counts.lock();
         if counts.total >= total {

@@ -51,7 +51,7 @@ pub(crate) struct Socket {
     reader: RefCell<FrameReader>,
     arrival: RefCell<Arrival>,
     clock: Clock,
-    /// Whether reading waits for memory, because of too many large requests.
+    /// Whether reading is paused because large requests have reached the broker's memory limit.
     waits_for_room: Cell<bool>,
     read_this_turn: Cell<usize>,
     out: RefCell<VecDeque<Bytes>>,

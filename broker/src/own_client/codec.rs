@@ -98,7 +98,8 @@ mod tests {
         assert!(is_decoded::<DescribeClusterRequest>(2));
     }
 
-    /// Without the length check, the codec would allocate memory for two billion groups.
+    /// The frame ends with a varint that announces two billion groups. Without the length check, the codec would
+    /// allocate memory for all of them.
     #[test]
     fn a_length_beyond_the_end_of_a_response_is_an_error() {
         let frame = Bytes::from_static(b"\0\0\0\0\0\0\0\0\0\0\0\xff\xff\xff\xff\x07");

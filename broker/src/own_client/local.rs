@@ -65,7 +65,7 @@ impl LocalClient {
             response.await.map_err(|_| LocalError::Refused)
         };
         let mut frame = tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| LocalError::Timeout)??;
-        // Skip the length prefix, which the response has just as on a socket.
+        // Skip the 4-byte length prefix, which in-process responses carry too.
         frame.advance(frame.remaining().min(4));
         Ok(codec::decode::<R>(frame, version)?)
     }

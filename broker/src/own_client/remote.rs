@@ -37,7 +37,7 @@ pub(crate) enum RemoteError {
     /// The request cannot be encoded, or the response not decoded.
     #[error("broker {0}: {1}")]
     Codec(BrokerId, CodecError),
-    /// The broker is not registered, or has no listener of that name.
+    /// The broker is not registered, or has no listener with the name in the second field.
     #[error("broker {0} advertises no address for the listener {1}")]
     NoAddress(BrokerId, Arc<str>),
     /// The connection failed.

@@ -34,7 +34,7 @@ impl Ends {
 
     /// Stops watching a connection that has ended.
     pub(super) fn remove(&self, link: LinkId) {
-        // The descriptor is closed after the lock is released.
+        // Binding the removed entry delays closing its descriptor until the lock is released.
         let _second = self.links.lock().remove(&link);
     }
 
@@ -45,7 +45,7 @@ impl Ends {
         let mut handles: Vec<PollFd<'_>> =
             links.values().map(|(_, stream)| PollFd::new(stream, PollFlags::RDHUP)).collect();
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-        // An interrupted poll reports nothing. The sessions learn of the close in any case.
+        // Treat a failed or interrupted poll as no close. The sessions actor still learns of every close later.
         if !poll(&mut handles, Some(&at_once)).is_ok_and(|count| count > 0) {
             return Vec::new();
         }

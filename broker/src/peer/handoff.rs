@@ -91,7 +91,8 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// Waits until the budget has room. A frame of any length is accepted when no other frame is queued.
+    /// Waits until the queued frames use less than `READ_BOUND` bytes. The next frame's length is not considered, so
+    /// even a frame above the bound gets through.
     pub(crate) async fn room(&self) {
         while self.used.load(Ordering::Acquire) >= READ_BOUND {
             self.freed.notified().await;

@@ -30,8 +30,8 @@ use crate::net::frame::FrameReader;
 /// How long a closing connection may take to send its queued frames.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The limit of unsent bytes in the kernel. The sessions count them as sent, so on a slow network a larger buffer would
-/// hide seconds of delay.
+/// The limit on unsent bytes in the kernel's socket buffer. The sessions actor counts those bytes as sent, so on a slow
+/// network a larger buffer would hide seconds of delay from it.
 const UNSENT_BYTES: u32 = 256 << 10;
 
 /// The writer checks for a due keepalive after this many bytes, or after one longer frame.
@@ -40,7 +40,7 @@ const KEEPALIVE_BYTES: usize = 256 << 10;
 /// The maximum number of buffers in one vectored write.
 const CHUNKS_PER_WRITE: usize = 64;
 
-/// How long the kernel tries to deliver unacknowledged bytes.
+/// `TCP_USER_TIMEOUT`: how long sent bytes may stay unacknowledged before the kernel closes the connection.
 const USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether and how a connection has been asked to close.
@@ -134,7 +134,7 @@ impl Link {
             ended
         };
         if let Err(error) = &ended {
-            tracing::debug!(broker = %self.broker, connection = self.id, %error, "a connection has ended");
+            tracing::debug!(broker = %self.broker, connection = self.id, %error, "a peer connection has ended");
         }
         if self.end.get() != End::Drain {
             io.note_disconnect(self.broker);
@@ -158,9 +158,9 @@ impl Link {
         io.arrivals.push(SessionsEvent::Peer { broker: self.broker, event });
     }
 
-    /// Delivers frames as they arrive, beginning with those buffered in `reader`. Only the first keepalive is
-    /// delivered. After that, the arrival of any bytes shows that the broker is alive, even in the middle of a long
-    /// frame.
+    /// Passes received frames to the sessions actor, beginning with those buffered in `reader`. A keepalive is passed
+    /// on only if it is the first frame. Later ones are not needed: every read is reported as a sign that the peer is
+    /// alive, even in the middle of a long frame.
     async fn reading(&self, io: &Io, mut read: ReadHalf<'_>, mut reader: FrameReader) -> io::Result<()> {
         reader.limit(MAX_FRAME);
         reader.trust();

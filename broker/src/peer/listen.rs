@@ -13,7 +13,7 @@ use super::link::{next_frame, prepare, read_some};
 use super::thread::Io;
 use crate::net::frame::FrameReader;
 
-/// How long a new connection has to send its first frame, the hello.
+/// The time limit for a new connection to send its first frame, the hello.
 const GREETING: Duration = Duration::from_secs(2);
 
 /// The maximum number of connections without a hello; further ones are closed.
@@ -32,7 +32,7 @@ pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
         match listener.accept().await {
             Ok((stream, from)) => {
                 if io.is_mute() {
-                    // Dropping the socket closes the connection, which the other broker notices.
+                    // An arbiter hangs, so this broker must look dead to its peers: drop the socket to close it.
                     continue;
                 }
                 let full = io.greeting.get() >= GREETING_MAX || io.accepted.get() >= ACCEPTED_MAX;
@@ -45,7 +45,7 @@ pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
                 tokio::task::spawn_local(greet(Rc::clone(&io), stream));
             }
             Err(error) => {
-                tracing::warn!(%error, "accept failed");
+                tracing::warn!(%error, "cannot accept a peer connection; retrying after a pause");
                 sleep(PAUSE).await;
             }
         }
@@ -68,7 +68,7 @@ async fn greet(io: Rc<Io>, mut stream: TcpStream) {
             return tracing::debug!("a peer connection has sent no hello in time");
         }
     };
-    // Events for the sessions name the broker, so the sender is read from the hello here.
+    // Decode the hello here to learn the sender's broker id, which the events for the sessions actor must carry.
     let Ok(PeerFrame::Hello(hello)) = decode(frame.clone()) else {
         io.meters.refused.increment(1);
         return tracing::warn!("closed a peer connection: its first frame is not a hello");

@@ -199,7 +199,7 @@ fn run(runtime: Runtime, parts: Parts) {
     LocalSet::new().block_on(&runtime, async move {
         let listening = match tokio::net::TcpListener::from_std(listener) {
             Ok(listener) => spawn_local(listen(Rc::clone(&io), listener)),
-            Err(error) => return tracing::error!(%error, "other brokers cannot connect"),
+            Err(error) => return tracing::error!(%error, "cannot start the peer listener; no broker can connect"),
         };
         let watching = spawn_local(Rc::clone(&io).fall_silent());
         let mut batch = Batch::default();
@@ -213,6 +213,6 @@ fn run(runtime: Runtime, parts: Parts) {
         listening.abort();
         let _late = tokio::time::timeout(DRAIN, io.close_all()).await;
     });
-    // Does not wait for name look-ups, which may take long.
+    // Shut down without waiting for pending DNS lookups, which may take long.
     runtime.shutdown_background();
 }

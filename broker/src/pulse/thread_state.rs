@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The unit of processor time in /proc: the kernel reports it in hundredths of a second, independent of its own clock.
+/// The unit of CPU times in /proc: a hundredth of a second, whatever the kernel's internal tick rate is.
 const TICK: Duration = Duration::from_millis(10);
 
 /// Bytes to read from the thread's `stat` file in /proc: enough to include the CPU time fields.
@@ -30,8 +30,8 @@ impl ThreadState {
         Ok(Self { stat: File::open("/proc/thread-self/stat")?, ticks: AtomicU64::new(0) })
     }
 
-    /// Returns how much of the time `passed` the thread has worked or waited for a processor, as opposed to being
-    /// blocked. All processor time since the last call counts, even if that call was longer ago.
+    /// Estimates for how much of the interval `passed` the thread was not blocked. That is the whole interval if the
+    /// thread is running or runnable now. Otherwise it is the CPU time used since the last call, at most `passed`.
     pub(super) fn worked(&self, passed: Duration) -> Duration {
         let mut line = [0; LINE];
         let read = self.stat.read_at(&mut line, 0).unwrap_or(0);
@@ -43,11 +43,11 @@ impl ThreadState {
 
 /// Returns whether the thread is running or runnable, and its processor time in ticks.
 fn parse(line: &[u8]) -> Option<(bool, u64)> {
-    // The thread's name before these fields may have any characters, including spaces and brackets.
+    // Parse from the last `)`: the thread's name, in parentheses, may itself contain spaces and parentheses.
     let behind_name = line.iter().rposition(|byte| *byte == b')')? + 1;
     let mut fields = str::from_utf8(line.get(behind_name..)?).ok()?.split_ascii_whitespace();
     let runs = fields.next()? == "R";
-    // utime and stime are the 14th and the 15th field, the state is the third.
+    // The state was field 3. Skip fields 4 to 13 to reach utime and stime, fields 14 and 15.
     let mut times = fields.skip(10).map(str::parse::<u64>);
     Some((runs, times.next()?.ok()? + times.next()?.ok()?))
 }

@@ -48,7 +48,8 @@ impl Cluster {
         cluster
     }
 
-    /// Like [`Cluster::start`], but `way` chooses the address at which each broker connects to each other one.
+    /// Like [`Cluster::start`], but `way(from, to, address)` returns the address at which broker `from` connects to
+    /// broker `to`, whose real peer address is `address`.
     pub fn start_by(
         count: usize,
         topics: &[SharedTopic<'_>],
@@ -83,7 +84,7 @@ impl Cluster {
         cluster
     }
 
-    /// Creates a topic with a request to one broker.
+    /// Creates a topic by sending the request to broker `by`.
     pub fn create(&self, by: usize, topic: &SharedTopic<'_>, replicas: usize) {
         let (partitions, replicas) = (i32::try_from(topic.partitions), i16::try_from(replicas));
         let (partitions, replicas) = (partitions.expect("small"), replicas.expect("small"));
@@ -155,7 +156,8 @@ impl Cluster {
         self.brokers[id - 1] = Some(starting.unwrap_or_else(|starting| starting.give_up()));
     }
 
-    /// Waits until a broker other than `not` names a leader other than `not`, and returns that leader.
+    /// Waits until a running broker reports a leader of the partition, and returns that leader. The broker in `not`, if
+    /// any, is neither asked nor accepted as the leader.
     pub fn leader(&self, topic: &str, partition: usize, not: Option<usize>) -> usize {
         until("a leader", || {
             let asked = (1..=self.brokers.len()).filter(|id| Some(*id) != not && self.brokers[*id - 1].is_some());

@@ -1,4 +1,4 @@
-//! Starts a broker as a process, and has a client that sends raw frames.
+//! Test helpers: a broker that runs as a child process, and a client that sends raw frames.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -132,7 +132,7 @@ impl Broker {
         );
         stream.write_all(head.as_bytes()).expect("sent");
         let mut response = Vec::new();
-        // A server that rejects a body may close the connection before it has read all of it.
+        // Ignore a connection reset: a server that rejects the request body may close without reading all of it.
         let _reset = stream.read_to_end(&mut response);
         let response = String::from_utf8_lossy(&response).into_owned();
         let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no response: {response:?}"));
@@ -259,7 +259,8 @@ pub fn command_at(address: &str, directory: &Path, settings: &[&str]) -> Command
     command
 }
 
-/// Wraps `command` in `env` with the signal-handling option `change`, since the test itself may run under `nohup`.
+/// Runs `command` through `env` with the option `change`, which sets how a signal is handled. Otherwise the command
+/// would inherit the handling from the test, which may itself run under `nohup`.
 pub fn with_signals(change: &str, command: &Command) -> Command {
     let mut changed = Command::new("env");
     changed.arg(change).arg(command.get_program()).args(command.get_args());
@@ -308,7 +309,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects.
+    /// Opens a connection to the broker at `address`.
     pub fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).expect("the broker listens");
         stream.set_read_timeout(Some(DEADLINE)).expect("set");

@@ -109,7 +109,8 @@ fn partitions(data_dir: &DataDir) -> Result<BTreeSet<TopicPartition>, DiskError>
 
 fn log(data_dir: &DataDir, wal: &Wal, partition: TopicPartition, config: &LogConfig, report: &mut Report) {
     let clean = data_dir.was_clean() || wal.starts().same_boot();
-    // A partition without an entry in the write-ahead log has no acknowledged records. Broker startup assumes the same.
+    // Treat a partition without an entry in the write-ahead log as clean, as broker startup does: it has no
+    // acknowledged records to lose.
     let unknown = Known { clean: true, ..Known::default() };
     let known = wal.partition(partition).map_or(unknown, |state| Known::from_state(state, clean));
     let dir = partition_dir(partition);

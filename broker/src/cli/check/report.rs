@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use millrace_storage::{Finding, JournalError, JournalReport, LogCheck, Severity};
 use serde_json::{Value, json};
 
-/// The report's text for the outcome of the next broker start when a file is unreadable.
+/// The "next start" text of a finding that would prevent the broker from starting, such as an unreadable file.
 pub(super) const REFUSES: &str = "refuses to start";
 
 /// The findings in a data directory.

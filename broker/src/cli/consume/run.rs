@@ -29,8 +29,8 @@ const POLL: Duration = Duration::from_millis(250);
 /// How long a pending write to the output may take when the command is ending.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 
-/// How long a new member waits for partitions before the command prints the reason: the sessions of dead members must
-/// expire first.
+/// How long a new group member waits for partitions before the command prints a notice. The notice explains that the
+/// sessions of dead members must expire first.
 const JOIN_NOTICE: Duration = Duration::from_secs(5);
 
 /// How long a new member waits for partitions with `--exit-at-end`: longer than the session timeout of a dead member.
@@ -42,8 +42,8 @@ const POLLS: u64 = 64;
 /// The maximum age of the metadata. Each refresh may find new partitions.
 const METADATA_AGE: Duration = Duration::from_secs(2);
 
-/// How long `--exit-at-end` waits for a partition's first leader if `--timeout` is not given. It equals the wait for an
-/// unreachable cluster.
+/// How long `--exit-at-end` waits for a partition that has had no leader since the command started, unless `--timeout`
+/// is given. It equals the wait for an unreachable cluster.
 const LEADER_WAIT: Duration = Duration::from_millis(2500);
 
 const NOT_COMMITTED: &str =
@@ -55,7 +55,7 @@ pub(super) struct Run<'a> {
     consumer: Consumer,
     /// Whether the group has given this member its partitions.
     joined: Arc<Joined>,
-    /// Records still to be printed.
+    /// The number of records that may still be printed before `--max` is reached.
     left: u64,
     /// The end offsets of the partitions that are not fully read yet; `None` without `--exit-at-end`.
     unread: Option<BTreeMap<i32, i64>>,
@@ -71,7 +71,7 @@ pub(super) struct Run<'a> {
     next_look: Duration,
 }
 
-/// Records that the first assignment has arrived, even an empty one.
+/// Records that the group has sent this member its first partition assignment, even an empty one.
 #[derive(Default)]
 struct Joined {
     is_assigned: AtomicBool,
@@ -121,7 +121,7 @@ impl<'a> Run<'a> {
         };
         let all = described.iter().map(|one| TopicPartition::new(args.topic.as_str(), one.partition));
         let (postponed, led): (Vec<_>, Vec<_>) = all.partition(|one| run.partitions.is_postponed(one.partition));
-        // The end of a partition is unknown until it has a leader.
+        // A leaderless partition's end offset is unknown, so `i64::MAX` stands in until it has a leader.
         run.unread = args.exit_at_end.then(|| postponed.iter().map(|one| (one.partition, i64::MAX)).collect());
         run.begin(led, postponed.is_empty()).await?;
         if args.group.is_some() {
@@ -217,8 +217,8 @@ impl<'a> Run<'a> {
         Err(CliError::with_code(EXIT_UNREACHABLE, text))
     }
 
-    /// Prints until `--max` or `--exit-at-end` is reached. If the future is cancelled, `given` still shows which polled
-    /// records were not printed.
+    /// Prints records until the `--max` limit or, with `--exit-at-end`, the end offsets. If the future is cancelled,
+    /// `self.given` still shows which polled records were not printed.
     pub(super) async fn print_all(&mut self) -> Result<(), CliError> {
         while self.left > 0 && !self.unread.as_ref().is_some_and(BTreeMap::is_empty) {
             let records = self.consumer.poll(POLL).await?;
@@ -333,7 +333,8 @@ impl<'a> Run<'a> {
             }
         }
         for (number, offset) in unprinted {
-            // The seek fails if the partition has moved to another member. Then this member does not commit its offset.
+            // Rewind to the first unprinted record, so that closing commits only printed ones. The seek fails if the
+            // partition has moved to another member, but then this member does not commit its offset anyway.
             let _gone = self.consumer.seek(&TopicPartition::new(self.args.topic.as_str(), number), offset);
         }
         self.progress.finish();
@@ -359,8 +360,8 @@ fn config(args: &ConsumeArgs) -> ConsumerConfig {
     config.group_id.clone_from(&args.group);
     config.assignors = vec![Assignor::Range, Assignor::CooperativeSticky];
     config.allow_auto_create_topics = false;
-    // The offset reset policy also applies when retention has deleted the current position: a user who asked for old
-    // records wants the remaining ones.
+    // Reset to the earliest offset whenever the user asked for old records. If retention then deletes the current
+    // position, reading continues at the oldest remaining record instead of skipping to the end.
     let early = args.from_beginning || args.exit_at_end || args.offset.is_some_and(|start| start != Start::End);
     config.offset_reset = if early { OffsetReset::Earliest } else { OffsetReset::Latest };
     config.isolation = if args.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };

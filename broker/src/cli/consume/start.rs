@@ -31,7 +31,7 @@ impl FromStr for Start {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let number = |digits: &str| digits.parse::<i64>().ok().filter(|_| digits.bytes().all(|b| b.is_ascii_digit()));
-        // kcat writes s@TIME.
+        // Accept kcat's spelling `s@TIME` as well as `@TIME`.
         if let Some(time) = text.strip_prefix("s@").or_else(|| text.strip_prefix('@')) {
             return time::parse(time).map(Self::Time);
         }
@@ -111,8 +111,8 @@ fn last(count: i64, firsts: &Offsets, ends: &Offsets) -> Offsets {
     ends.iter().map(|(p, end)| (p.clone(), end.saturating_sub(count).max(first(p)))).collect()
 }
 
-/// Clamps `offset` to the offset range of each partition. Prints a warning if it is below a log's start or beyond its
-/// end.
+/// Clamps `offset` to the offset range of each partition, with a warning if it is outside. Fails if it is beyond every
+/// end offset and the command reads no other partitions (`are_all`).
 fn at(offset: i64, firsts: &Offsets, ends: &Offsets, are_all: bool) -> Result<Offsets, CliError> {
     let first = |partition| firsts.get(partition).copied().unwrap_or(0);
     let outside: Vec<String> = ends

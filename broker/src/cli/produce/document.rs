@@ -58,7 +58,8 @@ fn partition(value: &Value) -> Result<i32, &'static str> {
     value.as_u64().and_then(|number| i32::try_from(number).ok()).ok_or("`partition` is not a partition number")
 }
 
-/// A number always counts milliseconds, so that every printed timestamp is read back unchanged. -1 stands for none.
+/// Parses the JSON field `timestamp`: a string with a time, or a number. A number is always in milliseconds, so that
+/// the output of `consume --json` is read back unchanged. -1 means no timestamp.
 fn timestamp(value: &Value) -> Result<Option<i64>, String> {
     match (value.as_str(), value.as_i64()) {
         (Some(text), _) => time::parse(text).map(Some),

@@ -61,7 +61,7 @@ impl Input {
 fn read(input: BorrowedFd<'_>, stop: &io::PipeReader, blocks: &mpsc::Sender<io::Result<Bytes>>) -> io::Result<()> {
     let mut lines = Vec::with_capacity(READ);
     let mut is_one_line = true;
-    // After a stop, the number of bytes still to read.
+    // `None` until a stop is requested; then the number of buffered input bytes that remain to be read.
     let mut left = None;
     loop {
         if left.is_none() && is_stopped(input, stop)? {
@@ -69,7 +69,7 @@ fn read(input: BorrowedFd<'_>, stop: &io::PipeReader, blocks: &mpsc::Sender<io::
         }
         let most = left.unwrap_or(READ).min(READ);
         if most == 0 {
-            // The last line is incomplete, so it is not sent.
+            // A stop was requested and the buffered input is used up. Any partial line left in `lines` is dropped.
             return Ok(());
         }
         let begin = lines.len();
@@ -92,7 +92,7 @@ fn read(input: BorrowedFd<'_>, stop: &io::PipeReader, blocks: &mpsc::Sender<io::
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
     }
-    // Files of old Macintosh computers end lines with a carriage return only.
+    // Input without LF that ends in CR has classic Mac OS line endings: convert them to LF.
     if is_one_line && lines.ends_with(b"\r") {
         lines.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
     }
@@ -111,7 +111,8 @@ fn is_stopped(input: BorrowedFd<'_>, stop: &io::PipeReader) -> io::Result<bool> 
     }
 }
 
-/// The number of bytes that wait in a pipe or a terminal. 0 for a file, which can be read again later.
+/// Returns the number of unread bytes buffered in a pipe or a terminal, which are still read after a stop. Returns 0
+/// for a regular file, since its unread lines are not lost when the command exits.
 fn written_by_now(input: BorrowedFd<'_>) -> usize {
     let is_file = fstat(input).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
     let waiting = if is_file { 0 } else { rustix::io::ioctl_fionread(input).unwrap_or(0) };

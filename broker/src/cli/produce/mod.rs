@@ -107,9 +107,9 @@ fn config(args: &ProduceArgs) -> ProducerConfig {
     config.idempotence = config.acks == Acks::All;
     config.max_block = config.client.api_timeout;
     config.delivery_timeout = config.client.api_timeout + config.linger;
-    // The topic's max.message.bytes limits the record size, and `Run` bounds the bytes in flight. With acks=0 the
-    // client keeps its own limit: the broker would reject a record by closing the connection, which silently loses
-    // valid records too.
+    // Lift the client's size limits: the topic's max.message.bytes limits the record size, and `Run` bounds the bytes
+    // in flight. Keep them with acks=0, where the broker rejects an oversized record by closing the connection, which
+    // silently loses valid records too.
     if config.acks != Acks::None {
         config.max_request_size = input::REQUEST_MAX;
         config.buffer_memory = 2 * config.max_request_size;
@@ -129,7 +129,7 @@ mod tests {
         args: ProduceArgs,
     }
 
-    /// The flags of a command line.
+    /// Parses a test's command line into the flags of `millrace produce`.
     pub(super) fn args(line: &[&str]) -> ProduceArgs {
         Shell::try_parse_from(line).expect("valid").args
     }

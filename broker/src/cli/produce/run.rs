@@ -50,7 +50,7 @@ pub(super) struct Run {
     line: u64,
     unacknowledged: VecDeque<Sent>,
     unacknowledged_bytes: usize,
-    /// The number of records passed to the producer, and of acknowledged ones.
+    /// The number of records passed to the producer; `acknowledged` counts how many of them were acknowledged.
     sent: u64,
     acknowledged: u64,
     fault: Option<Fault>,
@@ -65,7 +65,7 @@ impl Run {
     pub(super) fn start(args: &ProduceArgs, producer: Producer) -> Result<Self, CliError> {
         let (input, output) = (std::io::stdin(), std::io::stdout());
         let size = rustix::fs::fstat(&input).ok().and_then(|stat| u64::try_from(stat.st_size).ok());
-        // Don't mix the progress with typed lines or printed documents.
+        // Show progress only on a terminal that is not also used for typed input or for `--json` output.
         let wanted =
             std::io::stderr().is_terminal() && !input.is_terminal() && !(args.connect.json && output.is_terminal());
         Ok(Self {
@@ -110,7 +110,8 @@ impl Run {
         self.progress.finish();
         match self.fault.take() {
             None => Ok(()),
-            // Omit the line number: an unreachable cluster has nothing to do with the input line.
+            // Nothing was sent, and the error is not local (code 1) but comes from the cluster or the network. Omit the
+            // line number, since the input line is not at fault.
             Some(Fault { error, .. }) if self.sent == 0 && error.code != 1 => Err(error),
             Some(Fault { line, error }) => {
                 Err(CliError::with_code(error.code, format!("line {line}: {error}\n  {}", self.summary())))
@@ -128,7 +129,7 @@ impl Run {
         }
     }
 
-    /// Keeps the first error, since it may have caused the later ones.
+    /// Records the error of an input line. Only the earliest line's error is kept, since it may have caused the others.
     fn fail(&mut self, line: u64, error: CliError) {
         if self.fault.as_ref().is_none_or(|fault| line < fault.line) {
             self.fault = Some(Fault { line, error });
@@ -175,7 +176,7 @@ impl Run {
 
     /// Waits for all acknowledgements.
     async fn settle(&mut self) {
-        // If the producer is closed, every record already has its result.
+        // Ignore the error for a closed producer: every record then already has its result, which the loop collects.
         let _closed = self.producer.flush().await;
         while !self.unacknowledged.is_empty() {
             let outcome = first(&mut self.unacknowledged).await;
@@ -217,7 +218,7 @@ impl Run {
         }
     }
 
-    /// Prints an acknowledgement with `--json`. The text output has none.
+    /// With `--json`, prints the acknowledgement of one record. Without it, prints nothing.
     fn print(&mut self, written: &RecordMetadata) {
         if self.prints {
             let document = json!({

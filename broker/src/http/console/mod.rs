@@ -3,8 +3,8 @@
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use actix_web::{HttpResponse, get};
 
-/// The page may only load its own files and send requests to this interface. No other page may show it in a frame,
-/// where clicks could be stolen.
+/// The Content-Security-Policy of the console: it may only load its own files and send requests to this interface. No
+/// other page may embed it in a frame, which prevents clickjacking.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
