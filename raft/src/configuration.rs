@@ -6,8 +6,9 @@ use millrace_types::LeaderEpoch;
 use crate::identity::ReplicaKey;
 use crate::quorum;
 
-/// Epochs reserved for each generation: generation g begins with epoch g times this. When an operator forces a
-/// generation, the last epochs of the lost voters are unknown. The range is large enough that no generation uses it up.
+/// The number of epochs reserved for each generation: generation `g` begins at `g * EPOCHS_PER_GENERATION`. When an
+/// operator forces a new generation, the last epochs of the lost voters are unknown, so the rest of their range is
+/// skipped. The range is large enough that no generation uses it up.
 pub(crate) const EPOCHS_PER_GENERATION: LeaderEpoch = 1 << 20;
 
 /// The role of a voter: with or without records.

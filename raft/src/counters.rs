@@ -32,7 +32,7 @@ impl Begin {
 pub enum End {
     /// Too few voters are reachable.
     NoMajority,
-    /// Too many voters may have lost records for the epoch to be committed (rule R13).
+    /// Too many voters may have lost records. The remaining ones are no majority, so they cannot commit (rule R13).
     TooManyRecover,
     /// The disk hangs or has failed.
     Disk,
@@ -78,8 +78,8 @@ pub struct Counters {
     pub began: Option<Begin>,
     /// Why this replica last stopped being the leader.
     pub ended: Option<End>,
-    /// At the last unanimous election: the high watermark that this leader knew, and the end of its log. The records
-    /// between them were kept; acknowledged records after the end may be lost.
+    /// This replica's `(high watermark, log end offset)` when it last won a unanimous election (rule R13). The records
+    /// between the two offsets were kept; acknowledged records beyond the log end offset may be lost.
     pub recovered: Option<(Offset, Offset)>,
 }
 

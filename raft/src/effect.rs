@@ -55,7 +55,7 @@ pub enum Effect {
         /// The records.
         records: Vec<Record>,
     },
-    /// Send a message. A fetch response of this kind carries no records.
+    /// Send a message as it is. Fetch responses that need records from the log use `Serve` instead.
     Send {
         /// The receiver.
         to: ReplicaKey,

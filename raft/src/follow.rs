@@ -108,8 +108,9 @@ impl State {
         response.position != self.log.position() || response.incarnation != self.me().incarnation
     }
 
-    /// Whether this is a witness, and the response is meant for the data replica that will replace it. If the witness
-    /// applied the response and then stayed a witness, it would be ahead of other replicas (rule R14).
+    /// Whether this replica runs as a witness although the configuration no longer lists it as one. The response is
+    /// then meant for the data replica that will replace it on this broker. If the witness applied the response and
+    /// stayed a witness after all, it could be ahead of the data replicas (rule R14).
     #[mutation(LearnAsWitness => false)]
     fn is_for_successor(&self, response: &FetchResponse) -> bool {
         let known = response.configuration.as_ref().unwrap_or_else(|| self.configuration());
@@ -134,8 +135,8 @@ impl State {
         }
     }
 
-    /// Begins to truncate the log to `left`. The truncation's WAL record becomes durable first, then the truncation,
-    /// and only then the next append follows (rule R8).
+    /// Begins to truncate the log so that it ends at position `left`. The truncation's WAL record becomes durable
+    /// first, then the truncation itself. Only then may the next append follow (rule R8).
     #[mutation(AppendBeforeTruncation => out.push(Effect::Truncate { to: left.offset, epoch: left.epoch }))]
     fn write_truncation(&mut self, left: Position, out: &mut Vec<Effect>) {
         self.log.begin_truncation();

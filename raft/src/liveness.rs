@@ -28,7 +28,7 @@ impl Raft {
         }
     }
 
-    /// Stops treating a replica as the leader: its process has restarted, or its broker has another disk.
+    /// Stops treating `key` as the leader, after its process has restarted or its broker's data directory has changed.
     fn leave_leader(&mut self, key: ReplicaKey) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader() == key => self.become_unattached(None),
@@ -76,7 +76,8 @@ impl Raft {
         self.reconsider_first_election(broker);
     }
 
-    /// Restarts the wait for the first election, since the preferred leader has become reachable or unreachable.
+    /// Restarts the election delay of a new partition if `broker` hosts its preferred leader. Called when `broker`
+    /// becomes reachable or unreachable.
     fn reconsider_first_election(&mut self, broker: BrokerId) {
         if self.state.first_to_lead().is_some_and(|first| first.broker == broker)
             && let Role::Unattached(unattached) = &mut self.role

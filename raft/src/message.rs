@@ -16,7 +16,7 @@ use crate::position::{Acknowledged, EpochStart, Position, Span};
 pub struct Envelope {
     /// The sender.
     pub from: ReplicaInstance,
-    /// The receiver. A replica in another directory drops the message (KIP-853).
+    /// The receiver. If its broker has a different data directory by now, the message is dropped (KIP-853).
     pub to: ReplicaKey,
     /// The message.
     pub message: Message,
@@ -79,7 +79,7 @@ pub struct VoteRequest {
     pub transfer: Option<ReplicaKey>,
     /// End of the candidate's log.
     pub position: Position,
-    /// The candidate's configuration. From it a replica learns that it has become a voter.
+    /// The candidate's configuration. The receiver adopts it if it is newer, and may so learn that it is a voter.
     pub configuration: Configuration,
 }
 
@@ -172,7 +172,7 @@ pub struct Ack {
     pub epoch: LeaderEpoch,
     /// The follower's durable position.
     pub acknowledged: Acknowledged,
-    /// As in [`FetchRequest`].
+    /// Whether the follower may have lost records that it had acknowledged, as in [`FetchRequest`].
     pub recovering: bool,
 }
 
@@ -218,8 +218,8 @@ pub enum FetchBody {
         /// The offset ranges and epochs of the received records. The follower's host fills this in.
         spans: Vec<Span>,
     },
-    /// The logs differ. The follower truncates its log to `end`, or to where its own greatest epoch up to `epoch` ends,
-    /// and fetches again.
+    /// The logs differ. The follower finds its own last epoch at or below `epoch`. It truncates to the end of that
+    /// epoch or to `end`, whichever is lower, and fetches again.
     Diverging {
         /// The leader's greatest epoch not above the follower's.
         epoch: LeaderEpoch,
@@ -261,8 +261,8 @@ impl FetchResponse {
         Self { body, ..self.without_log() }
     }
 
-    /// Removes all information about the leader's log. A replica that is not a member may have a different log, and
-    /// positions were not compared (rule R15).
+    /// Clears the leader's offsets from a response to a non-member. That replica's log was not checked for divergence,
+    /// so it must not apply these offsets (rule R15).
     #[mutation(SendCommitToOutsiders => self)]
     fn without_log(self) -> Self {
         Self { high_watermark: 0, log_start: 0, commit: None, unanimous: false, ..self }

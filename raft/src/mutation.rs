@@ -20,23 +20,23 @@ pub enum Mutation {
     ConfigureBeforeWrite,
     /// R4: the leader counts acknowledgements of an earlier epoch.
     CountEarlierEpoch,
-    /// R4: a marker is acknowledged before it is durable.
+    /// R4: a replica acknowledges the start of an epoch before its marker is durable.
     CountMarkerBeforeWrite,
     /// R4: records are acknowledged before they are flushed.
     CountBeforeFlush,
     /// R5: a follower accepts a stale fetch response, meant for an earlier log position.
     TakeStaleAnswer,
-    /// R6: the leader looks for divergence before it looks for deleted records.
+    /// R6: the leader checks a fetch for divergence before it checks whether the needed records are deleted.
     DivergeBeforeReset,
     /// R6: the leader makes a follower truncate its log below its log start.
     TruncateBelowStart,
-    /// R7: a truncation keeps the epochs above it.
+    /// R7: a truncation leaves the epochs of the removed records in the epoch cache.
     TruncationKeepsEpochs,
-    /// R7: a log is truncated to where the leader's epoch ends, even if its own epoch ends earlier.
+    /// R7: a follower truncates to where the shared epoch ends on the leader, even if it ends earlier in its own log.
     TruncateToLeadersEnd,
     /// R8: records are appended before a truncation is durable.
     AppendBeforeTruncation,
-    /// R8: records are written before the markers up to their epoch are durable. This is a duty of hosts.
+    /// R8: the host appends records before the start markers of their epoch and all earlier epochs are durable.
     AppendBeforeMarkers,
     /// R8: a truncation made by log recovery at startup is not written to the write-ahead log.
     ForgetRecoveryTruncation,
@@ -72,7 +72,7 @@ pub enum Mutation {
     CountOldIncarnation,
     /// R13: a majority elects a leader although too many of its voters may have lost acknowledged records.
     UncleanMajority,
-    /// R13: voters are still recovering after a unanimous election.
+    /// R13: a unanimous election does not clear the recovering flag of the replicas that voted in it.
     UnanimousRecoversNone,
     /// R13: a unanimous election needs the witness, too.
     UnanimousAsksWitness,
@@ -84,13 +84,13 @@ pub enum Mutation {
     StayUncommittable,
     /// R14: the witness learns of records before the in-sync replicas hold them.
     WitnessAtOnce,
-    /// R14: the witness learns of earlier epochs before the in-sync replicas hold the leader's epoch.
+    /// R14: the leader sends earlier epochs to the witness before the in-sync replicas acknowledge the current one.
     WitnessEarlierEpochs,
     /// R14: a replica joins the in-sync replicas although the witness is ahead of it.
     JoinBehindWitness,
-    /// R15: a forced configuration continues with the next epoch, which the lost voters may have begun.
+    /// R15: a forced configuration does not skip ahead in epochs, so it may reuse an epoch of the lost voters.
     MeetLostEpochs,
-    /// R15: a replica begins epochs of a forced generation without knowing its members.
+    /// R15: a replica starts elections in the epoch range of a forced configuration that it has not received.
     MeetForcedEpochs,
     /// R15: a replica that is not a member learns how far the log is committed.
     SendCommitToOutsiders,
@@ -124,7 +124,8 @@ pub enum Mutation {
     NoPatience,
     /// R16: all voters wait for the same time before they ask for votes themselves.
     WaitAlike,
-    /// R13: a majority does not wait for the other voters before it gives up records that only they may hold.
+    /// R13: in an unclean recovery, a majority elects a leader without waiting for the other voters, which may hold
+    /// more records.
     GiveUpAtOnce,
     /// R16: the voters of a new partition do not wait for its preferred leader.
     HurryFirstElection,
@@ -138,7 +139,7 @@ pub enum Mutation {
     IgnoreFetch,
     /// R17: a follower stays with a leader that answers "not leader".
     DoubtRefusal,
-    /// R17: a leader announces itself once and does not look for members that do not fetch.
+    /// R17: a leader sends `BeginEpoch` only once, and does not repeat it to members that do not fetch.
     AnnounceOnce,
     /// R17: a leader whose epoch is over gets no answer to its announcement.
     IgnoreBegin,
@@ -158,9 +159,9 @@ pub enum Mutation {
     DeletedByFew,
     /// R21: DeleteRecords is answered before every in-sync replica has deleted the records.
     DeletedBeforeInSync,
-    /// R21: a leader does not delete the records that its followers have deleted.
+    /// R21: a leader does not raise its log start offset to a higher one that a follower reports.
     LeadUndeleted,
-    /// R21: a leader also deletes the records that followers with a diverged log have deleted.
+    /// R21: a leader adopts the log start offset of a follower even if that follower's log has diverged.
     FollowOtherDeletions,
 }
 
@@ -261,7 +262,8 @@ mod broken_rules {
     use crate::state::State;
 
     impl Raft {
-        /// `AdoptEpochBeforeLog`: the log enters the leader's epoch at once.
+        /// `AdoptEpochBeforeLog`: the follower adds the leader's epoch to its log before it has fetched up to its
+        /// start.
         pub(crate) fn follow_in_epoch_of(&mut self, leader: ReplicaKey, out: &mut Vec<Effect>) {
             let epoch = self.state.epoch();
             self.state.log.begin_epoch(epoch);

@@ -62,7 +62,7 @@ impl Raft {
             Event::Configure(settings) => self.state.configure(settings),
             Event::Unfit(is_unfit) => {
                 self.state.set_unfit(is_unfit);
-                // The next fetch reports the change to the leader.
+                // A follower fetches again now, because the fetch request tells the leader whether it is unfit.
                 self.refetch();
             }
             Event::Poisoned => self.state.poison(),
@@ -111,8 +111,8 @@ impl Raft {
         }
         if self.state.takes_part() {
             self.state.follow_flush_mode(out);
-            // Repeat after a role change, since the new role may have work to do too. No chain of transitions is longer
-            // than the number of roles.
+            // Repeat after a role change, since the new role may have work to do too. There are 6 roles, and no chain
+            // of transitions is longer than that.
             for _ in 0..6 {
                 let before = self.role.kind();
                 self.settle_role(now, out);

@@ -100,7 +100,7 @@ impl Raft {
 }
 
 impl State {
-    /// A message to another directory of this broker is meant for another replica (rule R20).
+    /// Returns `None` if the message is for another replica, such as one on this broker's previous disk (rule R20).
     #[mutation(IgnoreDirectory => self.addressed_to_broker(envelope))]
     fn addressed_to_me(&self, envelope: Envelope) -> Option<Envelope> {
         (envelope.to == self.key()).then_some(envelope)

@@ -36,13 +36,13 @@ pub enum UncleanRecovery {
 /// Settings of one partition's consensus.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// See [`AckPolicy`].
+    /// The replicas that the high watermark waits for, beyond a majority ([`AckPolicy`]).
     pub ack_policy: AckPolicy,
     /// `min.insync.replicas`, at least 1. The effective value is capped at the number of data voters.
     pub min_in_sync: usize,
-    /// See [`FlushMode`].
+    /// Whether records must be flushed before they are acknowledged ([`FlushMode`]).
     pub flush: FlushMode,
-    /// See [`UncleanRecovery`].
+    /// How a leader is elected when too many voters may have lost acknowledged records ([`UncleanRecovery`]).
     pub unclean_recovery: UncleanRecovery,
     /// How long a peer may be silent before the host reports its session as down. Also the interval of the leader's
     /// quorum check and announcements.

@@ -117,7 +117,8 @@ impl Raft {
         self.state.acknowledged()
     }
 
-    /// Whether the volatile flag may be set in the write-ahead log: acknowledged records may be only in the page cache.
+    /// Whether acknowledged records might exist only in the page cache: the volatile flag is set in the write-ahead
+    /// log, or its clearing is not durable yet.
     #[must_use]
     pub const fn is_volatile(&self) -> bool {
         self.state.log.may_be_volatile()
@@ -243,7 +244,8 @@ impl Raft {
         self.role.as_leader().is_some_and(|leader| leader.has_caught_up(voter, &self.state))
     }
 
-    /// The pending fetch of a follower. A host sends it in full when its session is new.
+    /// For a follower that may fetch now: its leader and its current fetch request. The host sends this request in full
+    /// when it opens a new session with the leader.
     #[must_use]
     pub fn fetch(&self) -> Option<(ReplicaKey, FetchRequest)> {
         let may_fetch = self.state.takes_part() && !self.state.is_busy() && self.state.log.is_start_durable();

@@ -39,7 +39,8 @@ impl Raft {
                 self.become_unattached(Some(leader));
                 self.follow(leader, out);
             }
-            // No other replica leads the epoch that this replica leads, or has led.
+            // An epoch has only one leader, so a replica that leads it, has led it, or follows another replica ignores
+            // the claim. A prospective candidate that cannot reach `leader` continues its pre-vote.
             Role::Follower(_) | Role::Prospective(_) | Role::Unattached(_) | Role::Leader(_) | Role::Resigned(_) => {}
         }
     }
@@ -64,15 +65,16 @@ impl Raft {
         self.ask_for_pre_votes(now, transfer, out);
     }
 
-    /// A replica that would not be elected begins no epoch, so it does not disturb a leader (rule R16).
+    /// Runs the pre-vote round. It keeps a replica that cannot win from raising the epoch and deposing a healthy leader
+    /// (rule R16).
     #[mutation(NoPreVote => self.become_candidate(now, out))]
     fn ask_for_pre_votes(&mut self, now: Instant, transfer: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         self.ask_voters(true, transfer, out);
         self.count_votes(now, out);
     }
 
-    /// Begins an epoch with a vote for itself. It asks the other voters when that is durable: a candidate that forgets
-    /// its epoch could ask for it again, with another log.
+    /// Enters the next epoch and votes for this replica. The other voters are asked only once that vote is durable.
+    /// Otherwise the replica could crash, forget the epoch, and run in it again with a different log.
     pub(crate) fn become_candidate(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let until = now.after(self.state.election_timeout());
         self.transition(Role::Candidate(Candidate::new(until)));

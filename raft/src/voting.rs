@@ -19,8 +19,8 @@ impl Raft {
     ) {
         let follows = matches!(&self.role, Role::Follower(follower) if follower.leader() == from.key);
         if request.pre && request.epoch == self.state.epoch() && follows {
-            // A leader that asks for pre-votes no longer leads this epoch, even if other replicas still report it as
-            // the leader.
+            // The pre-vote request comes from this follower's own leader, which therefore no longer leads. Stop
+            // following it, even if other replicas still report it as the leader.
             self.become_unattached(None);
         }
         let vote = self.check_candidate(from.key, request);
@@ -58,8 +58,8 @@ impl Raft {
         self.state.configuration().id > request.configuration.id
     }
 
-    /// A leader holds everything that is committed, since a majority votes only for logs that are not behind their own
-    /// (rule R1).
+    /// Whether this replica's log is ahead of the candidate's. Denying the vote in that case ensures that every elected
+    /// leader holds all committed records (rule R1).
     #[mutation(VoteForAnyPosition => false)]
     fn has_more_recent_log(&self, request: &VoteRequest) -> bool {
         self.state.log.vote_position() > request.position
@@ -142,8 +142,8 @@ impl Raft {
         self.state.is_recovering()
     }
 
-    /// Starts its own election, since this replica is the better candidate: its log is longer, or it is the preferred
-    /// leader of a new partition.
+    /// Starts an election after a pre-vote request from `other`, since this replica is the better candidate. Either its
+    /// log is longer, or it is the preferred leader of a new partition.
     fn campaign_instead(&mut self, now: Instant, other: ReplicaKey, out: &mut Vec<Effect>) {
         match self.role {
             Role::Unattached(_) if self.state.may_campaign() && !self.state.election.has_open_election() => {

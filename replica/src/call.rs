@@ -31,11 +31,11 @@ pub struct ReplyTo {
 /// The acks that a producer has requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acks {
-    /// 0: the client expects no response at all.
+    /// acks=0: the client expects no response at all.
     None,
-    /// 1: the leader's own log, durable as the topic's setting says.
+    /// acks=1: answer once the leader's own log has the records, flushed if the topic requires that.
     Leader,
-    /// -1: every in-sync replica.
+    /// acks=all (-1): answer once the high watermark has passed the records.
     All,
 }
 

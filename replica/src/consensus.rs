@@ -14,7 +14,8 @@ pub(crate) fn settings(log: &LogConfig, replication: Replication, timing: &Setti
     Settings { ack_policy, min_in_sync, flush, unclean_recovery, lag_max, ..*timing }
 }
 
-/// Records count as durable when a flush has made them so, unless the topic says otherwise.
+/// With `flush.messages=1`, records are flushed before they are acknowledged. With a higher value they are acknowledged
+/// from the page cache.
 #[mutation(CommitBeforeFlush => FlushMode::PageCache)]
 fn flush_mode(log: &LogConfig) -> FlushMode {
     if log.flush_messages <= 1 { FlushMode::Durable } else { FlushMode::PageCache }

@@ -52,7 +52,7 @@ pub enum ReplicaEvent {
         upto: Offset,
         /// The leader epoch when the flush began.
         epoch: LeaderEpoch,
-        /// A failure poisons the log (consensus rules, 2.2).
+        /// The outcome. After a failure the log takes no writes until the process restarts (consensus rules, 2.2).
         result: Result<(), DiskError>,
     },
     /// Records of the write-ahead log are durable, or could not be written.
@@ -118,8 +118,8 @@ pub enum ReplicaEvent {
         /// The next voters. The broker of this replica must be among them.
         voters: Vec<BrokerId>,
     },
-    /// Whether a part of the process hangs, so that no other broker can reach it. The replica lets other replicas lead
-    /// until that is over.
+    /// Whether a part of this broker's process hangs, which makes it unreachable for other brokers. While it does, the
+    /// replica leaves leadership to other replicas.
     ProcessHangs(bool),
     /// The broker is about to stop: the replica goes on as a follower, and lets other replicas lead.
     /// [`super::Replica::has_handed_over`] returns true when that is done.
@@ -221,7 +221,7 @@ pub enum ForceRefusal {
     /// The partition has a leader.
     #[error("broker {0} leads the partition: nothing is lost")]
     Led(BrokerId),
-    /// The partition had a leader a moment ago.
+    /// The partition has been without a leader for less than `FORCE_PATIENCE`.
     #[error("the partition has had no leader for {} ms only: an election may still help; ask again after {} s", .0.as_millis(), FORCE_PATIENCE.as_secs())]
     Recent(Duration),
     /// A broker listed in the request is not a voter.

@@ -38,7 +38,8 @@ impl Fetching {
     pub(crate) fn take_records(&mut self, response: &mut FetchResponse, records: Bytes, state: &State) -> bool {
         let FetchBody::Records { markers, spans, .. } = &mut response.body else { return true };
         if !records.is_empty() && state.lifecycle.phase() != Phase::Running {
-            // A stopping replica takes no records: with more to flush after each flush, it would never stop.
+            // A stopping replica drops fetched records. It stops only once its log is fully flushed, which would never
+            // happen if new records kept arriving.
             return false;
         }
         if !records.is_empty() && state.log.is_writing_epochs() {
@@ -107,7 +108,8 @@ fn spans_of(records: &Bytes, upto: Offset, log: &LogWriter) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     let (start, end) = (log.log().log_start(), log.log().log_end());
     for (header, _) in Batches(records.clone()).take_while(|(header, _)| header.last_offset() < upto) {
-        // The first batch of an empty log may begin below the log start offset.
+        // After a reset, the log start offset may lie inside the first fetched batch. The span then begins at the log
+        // start offset, not at the batch's base offset.
         let holds_start = spans.is_empty() && start == end && header.base_offset < end;
         let base = if holds_start { end } else { header.base_offset };
         let (after, epoch) = (header.last_offset() + 1, header.leader_epoch);

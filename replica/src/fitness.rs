@@ -16,8 +16,8 @@ use crate::upkeep::Upkeep;
 
 /// The pause between two attempts to hand leadership over.
 const HAND_OVER: Duration = Duration::from_secs(1);
-/// How long a replica with a corrupt log or a full disk lets other replicas lead. Then it leads itself, since no other
-/// replica can.
+/// How long a replica with a corrupt log or a full disk waits for another replica to be elected. If the partition still
+/// has no leader then, the replica runs for leader itself.
 const LAST_RESORT: Duration = Duration::from_secs(5);
 
 /// Tracks whether this replica should leave leadership to other replicas, and since when.
@@ -31,9 +31,10 @@ pub(crate) struct Fitness {
     leaves: bool,
     /// Whether a part of the process hangs, as the host reports.
     process_hangs: bool,
-    /// The time since which this impaired replica has been the leader (`true`) or has known no leader (`false`).
+    /// Set while this replica has a corrupt log or a full disk, and no other replica leads. Holds whether this replica
+    /// is the leader, and since when it has been in that state.
     alone_since: Option<(bool, Instant)>,
-    /// When an impaired leader tries again to hand over.
+    /// When this leader next tries to transfer leadership, if it should no longer lead.
     hand_over_at: Option<Instant>,
 }
 
@@ -130,27 +131,26 @@ impl Fitness {
     }
 }
 
-/// A leader cannot serve corrupt records.
+/// Whether the log has corrupt records under repair, which this replica could not serve as the leader.
 #[mutation(LeadCorrupt => false)]
 fn lacks_records(upkeep: &Upkeep) -> bool {
     upkeep.is_repairing()
 }
 
-/// A leader with a full disk takes no records.
+/// Whether the disk is full, so that this replica could not accept records as the leader.
 #[mutation(LeadFull => false)]
 fn lacks_space(state: &State) -> bool {
     state.log.disk_is_full()
 }
 
-/// Whether corrupt records of a leader keep all records from being committed: the other replicas cannot fetch past
-/// them.
+/// Whether the high watermark is stuck at corrupt records of this leader, since followers cannot fetch past them.
 #[mutation(LeadUncommittable => false)]
 fn blocks_commit(now: Now, leads_since: Instant, state: &State, upkeep: &Upkeep) -> bool {
     upkeep.blocks_commit(now.instant, leads_since, state.high_watermark())
 }
 
-/// Whether an impaired replica still waits for another replica to be elected. After a timeout it assumes that none can
-/// be, and runs for leader itself.
+/// Whether a replica with a corrupt log or a full disk should still wait for another replica to be elected. After
+/// `LAST_RESORT` without a leader, it runs for leader itself.
 #[mutation(NeverLeadCorrupt => true)]
 fn others_may_lead(now: Instant, leaderless_since: Instant) -> bool {
     now < leaderless_since.after(LAST_RESORT)

@@ -71,7 +71,7 @@ impl HardState {
         Self { epoch, voted_for, configuration, ..Self::default() }
     }
 
-    /// The kind of member that wrote this state, as far as the state shows it. `None` for the state of a retired
+    /// Whether a data replica or a witness wrote this state. `None` if the state does not show that, as for a retired
     /// replica.
     #[must_use]
     pub fn part(&self, me: ReplicaKey) -> Option<Part> {
@@ -169,7 +169,7 @@ pub(crate) fn record(tp: TopicPartition, record: &raft::Record) -> Option<wal::R
         }
         raft::Record::Volatile(volatile) => wal::Record::Volatile { tp, volatile: *volatile },
         raft::Record::Recovering(recovering) => wal::Record::Recovering { tp, recovering: *recovering },
-        // A replica with a log is not a witness.
+        // The log builds its own WAL records for truncations and resets. Only a witness writes `WitnessEnd`.
         raft::Record::Truncated { .. } | raft::Record::Reset { .. } | raft::Record::WitnessEnd(_) => return None,
     })
 }

@@ -22,8 +22,8 @@ pub(crate) fn publish(state: &State) -> Change {
     let (view, raft) = (&state.view, &state.raft);
     let epoch = raft.epoch();
     let leads = state.is_elected() && raft.acknowledged().epoch == epoch && state.log.is_intact();
-    // The high watermark must already be published here: a reader that sees the epoch may ask for the latest offset
-    // (rule R19).
+    // Clients may ask for the latest offset as soon as they see the new leader. So the high watermark and this flag
+    // must be published before `set_leadership` below (rule R19).
     view.set_reports_latest(raft.latest().is_some());
     view.set_held_by_all(raft.held_by_all());
     let me = raft.me().key;
@@ -36,8 +36,8 @@ pub(crate) fn publish(state: &State) -> Change {
     Change { has_changed: view.changes() != changes, led, leads }
 }
 
-/// Hands leadership over, or resigns if no replica could take it. The only voter leads until it has stopped. The check
-/// is repeated, since a second replica may become a voter meanwhile.
+/// The event by which a stopping leader transfers leadership, or resigns if it has no successor. A sole voter gets
+/// `None` and keeps leading. The caller asks again throughout the shutdown, since a second voter may join meanwhile.
 pub(crate) fn hand_over(state: &State) -> Option<Event> {
     let leads = state.is_elected() && !state.is_alone() && state.log.is_intact();
     let may = leads && state.raft.admission() != Err(Refusal::Transferring);

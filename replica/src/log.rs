@@ -57,8 +57,8 @@ pub(crate) struct LogWriter {
 }
 
 impl LogWriter {
-    /// The writer of a log that was just opened. `lacks_epochs` is whether the write-ahead log does not have all epochs
-    /// of the log, `check_interval` the time between two checks of retention.
+    /// Creates the writer of a log that was just opened. `lacks_epochs` is true if the log has epochs that are missing
+    /// from the write-ahead log. `check_interval` is the time between two retention checks.
     pub(crate) fn new(
         log: Log,
         view: Arc<PartitionView>,
@@ -93,9 +93,10 @@ impl LogWriter {
 
     /// Publishes the high watermark of the consensus.
     pub(crate) fn set_high_watermark(&self, high_watermark: Offset) {
-        // The high watermark falls only when a truncation removes records that were never committed, and readers have
-        // not seen those from a leader. Until the truncation is done, the log still has those records, and none may be
-        // read. A reset to above the log's end raises the high watermark too.
+        // During a truncation or reset the published high watermark must not rise. The log still has the records that
+        // are being removed, and a reset raises Raft's high watermark past them, which would expose them to readers. At
+        // all other times it must not fall: only a truncation lowers it, by removing uncommitted records that no leader
+        // has served.
         let known = self.high_watermark();
         let to = if self.is_truncating() { high_watermark.min(known) } else { high_watermark.max(known) };
         self.view.log.set_high_watermark(to.min(self.log.log_end()));
@@ -131,7 +132,7 @@ impl LogWriter {
         if matches!(error, AppendError::Full(_)) {
             self.refused_for_space(now, &error);
         } else {
-            tracing::warn!(partition = %self.log.partition(), %error, "records of the leader cannot be appended");
+            tracing::warn!(partition = %self.log.partition(), %error, "cannot append fetched records to the log");
         }
         Err((self.health.pause(), error))
     }
@@ -201,8 +202,8 @@ impl LogWriter {
         if self.log.is_poisoned() { Err(LogFailed) } else { Ok(()) }
     }
 
-    /// A write or flush failed. A record that may be lost must not count as written, so the log is never written again
-    /// (consensus rules, 2.2).
+    /// Poisons the log after a failed write or flush. The affected records may be lost and must never count as durable,
+    /// so the log takes no writes until the process restarts (consensus rules, 2.2).
     pub(crate) fn fail(&mut self, why: &DiskError) -> LogFailed {
         tracing::error!(partition = %self.log.partition(), error = %why, "a write or flush failed");
         self.log.poison(why);
@@ -215,7 +216,7 @@ impl LogWriter {
         self.writes.drop_held();
     }
 
-    /// The job of a clean stop, see [`Log::clean_stop`].
+    /// Returns the shutdown job that writes a producer snapshot, to speed up the next start ([`Log::clean_stop`]).
     pub(crate) fn clean_stop(&mut self) -> Option<StorageJob> {
         self.log.clean_stop()
     }

@@ -152,7 +152,8 @@ impl Members {
             };
         }
         let missing = || self.data().filter(|voter| !members.is_data_voter(voter.key)).map(|voter| voter.key);
-        // One learner at a time. An unreachable one does not keep a reachable replica waiting.
+        // Add a learner only while no reachable learner is catching up. An unreachable learner does not prevent adding
+        // a reachable one.
         if !members.learners.iter().any(|key| is_reachable(*key)) {
             let absent = || missing().filter(|key| !members.learners.contains(key));
             let first = || absent().next().filter(|_| members.learners.is_empty());
@@ -169,7 +170,7 @@ impl Members {
         if leaving.is_empty() { Step::None } else { self.remove_one(leaving, known) }
     }
 
-    /// A learner that is not a voter of the target is removed first.
+    /// Returns a learner that the target does not list as a data voter. It is removed before any other change.
     #[mutation(KeepStrayLearner => None)]
     fn stray_learner(&self, members: &Configuration) -> Option<ReplicaKey> {
         let is_meant = |learner: &ReplicaKey| self.data().any(|voter| voter.key == *learner);
@@ -258,12 +259,12 @@ mod tests {
         data.chain(witness.map(|one| voter(one, VoterRole::Witness))).collect()
     }
 
-    /// The steps that lead from the members to the target, and the members after each.
+    /// The changes that turn the voters `from` into `to`, each with the number of voters after it.
     fn steps(from: Vec<Voter>, to: Vec<Voter>) -> Vec<(Change, usize)> {
         walk(from, to, 1, &[])
     }
 
-    /// As `steps`, with this broker as the first leader and these brokers unreachable.
+    /// Like `steps`, but broker `leader` leads at first, and the brokers in `unreachable` are down.
     fn walk(from: Vec<Voter>, to: Vec<Voter>, leader: i32, unreachable: &[i32]) -> Vec<(Change, usize)> {
         let mut subject = Members::default();
         subject.set_target(to.into());

@@ -1,6 +1,6 @@
 //! Rules of durability and of replication that a test can break on purpose, to prove that the tests notice.
 
-/// A broken rule (consensus rules, 2.2).
+/// A rule that a test breaks on purpose (consensus rules, 2.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
@@ -26,11 +26,11 @@ pub enum Mutation {
     NeverStalled,
     /// A leader with a full disk continues to lead.
     LeadFull,
-    /// A follower with a full disk refetches without a backoff.
+    /// A follower with a full disk always refetches after the initial backoff, instead of doubling it.
     NoPause,
-    /// A leader continues to lead although its lost records keep all other records from being committed.
+    /// A leader keeps leading although followers cannot fetch past its corrupt records, so nothing can be committed.
     LeadUncommittable,
-    /// Corrupt records that remain after their segment is truncated are forgotten.
+    /// A truncation cancels the repair of a segment even if corrupt records remain below the truncation point.
     ForgetCorruptionAtTruncation,
     /// A follower reports a deletion before it is durable.
     DeleteBeforeDurable,

@@ -31,8 +31,8 @@ use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::state::State;
 
-/// How long a request waits for this replica's own disk, regardless of its time-out, which bounds only the wait for
-/// other replicas. An earlier answer would make the client resend records that the log already has.
+/// How long a request may wait for the local disk, even if the client's timeout is shorter. That timeout bounds only
+/// the wait for other replicas. Timing out earlier would make the client resend records that the log already has.
 const FLUSH_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The follow-up that the replica must perform after a request.
@@ -94,7 +94,8 @@ impl Requests {
                 return self.produce(now, from, (batches, acks, deadline), state, out);
             }
             (PartitionOp::DeleteRecords { before, deadline }, Phase::Opened | Phase::Running) => {
-                // As with a produce, the client's timeout does not limit the wait for the local disk of a sole replica.
+                // A sole replica waits only for its own disk, so it allows at least `FLUSH_PATIENCE` even if the
+                // client's timeout is shorter. Produces do the same.
                 let deadline =
                     if state.is_alone() { deadline.max(now.instant.after(FLUSH_PATIENCE)) } else { deadline };
                 self.deletions.delete(from, (before, deadline), state, out);

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use millrace_types::BrokerId;
 
-/// Once this many bytes are queued for a broker, responses to its out-of-sync followers are delayed. This is only part
-/// of the connection's queue, which leaves room for in-sync followers. They are delayed at twice this limit, where the
-/// queue still fits one more response with the largest batch.
+/// Once this many bytes are queued for a broker, fetch responses to its out-of-sync followers are delayed. Responses to
+/// in-sync followers are delayed only at twice this limit. Even then, the connection's queue has room for one more
+/// response with the largest batch.
 pub const ROOM_BOUND: usize = 64 << 20;
 
 /// The bytes that are queued for each other broker. The hosts of replicas and sessions update the counts, and replicas

@@ -128,15 +128,16 @@ impl Serving {
                     self.warming.insert(token, response);
                     return out.push(ReplicaEffect::Job(DiskJob::warm(token, job)));
                 }
-                // Send no records. The follower will fetch again.
+                // The records are still not in the page cache after `MAX_WARM_ROUNDS` reads. Send an empty response;
+                // the follower will fetch again.
                 Some(_) => (Bytes::new(), from),
             },
             Err(error) => not_read(from, &error, state, upkeep),
         };
         let (records, end) = upkeep.intact_part(from, (records, end), state.log.log());
         if end == from && upkeep.is_corrupt() {
-            // The follower gets no answer until another replica leads, or the records are repaired. An announcement
-            // reminds it of its leader (rule R17), and it fetches again.
+            // No intact record could be read, so leave the fetch unanswered. The follower retries after each
+            // `BeginEpoch` from this leader (rule R17), until the records are repaired or another replica leads.
             return;
         }
         let Response { to, mut response, .. } = response;

@@ -22,7 +22,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         segment_index_bytes: u64::try_from(topic.segment_index_bytes).unwrap_or(0),
         segment_ms: topic.segment_ms,
         segment_jitter_ms: topic.segment_jitter_ms,
-        // A compacted topic keeps every record until compaction decides, and one without a policy keeps them all.
+        // Retention applies only if `cleanup.policy` includes `delete`; -1 turns it off.
         retention_ms: if topic.delete { topic.retention_ms } else { -1 },
         retention_bytes: if topic.delete { topic.retention_bytes } else { -1 },
         max_message_bytes: usize::try_from(topic.max_message_bytes).unwrap_or(0).min(MAX_BATCH),

@@ -90,12 +90,13 @@ impl Upkeep {
     }
 
     fn scrub_at(&self) -> Instant {
-        // Checks of suspected corruption go before the scrub, and may be waiting for a flush.
+        // The scrub pauses while the repair queue is full, or while checks of suspected corruption are queued. Those
+        // checks have priority, and may be waiting for a flush.
         let waits = !self.checks.is_empty() || self.repairs.len() >= MAX_REPAIRS;
         if waits { Instant::NEVER } else { self.scrub_due }
     }
 
-    /// Does the next step that is due: a check of a suspicious place, a repair, or the scrub.
+    /// Starts the next job that is due: a check of suspected corruption, a repair, or a step of the scrub.
     pub(crate) fn settle(&mut self, now: Now, state: &mut State, out: &mut Vec<ReplicaEffect>) {
         self.check_suspicious(now, state, out);
         self.repair(now, state, out);

@@ -57,7 +57,7 @@ pub struct PartitionView {
     /// Whether acknowledged records from `readable_end` on are lost to corruption. Then `readable_end` is not the end
     /// of the log.
     corrupt: AtomicBool,
-    /// See [`Self::is_hung`].
+    /// Whether a flush or write has been pending for so long that the disk counts as hung ([`Self::is_hung`]).
     hung: AtomicBool,
     /// Whether appends are refused for lack of space.
     full: AtomicBool,

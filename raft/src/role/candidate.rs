@@ -44,7 +44,7 @@ impl Candidate {
     }
 }
 
-/// The first epoch of a generation. The first generation begins with epoch 1 instead.
+/// The start of the epoch range reserved for `generation`. This is 0 for generation 0, whose first election uses 1.
 fn first_epoch(generation: u32) -> LeaderEpoch {
     LeaderEpoch::try_from(generation).unwrap_or(LeaderEpoch::MAX).saturating_mul(EPOCHS_PER_GENERATION)
 }
@@ -57,9 +57,9 @@ impl State {
         self.epoch().saturating_add(1).max(first_epoch(self.configuration().id.generation))
     }
 
-    /// Whether the next epoch belongs to this replica's generation. A replica that has seen an epoch of a forced
-    /// generation, and does not know its members, might begin an epoch that they begin as well. So the replica waits
-    /// until it receives their configuration (rule R15).
+    /// Whether the next epoch is still in the range reserved for this replica's configuration generation. If not, the
+    /// replica has seen an epoch of a forced configuration that it has not received. It starts no election until that
+    /// configuration arrives, since the new voters might elect another leader in the same epoch (rule R15).
     #[mutation(MeetForcedEpochs => true)]
     pub(crate) fn has_epochs_left(&self) -> bool {
         let next_generation = self.configuration().id.generation.saturating_add(1);

@@ -55,8 +55,9 @@ impl Follower {
         (self.is_waiting, self.is_full) = (true, true);
     }
 
-    /// Called when a fetch response arrives. A replica that is being replaced does not fetch again by itself, since
-    /// each answer would come at once. The leader reminds members that do not fetch.
+    /// Called when a fetch response arrives; allows the next fetch. The exception is a replica that is being converted
+    /// to or from a witness: the leader answers its fetches at once, so it would spin. Such a replica fetches again
+    /// when the leader repeats `BeginEpoch`.
     pub(crate) fn answered(&mut self, state: &State) {
         self.is_waiting = state.is_being_replaced();
     }
@@ -102,8 +103,8 @@ impl Follower {
         }
     }
 
-    /// A replica that voted in a unanimous election has recovered when it holds the marker of that epoch: all voters
-    /// have given up the lost records (rule R13).
+    /// Whether this replica voted in the unanimous election of `epoch` and durably holds that epoch's start marker.
+    /// That ends its recovery: by this election, the voters gave up any records that the leader lacks (rule R13).
     #[mutation(UnanimousRecoversNone => false)]
     fn has_recovered_by_election(&self, held: Acknowledged, epoch: LeaderEpoch) -> bool {
         self.is_elector && held.epoch == epoch
@@ -117,8 +118,8 @@ fn recovery_target(response: &FetchResponse) -> Option<Offset> {
     response.commit
 }
 
-/// The next fetch request. A replica that is being replaced omits its configuration id, so that the leader does not
-/// mistake it for its replacement.
+/// Builds the next fetch request. A replica that is being converted to or from a witness omits its configuration id.
+/// Otherwise the leader would assume that the replica already runs in its new role.
 pub(crate) fn fetch_request(state: &State) -> FetchRequest {
     let is_known = !state.is_being_replaced();
     FetchRequest {

@@ -108,7 +108,7 @@ impl Role {
 }
 
 impl RoleKind {
-    /// Whether the table above has a row for the transition.
+    /// Whether this role may change to `next`, according to the table in the module documentation.
     #[mutation(_ => true)]
     pub(crate) fn may_become(self, next: Self) -> bool {
         match self {

@@ -31,9 +31,9 @@ impl State {
         reachable >= self.configuration().majority()
     }
 
-    /// Whether all voters together may elect a leader when too few of them are sure to have lost nothing (rule R13). An
-    /// operator who has forced a configuration allows such an election, until a leader reissues the configuration in
-    /// its epoch.
+    /// Whether an election may give up acknowledged records when too few voters have intact logs (rule R13). The
+    /// `Manual` strategy forbids that, unless an operator has forced a configuration that no leader has reissued yet
+    /// (its epoch is still 0).
     #[mutation(AskNoOperator => true)]
     pub(crate) fn may_give_up_records(&self) -> bool {
         let id = self.configuration().id;
@@ -41,7 +41,8 @@ impl State {
         is_forced || self.settings.unclean_recovery != UncleanRecovery::Manual
     }
 
-    /// Whether a majority has waited long enough for the other voters to decide without them (rule R13).
+    /// Whether the timeout of `UncleanRecovery::After` has expired, so that a majority may elect a leader without the
+    /// missing voters (rule R13).
     #[mutation(GiveUpAtOnce => matches!(self.settings.unclean_recovery, UncleanRecovery::After(_)))]
     pub(crate) fn has_waited_for_all(&self, now: Instant) -> bool {
         let UncleanRecovery::After(patience) = self.settings.unclean_recovery else { return false };
@@ -116,8 +117,8 @@ impl State {
         timeout + self.spread_after_vote(timeout)
     }
 
-    /// Voters that have voted at the same time wait for different times. Otherwise they would become candidates
-    /// together and split the votes repeatedly, if all must agree (rule R13) or the number of voters is even.
+    /// A random delay below `limit`, added to the pause after a vote. Without it, voters would become candidates
+    /// together and split the vote repeatedly, if all must agree (rule R13) or the number of voters is even.
     #[mutation(WaitAlike => Duration::ZERO)]
     fn spread_after_vote(&mut self, limit: Duration) -> Duration {
         self.random.delay_below(limit)

@@ -16,7 +16,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// A marker is acknowledged when it is durable, like a record (rule R4).
+    /// Whether the replica may acknowledge this epoch: only once its start marker is durable (rule R4).
     #[mutation(CountMarkerBeforeWrite => true)]
     fn counts(&self) -> bool {
         self.durable

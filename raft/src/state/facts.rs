@@ -67,9 +67,9 @@ impl State {
         key == self.me.key || self.sessions.is_up(key)
     }
 
-    /// Whether a data replica is about to replace this witness, or a witness this replica. The configuration names the
-    /// successor under the same key, and this replica must not be mistaken for it (rule R15): a witness holds no
-    /// record, and a new witness on this broker will not know which records the data replica held.
+    /// Whether the configuration lists this witness as a data replica, or this data replica as a witness. The broker
+    /// will then replace it by a member of the other kind, with the same key. The leader must not confuse the two
+    /// (rule R15): a witness holds no records, and a new witness does not know which records the data replica held.
     #[mutation(LearnAsWitness => false)]
     pub(crate) fn is_being_replaced(&self) -> bool {
         let configuration = self.configuration();

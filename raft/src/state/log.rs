@@ -23,7 +23,7 @@ enum Pending {
     Truncate,
     /// The log is being emptied.
     Reset {
-        /// The epoch before the new start.
+        /// The epoch of the last record below the new log start offset.
         below: Option<EpochStart>,
     },
 }
@@ -31,8 +31,8 @@ enum Pending {
 #[derive(Debug, Clone)]
 pub(crate) struct Log {
     start: Offset,
-    /// The log start offset that the host holds durably. A higher one may fall back in a crash, so it is reported to no
-    /// other replica.
+    /// The log start offset that is durable. Only this one is reported to other replicas, since a crash may undo a
+    /// higher `start`.
     durable_start: Offset,
     end: Offset,
     /// Everything below this offset is flushed.
@@ -130,7 +130,7 @@ impl Log {
         self.volatile.written(is_set);
     }
 
-    /// Whether the volatile flag may be set in the write-ahead log.
+    /// Whether the write-ahead log may still contain the volatile flag: it is set, or its clearing is not durable yet.
     pub(crate) const fn may_be_volatile(&self) -> bool {
         self.volatile.may_be_set()
     }
@@ -214,16 +214,18 @@ impl Log {
         }
     }
 
-    /// Where a log that ends at `position` differs from this one: this log's greatest epoch up to that of `position`,
-    /// and its end. `None` if the other log is a prefix of this one (rule R7).
+    /// Checks a follower's log, which ends at `position`, against this one. Returns `None` if it is a prefix of this
+    /// log. Otherwise returns this log's last epoch at or below `position.epoch`, and that epoch's end offset
+    /// (rule R7).
     pub(crate) fn divergence(&self, position: Position) -> Option<(LeaderEpoch, Offset)> {
         let epoch = self.epochs.floor(position.epoch).unwrap_or(0);
         let end = self.epochs.end_of(epoch, self.end);
         (epoch != position.epoch || end < position.offset).then_some((epoch, end))
     }
 
-    /// Whether this log has deleted records that a follower at `position` needs, to continue or to compare the logs
-    /// (rule R6). An empty log diverges nowhere, since every log begins with epoch 0 at offset 0.
+    /// Whether this log has deleted records that are needed to serve a follower at `position`, or to check it for
+    /// divergence (rule R6). While the log start offset is 0 that check is always possible, since every log begins with
+    /// epoch 0 at offset 0.
     pub(crate) fn has_deleted_after(&self, position: Position) -> bool {
         let is_incomparable = self.start > 0 && self.epochs.floor(position.epoch).is_none();
         position.offset < self.start || is_incomparable
@@ -284,7 +286,8 @@ fn continues(span: Span, end: Position) -> bool {
     span.base == end.offset && span.end > span.base && span.epoch == end.epoch
 }
 
-/// The end of the prefix that two logs surely share: where the earlier of their epochs ends (rule R7).
+/// The offset to truncate to: the lower of the diverging epoch's end offsets on the leader and on this replica
+/// (rule R7).
 #[mutation(TruncateToLeadersEnd => leaders)]
 fn common_end(leaders: Offset, own: Offset) -> Offset {
     leaders.min(own)

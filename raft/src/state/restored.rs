@@ -28,7 +28,7 @@ pub struct Restored {
     pub flushed: Offset,
     /// The epochs of the log, including those without records. None begins above the log end offset.
     pub epochs: Vec<EpochStart>,
-    /// The high watermark as last written. This is a hint.
+    /// The last persisted high watermark. It is only a hint, and may be out of date.
     pub high_watermark: Offset,
     /// Whether records may have been acknowledged that were never flushed.
     pub volatile: bool,
@@ -40,7 +40,7 @@ pub struct Restored {
 
 impl Restored {
     /// The WAL records that must be durable before the replica joins the consensus. The recovering flag comes first: if
-    /// only some records become durable, the truncation must not hide the loss.
+    /// a crash kept only the truncation record, the next start would not notice that records were lost.
     pub(super) fn start_records(&self) -> Vec<Record> {
         self.recovering_record().into_iter().chain(self.truncation_record()).collect()
     }
@@ -52,7 +52,8 @@ impl Restored {
         self.recovering.then_some(Record::Recovering(true))
     }
 
-    /// Records and epochs that recovery has dropped must not come back at the next start (rule R8).
+    /// The WAL record of a truncation made by log recovery, if any. It keeps the dropped records and epochs from coming
+    /// back at the next start (rule R8).
     #[mutation(ForgetRecoveryTruncation => None)]
     fn truncation_record(&self) -> Option<Record> {
         let epoch = self.epochs.last().map_or(0, |last| last.epoch);

@@ -22,7 +22,7 @@ pub(crate) enum Fence {
 #[derive(Debug, Clone, Copy)]
 struct Session {
     replica: ReplicaInstance,
-    /// When the last frame arrived; `None` while frames arrive.
+    /// When the last frame arrived before the session went down; `None` while the session is up.
     silent_since: Option<Instant>,
 }
 

@@ -36,7 +36,7 @@ impl Volatile {
         *self = if is_set { Self::Set } else { Self::Clear };
     }
 
-    /// Whether the flag may be set in the write-ahead log.
+    /// Whether the write-ahead log may still contain the flag: it is set, or its clearing is not durable yet.
     pub(crate) const fn may_be_set(self) -> bool {
         matches!(self, Self::Set | Self::Clearing)
     }

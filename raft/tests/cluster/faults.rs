@@ -56,8 +56,8 @@ impl World {
         self.note(format!("links of {} are blocked, in {inwards} out {outwards} all {all}", at + 1));
     }
 
-    /// Whether a replica may lose acknowledged records: everything committed has another copy, and no other replica has
-    /// lost anything.
+    /// Whether the simulation may make replica `at` lose acknowledged records. Every committed record must have a
+    /// second copy, and no other replica may still be recovering from a loss.
     fn may_lose(&self, at: usize) -> bool {
         let witnesses = usize::from(self.plan.witness);
         let copies = (self.plan.voters / 2 + 1 - witnesses).max(self.plan.settings.min_in_sync.min(2));
@@ -99,7 +99,7 @@ impl World {
         self.at(back, Planned::Restart { at });
     }
 
-    /// All machines lose power. One of them loses its unflushed data.
+    /// All machines lose power. At most one of them loses unflushed records.
     fn black_out(&mut self, at: usize) {
         let chosen = self.lossy.unwrap_or(at);
         for at in 0..self.hosts.len() {
@@ -142,7 +142,7 @@ impl World {
                 Change::RemoveLearner(key)
             }
         } else if configuration.voter(key).is_some() {
-            // In page cache mode one replica may lose its copy, so at least two must remain.
+            // Keep at least two voters in page cache mode, where a power loss may destroy one copy of a record.
             let fewest = if self.plan.settings.flush == millrace_raft::FlushMode::PageCache { 2 } else { 1 };
             if configuration.voters.len() <= fewest {
                 return;
@@ -197,7 +197,7 @@ impl World {
         }
     }
 
-    /// Another broker reports the leader, possibly late.
+    /// Sends replica `at` a hint that names the leader of a random epoch, which may be long over.
     fn hint(&mut self, at: usize) {
         let known: Vec<_> = self.ghost.leaders.iter().map(|(epoch, leader)| (*epoch, *leader)).collect();
         if !known.is_empty() {

@@ -95,8 +95,8 @@ impl World {
         host.store.undone = None;
         host.disk.durable = Records::default();
         host.disk.durable.raise_start(host.log.start);
-        // Before the replica joins the consensus, recovery flushes the part of the log that it kept. The truncated part
-        // is zeroed.
+        // Model log recovery: the records that it kept are flushed before the replica joins the consensus, and the
+        // truncated ones are erased from the disk.
         let end = host.log.end();
         host.disk.flush(&host.log.clone(), end);
         restored.recovering |= host.unclean && host.store.volatile;
@@ -265,7 +265,7 @@ impl World {
 
     pub(crate) fn raise_start(&mut self, at: usize, start: Offset) {
         let host = &mut self.hosts[at];
-        // The new log start offset becomes durable after all earlier writes.
+        // WAL writes become durable in order, so apply all pending ones before the new log start offset.
         for (_, records, is_start) in &mut host.writes {
             records.drain(..).for_each(|record| host.store.apply(&record, *is_start));
         }
@@ -308,7 +308,7 @@ impl World {
         }
         host.flush = None;
         let upto = upto.min(host.log.end());
-        // The flushed offset is written with the next flush, so the durable one lags by one flush.
+        // The write-ahead log records each flushed offset one flush late, so store that of the previous flush.
         host.store.flushed = host.store.flushed.max(host.disk.flushed.min(upto));
         let log = host.log.clone();
         host.disk.flush(&log, upto);

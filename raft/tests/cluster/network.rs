@@ -62,7 +62,8 @@ impl World {
                     host.refetch_after_write = true;
                     return;
                 }
-                // No record of an epoch is written before its marker is durable (rule R8).
+                // Deliver only the records before the first epoch that is new to the follower. That epoch's marker must
+                // be durable before its records are appended (rule R8).
                 let latest = host.raft.iter().flat_map(Raft::epochs).last().map_or(0, |known| known.epoch);
                 let new = markers.iter().find(|marker| marker.epoch > latest).map_or(Offset::MAX, |new| new.start);
                 known = known.min(usize::try_from(new - response.position.offset).unwrap_or(0));
@@ -80,7 +81,8 @@ impl World {
         *newest = from.incarnation.max(*newest);
         let mut twin = self.hosts[at].raft.clone().filter(|_| is_fenced);
         self.step_as(at, Event::Receive(envelope), false, payload);
-        // A timer may have expired during the step, so advance the copy to the same time before comparing.
+        // `twin` is the state from before the stale message. The real step may also have handled an expired timeout, so
+        // give `twin` a timer event before comparing the two.
         twin.iter_mut().for_each(|twin| twin.step(Instant::from_micros(self.now), Event::Timer, &mut Vec::new()));
         if twin.is_some() && format!("{twin:?}") != format!("{:?}", self.hosts[at].raft) {
             self.violated("I18", format!("{} took a message of a fenced start of {}", self.hosts[at].key, from.key));

@@ -149,7 +149,7 @@ impl Stage {
         let world = &mut self.world;
         let at = broker(words[0]);
         if name == "force" {
-            // The operator gives up records that may have been acknowledged.
+            // A forced configuration may lose acknowledged records, so reset the history that the invariants check.
             world.ghost = Ghost::default();
         }
         let event = match name {
@@ -167,7 +167,7 @@ impl Stage {
                     "+voter" => Change::AddVoter(Voter { key, role: VoterRole::Data }),
                     "+witness" => Change::AddVoter(Voter { key, role: VoterRole::Witness }),
                     "-voter" => Change::RemoveVoter(key),
-                    // The directory that the broker had before it was wiped.
+                    // Removes the voter with the directory id that the broker had before its disk was wiped.
                     "-gone" => Change::RemoveVoter(crate::host::key(broker(words[2]), number(words[2]) as u128)),
                     other => panic!("unknown change {other:?}"),
                 })

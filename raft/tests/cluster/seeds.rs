@@ -120,7 +120,7 @@ fn a_seed_runs_the_same_way_each_time() {
     }
 }
 
-/// Seeds prove nothing about a case that they never reach, so each of these cases has to occur.
+/// Checks that the seeded runs actually reach the situations that they are meant to test.
 #[test]
 fn seeds_reach_what_they_are_for() {
     let mut seen: std::collections::BTreeSet<&str> = std::collections::BTreeSet::new();

@@ -85,7 +85,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Applies a record. With `at_start` recovery has already made the change that the record describes.
+    /// Applies a WAL record. `at_start` marks a startup record, whose truncation log recovery has already carried out.
     pub(crate) fn apply(&mut self, record: &Record, at_start: bool) {
         match record {
             Record::Vote { epoch, voted_for } => (self.epoch, self.voted_for) = (*epoch, *voted_for),
@@ -126,7 +126,7 @@ impl Disk {
         self.flushed = upto;
     }
 
-    /// Truncates the file durably: only records that are flushed later can follow `to`.
+    /// Durably removes the old records from `to` on. Records flushed since the truncation began are kept.
     pub(crate) fn truncate(&mut self, to: Offset) {
         self.durable.truncate(to.max(self.flushed));
     }

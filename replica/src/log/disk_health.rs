@@ -46,7 +46,7 @@ struct NoSpace {
     last: Instant,
     /// Whether an append has succeeded since the latest refusal.
     took: bool,
-    /// Whether appends have been refused for [`FULL`].
+    /// Whether the refusals have gone on for at least the duration [`FULL`], so that the disk counts as full.
     lasts: bool,
 }
 
@@ -127,8 +127,8 @@ impl LogWriter {
         self.health.is_full()
     }
 
-    /// Tracks whether the disk makes progress. A flush counts only where acknowledgements wait for it: where the topic
-    /// allows them from the page cache, a flush may take long.
+    /// Updates whether the disk counts as hung or full. A slow flush counts as a hang only if acknowledgements wait for
+    /// flushes. On topics that acknowledge from the page cache, long flushes are normal.
     pub(crate) fn watch_disk(&mut self, now: Now) {
         let (now, partition) = (now.instant, self.log.partition());
         let flush = self.flushing.running().filter(|_| self.log.config().flush_messages <= 1);
@@ -137,7 +137,7 @@ impl LogWriter {
         let hangs = self.health.is_overdue(now);
         if std::mem::replace(&mut self.health.hangs, hangs) != hangs {
             let (flush, write) = (self.health.flush.0.is_some(), self.health.write.0.is_some());
-            tracing::debug!(%partition, hangs, flush, write, "a flush or write takes long");
+            tracing::debug!(%partition, hangs, flush, write, "the disk has started or stopped hanging");
         }
         if self.health.no_space.is_some_and(|no_space| no_space.over_at() <= now) {
             self.health.no_space = None;

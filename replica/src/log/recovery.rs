@@ -76,9 +76,9 @@ impl LogWriter {
         }
     }
 
-    /// Writes the epochs of the log to the write-ahead log, which may have lost an epoch that recovery found in the
-    /// records. When those records are deleted, a leader must still know which epoch came before its first record (duty
-    /// 9).
+    /// Writes the log's epochs to the write-ahead log, if recovery found epochs in the records that are missing there.
+    /// After those records are deleted, a leader must still know which epoch preceded its first record (host duty 9 in
+    /// `millrace_raft`).
     fn write_missing_epochs(&mut self, out: &mut Vec<ReplicaEffect>) {
         if !self.findings.lacks_epochs {
             return;
@@ -129,7 +129,7 @@ impl LogWriter {
         self.write(records, Purpose::TruncateToCorruption, out);
     }
 
-    /// The WAL record of the truncation becomes durable together with the recovering flag.
+    /// The WAL records to write before truncating a corrupt log: the recovering flag, then the planned truncation.
     #[mutation(TruncateBeforeRecovering => truncation.records.clone())]
     fn records_before(&self, truncation: &Truncation) -> Vec<wal::Record> {
         let recovering = wal::Record::Recovering { tp: self.log.partition(), recovering: true };

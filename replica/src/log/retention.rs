@@ -34,8 +34,8 @@ impl Retention {
         self.next_check = self.next_retention;
     }
 
-    /// Time until the first check: not at once, as in Kafka, and spread over the partitions so that they do not all
-    /// check together.
+    /// The delay before the first retention check. Like Kafka, the broker does not check right at startup. The delay
+    /// differs between partitions, so that they do not all check together.
     fn first_check(&self, partition: TopicPartition) -> Duration {
         const AT_LEAST: Duration = Duration::from_secs(30);
         const PARTS: u128 = 1024;
@@ -77,8 +77,8 @@ impl LogWriter {
         self.write(vec![record], Purpose::LogStart { start }, out);
     }
 
-    /// Deletes the records below `before`. Returns the next log start offset, and the token of the write after which it
-    /// is in force; `None` when the log begins there already.
+    /// Starts deleting the records below `before`. Returns the new log start offset, and the token of the WAL write
+    /// that makes it durable. The token is `None` if the log start offset does not need to move.
     pub(crate) fn delete_records(
         &mut self,
         before: Offset,
@@ -100,7 +100,7 @@ impl LogWriter {
             return None;
         }
         self.log.raise_start(start, now.instant);
-        // Files below the start may be due for removal.
+        // Run the next check at once: files below the new log start offset may be due for removal.
         self.retention.next_check = now.instant;
         Some(self.log.log_start())
     }

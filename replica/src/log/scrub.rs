@@ -16,8 +16,8 @@ impl LogWriter {
         self.log.scrubbed(next);
     }
 
-    /// Checks the segment that holds `offset`, from there on or from `next`. If it is the active segment, it is sealed
-    /// first.
+    /// Prepares a corruption check of the segment that holds `offset`. The check resumes at `next` if given, and
+    /// otherwise begins at `offset`. An active segment is sealed first.
     pub(crate) fn check_from(&mut self, offset: Offset, next: Option<&ScrubPosition>, now: Now) -> SegmentCheck {
         self.log.check_from(offset, next, now)
     }

@@ -36,8 +36,7 @@ impl State {
         let (high_watermark, flushed) = (self.high_watermark(), log.flushed_offset());
         let is_running = self.lifecycle.is_running();
         let is_truncating = before.is_truncating || self.log.is_truncating();
-        // Truncated records were never committed, unless an operator has given up the records that a lost majority
-        // held.
+        // The high watermark may fall only after a forced configuration, which can truncate committed records.
         let is_forced = raft.configuration().id.generation > 0;
         let before = before.high_watermark;
         debug_assert!(before <= high_watermark || is_forced, "the high watermark falls: {before} <= {high_watermark}");

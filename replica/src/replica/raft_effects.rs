@@ -89,13 +89,13 @@ impl Replica {
             }
             Effect::TransferRefused { to } => {
                 tracing::debug!(partition = %self.state.partition(), %to, "leadership transfer failed");
-                // A replica that stops does not wait for a better successor.
+                // A stopping leader resigns instead of trying another transfer.
                 return (self.state.lifecycle.phase() == Phase::Stopping).then_some(Event::Resign);
             }
             Effect::ChangeRefused(change) => {
                 tracing::debug!(partition = %self.state.partition(), ?change, "membership change refused");
             }
-            // The leader is published at the end of the step.
+            // Nothing to do here: `publish_leadership` reads the leader from Raft at the end of the step.
             Effect::Leadership { .. } => {}
         }
         None
@@ -108,7 +108,7 @@ impl Replica {
             serving::refuse_fetch(&envelope, out);
         }
         if !is_running || self.state.lifecycle.is_retired() {
-            // A retired replica no longer reports its log position.
+            // Drop the message. A retired replica's log is about to be deleted, so it must not vote or acknowledge.
             return;
         }
         let is_lost = match &mut envelope.message {

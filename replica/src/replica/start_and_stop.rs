@@ -66,7 +66,7 @@ impl Replica {
         }
         self.state.lifecycle.fail();
         if !self.state.is_alone() {
-            // Another replica takes over as the leader.
+            // Publish that the leader is unknown, since another replica has to lead from now on.
             let epoch = self.state.raft.epoch();
             self.state.view.set_leadership(Leadership { epoch, leader: None, is_own: false });
         }

@@ -31,7 +31,8 @@ impl Deletions {
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) {
-        // Only records that are committed for good may be deleted (rule R19).
+        // Only committed records may be deleted. A new leader's high watermark may be stale until the start of its
+        // epoch is committed, so it refuses deletions until then (rule R19).
         let Some(high_watermark) = state.raft.latest() else {
             return refuse(out, from, ErrorCode::NotLeaderOrFollower);
         };

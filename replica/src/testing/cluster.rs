@@ -97,7 +97,7 @@ pub struct Cluster {
     pub(super) target: Option<TargetVoters>,
     /// The brokers from which the partition has been reassigned away.
     pub(super) gone: BTreeSet<usize>,
-    /// The targets that leaders have reported as reached, in order.
+    /// The metadata epochs of the reassignments that leaders have reported as complete, in order.
     pub reached: Vec<u64>,
     /// The results of forced configurations, in order.
     pub forced: Vec<Result<Forced, ForceRefusal>>,

@@ -176,7 +176,8 @@ impl Storage {
         None
     }
 
-    /// As `take`, for the only replica of a partition. It truncates nothing while it runs, and serves no follower.
+    /// Like `take`, for the only replica of a partition. Panics on a truncation or a read for a follower, which such a
+    /// replica never needs.
     pub fn take_of_one(&mut self, partition: TopicPartition, effect: ReplicaEffect) -> Option<ReplicaEffect> {
         assert!(
             !matches!(&effect, ReplicaEffect::Job(job) if ["truncate", "warm"].contains(&job.name())),

@@ -233,8 +233,8 @@ fn records_that_no_replica_has_are_reported_as_lost() {
     assert!(snapshot.given_up[0] > 0, "{snapshot:?}");
 }
 
-/// A record is on two replicas of three. One of them is corrupt, starts, and crashes again when its log is truncated.
-/// With the third replica, which never had the record, it must not elect a leader.
+/// Only the leader and one follower hold the last record. That follower's log is corrupted, and it crashes again right
+/// after truncating it. While the leader is down, the two followers must not elect a leader that lacks the record.
 fn two_of_three_hold_it() {
     let mut cluster = written(13, 10);
     let leader = cluster.leader().expect("a leader");

@@ -123,7 +123,8 @@ impl History {
 
     fn act(&mut self) {
         match self.dice.roll(100) {
-            // A failed flush loses records that were acknowledged from the page cache: [`lose_suffix`] tests that.
+            // Inject flush failures only in runs that flush before acknowledging (`kind` is `None`). In page cache mode
+            // a failed flush loses acknowledged records, which [`lose_suffix`] tests separately.
             0 if self.kind.is_none() => {
                 self.scene.world.storage.disk.inject(Fault::new(Operation::Flush, 1).on(".log"));
             }
@@ -200,8 +201,8 @@ impl History {
     }
 }
 
-/// Power is lost, or a flush fails, while a topic acknowledges from the page cache. Only the last records may be lost,
-/// and the write-ahead log must say that they could be.
+/// Loses power, or fails a flush, while a topic acknowledges from the page cache. Only a suffix of the log may be lost,
+/// and the write-ahead log must show that such a loss was possible.
 fn lose_suffix(seed: u64, kind: CrashKind) -> usize {
     let mut dice = Dice::new(seed);
     let mut scene = Scene::held(FROM_PAGE_CACHE);
@@ -273,6 +274,7 @@ fn the_same_seed_gives_the_same_history() {
     assert_eq!(acked(), acked());
 }
 
+/// Runs the crash histories with many more seeds:
 /// `MILLRACE_SEEDS=first..end cargo test --release -p millrace-replica -- --ignored many_seeds`
 #[test]
 #[ignore = "takes minutes"]

@@ -125,7 +125,8 @@ impl History {
         let power = self.cluster.dice.roll(2) == 0;
         let volatile = self.plan.flush_messages > 1;
         if power && volatile {
-            // Only one replica at a time may have lost records.
+            // This power loss may destroy acknowledged records. Skip it while another replica is still recovering from
+            // such a loss, since both copies of a record could be lost.
             let whole = |at: usize| {
                 let replica = self.cluster.nodes[at].replica.as_ref();
                 replica.is_some_and(|replica| !replica.consensus().status().recovering)
@@ -147,8 +148,8 @@ impl History {
         }
     }
 
-    /// Slows down the disks before all brokers crash. This checks that no replica relies on unfinished writes, such as
-    /// an unflushed record or the epoch of an election.
+    /// Suspends all disk work before all brokers crash. This checks that no replica relies on unfinished writes, such
+    /// as an unflushed record or the epoch of an election.
     fn with_slow_disks(&mut self) {
         (0..3).for_each(|at| self.cluster.isolate(at, true));
         if self.cluster.dice.roll(2) == 0 {
@@ -284,6 +285,7 @@ fn nothing_acknowledged_from_the_page_cache_is_lost_by_one_power_loss_at_a_time(
     run_all(0..40, PAGE_CACHE);
 }
 
+/// Runs every fault plan with many more seeds:
 /// `MILLRACE_SEEDS=first..end cargo test --release -p millrace-replica -- --ignored many_faults`
 #[test]
 #[ignore = "takes minutes"]

@@ -53,7 +53,8 @@ fn the_survivor_leads_alone_and_a_voter_that_comes_back_follows_it() {
     let gone = broker(&cluster, lost[1]);
     assert_eq!(force(&mut cluster, survivor, &[me]), Err(ForceRefusal::Led(me)));
 
-    // The others continue for a while without the survivor. The records that they acknowledge then are given up.
+    // Isolate `survivor`, so that the two `lost` brokers acknowledge a record without it. Forcing the configuration
+    // later discards that record.
     cluster.isolate(survivor, false);
     cluster.run_until("the two go on", |cluster| {
         cluster.leader().is_some_and(|at| at != survivor && cluster.view(at).reports_latest())
@@ -103,7 +104,8 @@ fn a_reachable_voter_is_not_left_out_and_the_longest_log_leads() {
     wait_out(&mut cluster);
     let (me, other) = (broker(&cluster, stale), broker(&cluster, leader));
     assert_eq!(force(&mut cluster, stale, &[me]), Err(ForceRefusal::LeftOut(other)));
-    // Two operators may ask both brokers: the result is one configuration.
+    // Force both reachable brokers as voters. Although the request goes to `stale`, the longer log must win the
+    // election.
     let voters = [me, other];
     let first = force(&mut cluster, stale, &voters).expect("forced");
     assert_eq!(first.log_end, last, "the log of the stale replica");

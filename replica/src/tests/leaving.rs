@@ -44,7 +44,7 @@ fn fetches_that_wait_look_again_as_soon_as_the_leader_changes() {
 #[test]
 fn a_produce_that_waits_is_sent_away_and_its_repetition_is_written_once() {
     for seed in 0..10 {
-        // Where one copy is enough, an isolated leader takes writes until it resigns.
+        // With `min.insync.replicas=1`, the isolated leader keeps accepting writes until it resigns.
         let (mut cluster, old) = led(seed, 1);
         cluster.isolate(old, false);
         let lost = cluster.produce(old, sequenced(7, 0, 0, &["a"]), Acks::All, Instant::NEVER);

@@ -27,7 +27,7 @@ fn lead(cluster: &mut Cluster) {
     cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
 }
 
-/// A producer with acks=all that writes while the cluster runs, and repeats refused records.
+/// A producer with acks=all that writes while the cluster runs, and keeps writing after a retriable error.
 #[derive(Default)]
 struct Writer {
     sent: usize,
@@ -51,7 +51,7 @@ impl Writer {
                     "{code:?}"
                 ),
                 Some(other) => panic!("{other:?}"),
-                // Stop waiting for the answer now and then, since the replica that got the produce may have crashed.
+                // Do not keep waiting for every eighth record: the replica that got the produce may have crashed.
                 None if self.sent % 8 == 7 => {}
                 None => self.waiting = Some((token, value)),
             }
@@ -163,7 +163,8 @@ fn a_move_that_is_called_off_goes_the_other_way() {
         let mut writer = Writer::default();
         writer.until(&mut cluster, "records", |cluster| cluster.values(0).len() > 10);
         cluster.move_to(&[3, 4, 5], 1);
-        // Wait until one new replica is a voter. An old voter may already have been removed.
+        // Wait until broker 3 is a voter, then revert the half-done reassignment after a delay that varies with the
+        // seed. An old voter may already have been removed by then.
         writer.until(&mut cluster, "a step", |cluster| cluster.votes(3));
         cluster.run(seed * 7);
         cluster.move_to(&[0, 1, 2], 2);
@@ -236,7 +237,8 @@ fn a_replica_that_returns_after_all_it_knew_left_learns_of_it_from_the_leader() 
 fn a_replica_outside_the_first_voters_neither_leads_nor_votes() {
     let mut cluster = scene(6, 3);
     cluster.write("a");
-    // The new replicas reach none of the voters, and do not know each other.
+    // Disconnect the new replicas (3 to 5) from the voters (0 to 2). They then receive no configuration, so they do not
+    // know of each other either.
     for (old, new) in (0..3).flat_map(|old| (3..6).map(move |new| (old, new))) {
         cluster.link(old, new, false);
     }
@@ -296,8 +298,9 @@ fn a_leader_that_retires_hands_over_first() {
     the_leader_moves();
 }
 
-/// A replica has left the partition and lost its records. It becomes a learner of the same leader again, in the same
-/// process. Its earlier acknowledgements must not count. With `lost` it cannot catch up.
+/// A replica is removed with its records, then added back as a learner under the same leader, without a process
+/// restart. Its earlier acknowledgements must not count. If `lost` is set, its fetch responses are dropped for a while,
+/// and it must not become a voter meanwhile.
 fn a_replica_comes_back(lost: bool) {
     let mut cluster = scene(9, 1);
     cluster.write("a");
@@ -339,8 +342,8 @@ fn a_retired_replica_keeps_its_vote() {
     cluster.finish_move();
     cluster.run_until("the others are removed", |cluster| are_gone(cluster, &[0, 1, 2]));
     let epoch = cluster.view(cluster.leader().expect("a leader")).epoch();
-    // Recreate the replicas of the original voters, while no other replica is up to send them the current
-    // configuration.
+    // Move the partition back to brokers 0 to 2 while the current voters (3 to 5) are down. The recreated replicas must
+    // remember that they were removed, and must not elect a leader.
     (3..6).for_each(|at| cluster.crash(at, CrashKind::Power));
     cluster.move_to(&[0, 1, 2], 2);
     cluster.run(5_000);

@@ -162,7 +162,7 @@ fn a_follower_begins_anew_where_its_records_are_deleted() {
         let leader = cluster.leader().expect("a leader");
         let late = (leader + 1) % 3;
         cluster.crash(late, CrashKind::Process);
-        // Batches of several records: the log start offset may be inside of one.
+        // Write three records per batch, so that the deletion can put the log start offset in the middle of a batch.
         for n in 0..20 {
             let values = [format!("{n}a"), format!("{n}b"), format!("{n}c")];
             let values = values.each_ref().map(String::as_str);
@@ -218,7 +218,7 @@ fn a_duplicate_is_acknowledged_when_the_first_is_committed() {
     cluster.write("before");
     let leader = cluster.leader().expect("a leader");
     let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
-    // No acknowledgement reaches the leader.
+    // Drop the followers' fetches and acks, so that the leader cannot commit the next record.
     for other in &others {
         cluster.lost.push((*other, leader, "Fetch("));
         cluster.lost.push((*other, leader, "Ack("));
@@ -284,7 +284,7 @@ fn a_new_leader_reports_no_latest_offset_before_its_epoch_is_committed() {
     let mut cluster = Cluster::led(10, 3, durable(), 2);
     cluster.write("a");
     cluster.run_until("agreement", Cluster::agree);
-    // The followers hold the second record, but do not know yet that it is committed.
+    // When this write returns, the followers hold "b" but have not learned yet that it is committed.
     cluster.write("b");
     let old = cluster.leader().expect("a leader");
     for from in 0..3 {
@@ -401,7 +401,8 @@ fn a_follower_stops_while_records_come_without_a_pause() {
     let follower = (leader + 1) % 3;
     cluster.write("a");
     cluster.run_until("agreement", Cluster::agree);
-    // More records arrive before each of the follower's flushes completes.
+    // Run the follower's disk work one job at a time, so that new records arrive during every flush. The follower must
+    // still finish the stop that begins in round 20.
     cluster.nodes[follower].hold = true;
     for n in 0..100 {
         if n == 20 {
@@ -464,7 +465,8 @@ fn deleted_records_do_not_return_with_another_leader() {
     for at in 0..3 {
         assert_eq!(cluster.view(at).log.log_start(), 2, "the answer means that all in-sync replicas have deleted");
     }
-    // An unreachable replica is in sync until its session ends.
+    // `slow` stays in sync until its session times out after 400 ms. So the deletion waits for it, and misses its 100
+    // ms deadline.
     cluster.link(leader, slow, false);
     let deadline = cluster.now.instant.after(std::time::Duration::from_millis(100));
     let token = delete(&mut cluster, 3, deadline);
@@ -496,7 +498,8 @@ fn a_follower_far_behind_is_served_when_its_records_are_read_in() {
         cluster.start(late);
         cluster.run_until("the follower asks", |_| memory.warmed.load(Ordering::Relaxed) > 0);
         if !keeps {
-            // Pages that are evicted right after they are read delay only this follower.
+            // The leader's pages are evicted right after each read, so follower `late` receives nothing. Writes must
+            // still succeed meanwhile.
             assert!(cluster.values(late).is_empty());
             cluster.write("meanwhile");
             memory.cold.store(false, Ordering::Relaxed);

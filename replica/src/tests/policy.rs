@@ -14,8 +14,8 @@ fn config(flush_messages: u64) -> LogConfig {
     LogConfig { segment_bytes: 1 << 20, retention_ms: -1, flush_messages, ..LogConfig::default() }
 }
 
-/// Three replicas in sync, of which two must have a record. One follower is reachable and takes no more records. A
-/// produce request waits for it.
+/// Creates three in-sync replicas with `min.insync.replicas=2`, and drops all fetch responses to one follower, which
+/// stays reachable. Returns the cluster and the token of an acks=all produce that this follower never receives.
 fn with_a_slow_follower(seed: u64, replication: Replication) -> (Cluster, u64) {
     let mut cluster = Cluster::led(seed, 3, config(1), 2);
     cluster.configure(replication);

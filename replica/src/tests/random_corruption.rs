@@ -147,7 +147,7 @@ impl History {
         let mut warmed = 0;
         while from < end {
             match view.log.read(from, end, 1 << 20, true) {
-                // The missing part of a truncated file cannot be read into memory.
+                // Load uncached records and retry, at most 100 times: the missing part of a truncated file never loads.
                 Ok(slice) if slice.cold.is_some() && warmed < 100 => {
                     warmed += 1;
                     slice.cold.into_iter().for_each(|job| job.run());
@@ -217,6 +217,7 @@ fn no_acknowledged_record_is_lost_to_corruption_of_one_of_three() {
     run_all(0..30);
 }
 
+/// Runs the corruption histories with many more seeds:
 /// `MILLRACE_SEEDS=first..end cargo test --release -p millrace-replica -- --ignored much_corruption`
 #[test]
 #[ignore = "takes minutes"]

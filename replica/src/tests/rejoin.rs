@@ -43,8 +43,8 @@ fn a_wiped_replica_catches_up_and_counts_again() {
         cluster.write("while it catches up");
         cluster.run_until("it is a member", are_members);
         cluster.run_until("agreement", Cluster::agree);
-        // The rejoined replica counts towards the majority: with another replica down, it must hold the acknowledged
-        // records.
+        // Check that the rejoined replica counts towards the majority: once it is in sync, crash another replica. A
+        // write must still succeed, and be in the rejoined replica's log.
         cluster
             .run_until("it is in sync", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).in_sync() == 3));
         let leader = cluster.leader().expect("a leader");

@@ -116,7 +116,7 @@ fn a_leader_that_cannot_be_repaired() {
     disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
     cluster.run_until("the corruption is found", |_| found(&upkeep.snapshot()) > 0);
     cluster.run_until("another leader", |cluster| cluster.leader().is_some_and(|at| at != leader));
-    // The new leader crashes: the corrupt replica lets the third one lead.
+    // Crash the new leader too. The third replica must be elected, not the corrupt former leader.
     let second = cluster.leader().expect("a leader");
     cluster.crash(second, CrashKind::Process);
     for _ in 0..40 {
@@ -205,7 +205,7 @@ fn the_same_records_corrupt_everywhere() {
     assert_eq!(cluster.leader(), Some(leader), "no replica takes over that is as corrupt");
     let refused = cluster.view(leader).log.read(base, 15, 1 << 20, true).expect_err("corrupt");
     assert_eq!(refused.error_code(), ErrorCode::KafkaStorageError);
-    // The leader crashes: the others know of no intact replica, and one of them leads all the same.
+    // Crash the leader. Both remaining replicas are corrupt too, but one of them must lead as a last resort.
     cluster.crash(leader, CrashKind::Process);
     let led = |cluster: &Cluster| cluster.leader().is_some_and(|at| at != leader && cluster.view(at).reports_latest());
     cluster.run_until("another leader", led);
@@ -318,7 +318,7 @@ fn consumers_get_an_error_for_corrupt_records_and_never_an_end() {
     let (config, upkeep) = scrubbed();
     let mut cluster = written_with(24, 14, config);
     let leader = cluster.leader().expect("a leader");
-    // Drop the leader's repair requests.
+    // Drop the leader's repair requests, so that its records stay corrupt while the test reads them.
     cluster.lost = (0..3).map(|other| (leader, other, "Repair")).collect();
     let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
     let base = bases(&disk, &dir)[2];
@@ -392,7 +392,11 @@ fn a_repair_may_be_interrupted_anywhere() {
 
 #[test]
 fn a_second_fault_during_a_repair_is_survived() {
-    // The first replica that is asked for a repair has lost the same records. Later the leader loses them too.
+    // A follower has a corrupt segment, and each round adds another fault:
+    // 0: the same segment is corrupt on the leader, which is asked first for the repair.
+    // 1: the follower's segment is corrupt in a second place.
+    // 2: the leader loses power once the corruption is found.
+    // 3: records sent to the follower are corrupted in transit once, and the third replica is isolated for 3 s.
     for second_fault in 0..4 {
         let (config, upkeep) = scrubbed();
         let mut cluster = written_with(26, 14, config);

@@ -133,7 +133,7 @@ fn a_full_leader() {
     assert!(led.len() == 2 && cluster.view(old).is_full(), "{led:?}");
     let (refused, led) = write_for(&mut cluster, 10_000);
     assert!(refused == 0 && led.len() == 1 && !led.contains(&old), "{refused} were refused, {led:?} led");
-    // The replica with the full disk leads again only if all others are down, and then it refuses writes.
+    // A leadership transfer back to `old` must fail while its disk is still full.
     let leader = cluster.leader().expect("a leader");
     let to = cluster.replica(old).consensus().me().key;
     cluster.step(leader, ReplicaEvent::Transfer { to });

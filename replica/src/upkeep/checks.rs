@@ -69,7 +69,8 @@ impl Upkeep {
             match state.log.check_from(check.at, check.next.as_ref(), now) {
                 SegmentCheck::Ready(job) => self.begin_check(job, Checking::Suspicious, out),
                 SegmentCheck::NotFlushed => {
-                    // The segment to check is now sealed, but must be flushed first.
+                    // The segment is sealed now, but can only be checked once it is flushed. Meanwhile, preallocate
+                    // space for the next appends.
                     return state.log.allocate_ahead(out);
                 }
                 SegmentCheck::Gone => self.drop_check(state.log.log()),
@@ -149,7 +150,7 @@ impl Upkeep {
             return;
         }
         if log.is_active(corrupt) {
-            // No record of the segment can be replaced before it is sealed.
+            // The active segment cannot be repaired in place. Queue another check, which seals it first.
             return self.checks.push_back(Check { at: corrupt.from, next: None, hidden: None, cause, counted_since });
         }
         let Some(segment) = log.begin_repair(corrupt) else {

@@ -36,8 +36,8 @@ impl Lending {
 }
 
 impl Upkeep {
-    /// Another replica asks for records to repair its log with. It gets them if they are committed, and not too many
-    /// replicas ask at once.
+    /// Handles another replica's repair request. The response has records only if they are committed and still in this
+    /// log, and fewer than `MAX_LENDING` such reads are in progress.
     pub(crate) fn lend(
         &mut self,
         envelope: &Envelope,

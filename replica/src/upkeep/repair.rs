@@ -73,7 +73,8 @@ impl Repair {
         self.asked.map_or(self.again_at, |(_, until)| until)
     }
 
-    /// See [`Upkeep::blocks_commit`].
+    /// Whether the corrupt range still reaches above the high watermark, `PATIENCE` after it was found or after this
+    /// replica became the leader at `led`, whichever is later. See [`Upkeep::blocks_commit`].
     pub(super) fn stays_uncommitted(&self, now: Instant, led: Instant, high_watermark: Offset) -> bool {
         self.corrupt().to > high_watermark && self.since.max(led).after(PATIENCE) <= now
     }
@@ -165,7 +166,7 @@ impl Upkeep {
                 from,
                 to,
                 "no reachable replica has these corrupt records. They are requested again and again, and cannot be read until a \
-                 replica has them, or all records below the offset behind them are deleted"
+                 replica has them, or all records below the offset `to` are deleted"
             );
         }
         match log.begin_repair(repair.corrupt()) {
@@ -203,7 +204,7 @@ impl Upkeep {
             UpkeepResult::Late => self.repair_is_late(log),
             UpkeepResult::Failed { error, fatal: true } => return Err(state.log.fail(&error)),
             UpkeepResult::Failed { error, fatal: false } => {
-                tracing::warn!(%partition, %error, "a repair could not be written");
+                tracing::warn!(%partition, %error, "cannot write repaired records; the repair will be retried");
                 match log.begin_repair(repair.corrupt()) {
                     Some(segment) => repair.begin_again(now.instant, segment),
                     None => self.repair_is_late(log),

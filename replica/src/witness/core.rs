@@ -204,7 +204,7 @@ impl Core for Witness {
                 out.push(ReplicaEffect::Answer { to: from, answer });
             }
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
-            // A retired witness no longer reports its log position.
+            // Ignore peers: a retired witness is about to discard its log position, so it must not report it.
             ReplicaEvent::Peer { .. } if self.retired => {}
             ReplicaEvent::Peer { envelope, .. } => self.deliver(now, Event::Receive(*envelope), out),
             ReplicaEvent::SessionUp(peer) => self.deliver(now, Event::SessionUp(peer), out),
@@ -213,7 +213,7 @@ impl Core for Witness {
             }
             ReplicaEvent::Refetch => self.deliver(now, Event::Refetch, out),
             ReplicaEvent::Hint { leader, epoch } => self.deliver(now, Event::Hint { leader, epoch }, out),
-            // A witness has no records.
+            // Only a data replica can force a configuration, since a witness has no records to continue from.
             ReplicaEvent::Force { token, .. } => {
                 out.push(ReplicaEffect::Forced { token, result: Err(ForceRefusal::NotHere) });
             }

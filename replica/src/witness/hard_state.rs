@@ -7,8 +7,8 @@ use millrace_types::{Offset, TopicPartition};
 
 use crate::hard_state::{HardState, record as stored_record};
 
-/// Builds the initial Raft state of a witness. Epochs that begin above its log end offset are dropped as not yet
-/// learned.
+/// Builds the initial Raft state of a witness. Epochs that begin above its persisted log end offset are dropped, since
+/// the witness has not reached them yet.
 pub(super) fn restored(hard_state: &HardState, first: Configuration) -> Restored {
     let end = remembered_end(hard_state);
     let known = hard_state.epochs.iter().filter(|(epoch, start)| *epoch > 0 && *start <= end);

@@ -53,7 +53,8 @@ impl Leader {
     /// The answer to a fetch; `None` while the leader has no update for the follower.
     fn answer(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> Option<FetchResponse> {
         if !state.configuration().is_member(follower.key) {
-            // The sender may be a removed witness. If it is added again, it must not be ahead of the other replicas.
+            // A non-member gets only the newer configuration, and no offsets. It may be a removed witness, which must
+            // not be ahead of the data replicas if it is added again.
             let response = || self.response(follower, request, FetchBody::NotLeader, state).with_members_alone();
             return state.has_newer_members(request).then(response);
         }
@@ -166,8 +167,8 @@ impl State {
     }
 }
 
-/// Whether the follower has to reset its log. This comes before the test for divergence, which needs the deleted
-/// records (rule R6).
+/// Whether the follower has to reset its log, because the leader has deleted records that it needs. This is checked
+/// before divergence, since logs cannot be compared in the deleted range (rule R6).
 #[mutation(DivergeBeforeReset => log.has_deleted_after(position) && log.divergence(position).is_none())]
 fn must_reset(log: &Log, position: Position) -> bool {
     log.has_deleted_after(position)

@@ -124,22 +124,22 @@ impl Leader {
         if self.in_sync.full.contains(&key) || !state.sessions.is_up(key) {
             return false;
         }
-        // A provisional member was counted from the start of the epoch on, and holding the marker proves that it has
-        // all earlier records.
+        // A provisional member needs no offset check. It has counted as in sync since the epoch began, and its
+        // `matched` offset proves that it holds all records of earlier epochs.
         let holds_enough =
             self.in_sync.provisional.contains(&key) || (self.reaches_witness(matched) && self.reaches_commit(matched));
         holds_enough && self.newcomers.knows_its_vote(key, progress.configuration())
     }
 
-    /// A replica joins the in-sync set when it holds all committed records. It does not wait for the high watermark,
-    /// which may wait for this very replica.
+    /// Whether `matched` covers all committed records, which a replica needs to join the in-sync set. The high
+    /// watermark is not the threshold, because it may be unable to advance until this replica joins.
     #[mutation(JoinBehind => self.commit.is_some())]
     fn reaches_commit(&self, matched: Offset) -> bool {
         self.commit.is_some_and(|commit| matched >= commit)
     }
 
-    /// A replica joins the in-sync set when it has reached the offset that was sent to the witness. Otherwise the
-    /// witness would not vote for it (rule R14).
+    /// Whether `matched` has reached the highest offset sent to the witness. A replica needs that to join the in-sync
+    /// set, since the witness would not vote for a shorter log (rule R14).
     #[mutation(JoinBehindWitness => true)]
     fn reaches_witness(&self, matched: Offset) -> bool {
         Some(matched) >= self.sent_to_witness

@@ -103,7 +103,7 @@ impl Leader {
             }
         }
         if !next.members().eq(before.members()) {
-            // New members have to learn which replica leads.
+            // Send `BeginEpoch` at once, so that new members learn which replica leads.
             self.announce_at = Instant::ZERO;
         }
     }

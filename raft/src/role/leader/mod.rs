@@ -101,8 +101,8 @@ impl Leader {
         !self.electors.is_empty()
     }
 
-    /// Whether this incarnation of the replica took part in a unanimous election. Records that it had lost before are
-    /// given up. Records that a later incarnation has lost may have been acknowledged in this epoch (rule R13).
+    /// Whether `voter` took part in this leader's unanimous election and has not restarted since. The election gave up
+    /// only the records lost before it. A later restart may have lost records acknowledged in this epoch (rule R13).
     #[mutation(UnanimousRecoversLater => self.electors.contains_key(&voter.key))]
     fn was_elected_by(&self, voter: ReplicaInstance) -> bool {
         self.electors.get(&voter.key) == Some(&voter.incarnation)
@@ -117,7 +117,7 @@ impl Leader {
         if self.cannot_commit(state) {
             return Some(Resignation { why: End::TooManyRecover, successor: None });
         }
-        // A replica that joins the in-sync set may let the high watermark advance further.
+        // Two passes, since a replica that joins the in-sync set may let the high watermark advance further.
         for _ in 0..2 {
             self.update_in_sync(now, state);
             self.update_high_watermark(state);

@@ -13,7 +13,8 @@ pub(super) struct Newcomers {
     /// New members. Their acknowledgements count only when they know of their membership. Earlier acknowledgements may
     /// refer to the log of a previous membership, which the replica has discarded since.
     joined: BTreeMap<ReplicaKey, ConfigurationId>,
-    /// New data voters. Before such a replica knows that it votes, it could not take the leader's place.
+    /// New data voters. They join the in-sync set only once they know of their promotion: until then they would start
+    /// no election, so they could not replace the leader.
     promoted: BTreeMap<ReplicaKey, ConfigurationId>,
 }
 

@@ -9,8 +9,8 @@ use crate::configuration::ConfigurationId;
 use crate::message::FetchRequest;
 use crate::position::Acknowledged;
 
-/// How far a replica is behind: it has caught up with the log as it was at `since`. When it reaches `target`, it has
-/// caught up with the log as it was at `noted`.
+/// Measures a follower's lag in time. The follower holds everything that the leader had at time `since`. `target` is
+/// the leader's log end offset at time `noted`; when the follower reaches it, `since` advances to `noted`.
 #[derive(Debug, Clone, Copy)]
 struct Lag {
     since: Instant,
@@ -32,7 +32,7 @@ pub(crate) struct Progress {
     configuration: ConfigurationId,
     /// The replica's durable log start offset.
     log_start: Offset,
-    /// Whether the replica has fetched since the leader's last check.
+    /// Whether the replica has fetched since the leader's last round of `BeginEpoch` announcements.
     has_fetched: bool,
     /// The replica's pending fetch, which the leader holds until it has something new to send.
     waiting: Option<FetchRequest>,
@@ -97,7 +97,7 @@ impl Progress {
         self.has_fetched = true;
     }
 
-    /// Whether the replica has fetched since the last call.
+    /// Whether the replica has fetched since the last call of `expect_fetch`.
     pub(super) const fn has_fetched(&self) -> bool {
         self.has_fetched
     }
@@ -106,10 +106,11 @@ impl Progress {
         self.has_fetched = false;
     }
 
-    /// Records an acknowledgement. A late one never lowers the matched offset, since an incarnation keeps its
-    /// acknowledged records (rule R4).
+    /// Records an acknowledgement. A reordered one never lowers the matched offset, since a replica cannot lose
+    /// acknowledged records without restarting (rule R4).
     pub(super) fn acknowledge(&mut self, epoch: LeaderEpoch, acknowledged: Acknowledged, is_recovering: bool) {
-        // A replica with a matched offset has recovered, and cannot become recovering again in this incarnation.
+        // Once the replica has a matched offset, a recovering flag can only come from a delayed message. A replica that
+        // has recovered does not become recovering again until it restarts.
         self.is_recovering = is_recovering && self.matched.is_none();
         if acknowledged.counts_in(epoch) && counts_from(is_recovering) {
             self.matched = self.matched.max(Some(acknowledged.offset));
@@ -156,7 +157,7 @@ impl Progress {
     }
 }
 
-/// A replica that may have lost acknowledged records does not count (rule R11).
+/// Whether the leader counts a replica's acknowledgements: not while that replica may have lost records (rule R11).
 #[mutation(CountRecovering => true)]
 fn counts_from(is_recovering: bool) -> bool {
     !is_recovering

@@ -25,8 +25,8 @@ impl Leader {
         with_majority.map_or(Instant::NEVER, |at| at.after(state.settings().session_timeout * 3 / 2))
     }
 
-    /// Whether so many voters are recovering that the start of the epoch cannot be committed. These voters and the
-    /// leader would wait for each other; a unanimous election ends the deadlock (rule R13).
+    /// Whether so many voters are recovering that the start of the epoch cannot be committed. They need a commit offset
+    /// to finish recovering, and the leader needs them to commit. A unanimous election ends this deadlock (rule R13).
     #[mutation(StayUncommittable => false)]
     pub(super) fn cannot_commit(&self, state: &State) -> bool {
         let configuration = state.configuration();

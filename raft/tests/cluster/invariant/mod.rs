@@ -39,7 +39,7 @@ use millrace_types::{LeaderEpoch, Offset};
 use crate::store::LogRecord;
 use crate::world::World;
 
-/// The recorded history of a run, beside the state of the cluster.
+/// The history of a run that the invariant checks need. The replicas never see it.
 #[derive(Debug, Default)]
 pub(crate) struct Ghost {
     /// The leader of each epoch.
@@ -57,7 +57,7 @@ pub(crate) struct Ghost {
     incarnations: BTreeMap<ReplicaKey, u64>,
     /// The votes for each candidate in each epoch, and whether the voter was recovering then.
     votes: BTreeMap<(ReplicaKey, LeaderEpoch), BTreeMap<ReplicaKey, bool>>,
-    /// The offset up to which each epoch's leader may have answered deletions.
+    /// For each epoch, the offset up to which its leader may have acknowledged DeleteRecords requests.
     deleted: BTreeMap<LeaderEpoch, Offset>,
 }
 

@@ -22,12 +22,13 @@ pub(super) fn check(world: &World) -> Checked {
         };
         let held = host.status();
         if key == leads.me().key && held.acknowledged.epoch < status.epoch {
-            // A new leader has not counted its own log yet.
+            // Skip a new leader whose own epoch marker is not durable yet.
             continue;
         }
         let durable = world.hosts[world.index(key)].disk.durable.end() >= held.position.offset;
         let known = (held.acknowledged.epoch, held.acknowledged.offset);
-        // After a restart, the flush done by recovery is only reported one step later.
+        // If the whole log is on disk, use its end instead of the acknowledged position. After a restart, Raft learns
+        // of recovery's flush only one step later.
         let holds = if durable { (held.position.epoch, held.position.offset) } else { known };
         let behind = holds < (reported.position.epoch, reported.position.offset);
         if behind && held.epoch == status.epoch && !held.recovering {

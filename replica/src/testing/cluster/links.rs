@@ -18,7 +18,7 @@ impl Cluster {
         self.update_sessions();
     }
 
-    /// Blocks or restores all links of a broker.
+    /// Blocks all links of broker `at` if `up` is false, and restores them if it is true.
     pub fn isolate(&mut self, at: usize, up: bool) {
         (0..self.nodes.len()).filter(|other| *other != at).for_each(|other| self.link(at, other, up));
     }
