@@ -101,9 +101,10 @@ impl Sweep {
         let results: Vec<Result<(), String>> = thread::scope(|scope| {
             let workers: Vec<_> = (1..self.threads.max(1)).map(|_| scope.spawn(broken)).collect();
             let own = broken();
-            // `run_one` reports a panic inside a run as a violation. If a worker panics elsewhere, the panic hook has
-            // printed its seed, and its result is skipped here.
-            workers.into_iter().filter_map(|worker| worker.join().ok()).chain([own]).collect()
+            // `run_one` reports a panic inside a run as a violation. A panic elsewhere must fail the sweep too.
+            let results =
+                workers.into_iter().map(|worker| worker.join().unwrap_or_else(|_| Err("a worker panicked".to_owned())));
+            results.chain([own]).collect()
         });
         results.into_iter().collect::<Result<(), String>>()?;
         let mut totals = totals.into_inner().unwrap_or_else(PoisonError::into_inner);
