@@ -2,8 +2,6 @@
 
 mod core;
 mod event;
-#[cfg(test)]
-mod fuzz;
 mod load;
 mod request;
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Tests of the order of requests and responses, of the in-flight limits, and of the reasons to close a connection.
 
+mod fuzz;
+
 use bytes::Bytes;
 use kafka_protocol::messages::{
     ApiVersionsRequest, FetchRequest, InitProducerIdRequest, ListOffsetsRequest, ProduceRequest,

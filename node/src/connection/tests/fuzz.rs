@@ -10,9 +10,9 @@ use millrace_protocol::lengths::sample;
 use millrace_replica::{ConnectionId, Core};
 use millrace_types::ErrorCode;
 
-use super::{Connection, ConnectionEffect, ConnectionEvent};
 use crate::api::APIS;
 use crate::call::Answer;
+use crate::connection::{Connection, ConnectionEffect, ConnectionEvent};
 use crate::connection_state::Origin;
 use crate::front_state::FrontState;
 use crate::testing::{LISTENER, World, at_ms};
