@@ -148,7 +148,7 @@ fn a_consumer_gets_an_error_for_a_corrupt_record() {
     };
     // Until the scrub has found the corruption, the consumer receives the corrupt batch and detects it itself.
     let (code, errors) =
-        (0..100).map(|_| read()).find(|(_, errors)| !errors.contains("corrupt")).expect("found by the scrub");
+        (0..100).map(|_| read()).find(|(_, errors)| errors.contains("timed out")).expect("found by the scrub");
     assert_eq!(code, Some(5), "{errors}");
     assert!(errors.contains("t-0 at offset 0 of 8"), "{errors}");
 }
