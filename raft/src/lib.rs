@@ -58,7 +58,7 @@
 //! | part | holds |
 //! | --- | --- |
 //! | `receive.rs`, `liveness.rs` | checks that every message passes; sessions that begin and end |
-//! | `voting.rs`, `campaign.rs` | answers to requests for votes; asking for votes |
+//! | `voting.rs`, `vote_requests.rs` | answers to requests for votes; asking for votes |
 //! | `follow.rs` | a follower's handling of fetch responses |
 //! | `membership.rs` | adoption of new configurations |
 //! | `transitions.rs` | the changes of role |
@@ -70,7 +70,6 @@
 
 #![forbid(unsafe_code)]
 
-mod campaign;
 mod configuration;
 mod counters;
 mod effect;
@@ -91,6 +90,7 @@ mod settings;
 mod state;
 mod status;
 mod transitions;
+mod vote_requests;
 mod voting;
 
 pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole};

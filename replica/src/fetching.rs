@@ -46,7 +46,7 @@ impl Fetching {
             self.refetch_after_write = true;
             return false;
         }
-        let latest = state.log.log().epoch_cache().latest();
+        let latest = state.log.stored().epoch_cache().latest();
         let first_new = markers.iter().find(|marker| marker.epoch > latest).map(|marker| marker.start);
         *spans = spans_of(&records, first_new.unwrap_or(Offset::MAX), &state.log);
         self.records = Some(records);
@@ -67,7 +67,7 @@ impl Fetching {
         log: &mut LogWriter,
         out: &mut Vec<ReplicaEffect>,
     ) -> (Event, Result<(), LogFailed>) {
-        let before = log.log().log_end();
+        let before = log.stored().log_end();
         let batches = Batches(self.records.take().unwrap_or_default());
         let mut outcome = Ok(());
         for (_, batch) in batches.take_while(|(header, _)| header.last_offset() < upto) {
@@ -78,7 +78,7 @@ impl Fetching {
             }
         }
         log.allocate_ahead(out);
-        let end = log.log().log_end();
+        let end = log.stored().log_end();
         (if end > before { Event::Appended { end } } else { Event::AppendRefused }, outcome)
     }
 
@@ -106,7 +106,7 @@ impl Fetching {
 /// Groups the contiguous, complete batches below `upto` into spans by epoch. Checksums are verified later, on append.
 fn spans_of(records: &Bytes, upto: Offset, log: &LogWriter) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
-    let (start, end) = (log.log().log_start(), log.log().log_end());
+    let (start, end) = (log.stored().log_start(), log.log().log_end());
     for (header, _) in Batches(records.clone()).take_while(|(header, _)| header.last_offset() < upto) {
         // After a reset, the log start offset may lie inside the first fetched batch. The span then begins at the log
         // start offset, not at the batch's base offset.

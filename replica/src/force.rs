@@ -54,7 +54,7 @@ impl Force {
         let present = raft.configuration();
         let me = raft.me().key;
         let named: BTreeSet<BrokerId> = voters.iter().copied().collect();
-        let takes_part = state.lifecycle.phase() == Phase::Running && !state.log.log().is_poisoned();
+        let takes_part = state.lifecycle.phase() == Phase::Running && !state.log.stored().is_poisoned();
         if !takes_part || !present.is_data_voter(me) {
             return Err(ForceRefusal::NotHere);
         }
@@ -90,7 +90,7 @@ impl Force {
     pub(crate) fn configured(&mut self, configuration: &Configuration, state: &State, out: &mut Vec<ReplicaEffect>) {
         let generation = configuration.id.generation;
         let Some((token, _)) = self.asked.take_if(|(_, asked)| generation >= *asked) else { return };
-        let log = state.log.log();
+        let log = state.log.stored();
         let forced = Forced {
             generation,
             voters: configuration.voters.iter().map(|voter| voter.key.broker).collect(),

@@ -31,7 +31,7 @@ pub(crate) fn publish(state: &State) -> Change {
     let (changes, led) = (view.changes(), state.leads());
     view.set_leadership(Leadership { epoch, leader, is_own: leads });
     if leads != led {
-        tracing::debug!(partition = %state.partition(), epoch, end = state.log.log().log_end(), leads, "leadership changed");
+        tracing::debug!(partition = %state.partition(), epoch, end = state.log.stored().log_end(), leads, "leadership changed");
     }
     Change { has_changed: view.changes() != changes, led, leads }
 }

@@ -79,7 +79,7 @@ impl LogWriter {
     }
 
     /// Read-only access to the log.
-    pub(crate) const fn log(&self) -> &Log {
+    pub(crate) const fn stored(&self) -> &Log {
         &self.log
     }
 

@@ -137,7 +137,7 @@ impl Replica {
     /// that recovery found. In that case the host does not write the clean-shutdown marker.
     #[must_use]
     pub fn is_flushed(&self) -> bool {
-        let log = self.state.log.log();
+        let log = self.state.log.stored();
         log.flushed_offset() >= log.log_end()
     }
 
@@ -156,7 +156,7 @@ impl Replica {
 
     /// The settings of the consensus.
     fn settings(&self) -> Settings {
-        consensus::settings(self.state.log.log().config(), self.replication, &self.timing)
+        consensus::settings(self.state.log.stored().config(), self.replication, &self.timing)
     }
 
     /// Asks the host to wake the replica at `next`, unless an earlier timer is already set.
@@ -206,7 +206,7 @@ impl Replica {
             Next::Nothing => {}
             Next::Repeated => self.state.log.allocate_ahead(out),
             Next::Appended => {
-                let end = self.state.log.log().log_end();
+                let end = self.state.log.stored().log_end();
                 self.deliver(now, Event::Appended { end }, out);
                 self.state.log.allocate_ahead(out);
             }

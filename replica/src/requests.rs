@@ -138,7 +138,7 @@ impl Requests {
             Ok(appended) => appended,
             Err(error) => {
                 let failed = state.log.append_failed(&error);
-                answer(out, from, PartitionAnswer::Refused { error, log_start: state.log.log().log_start() });
+                answer(out, from, PartitionAnswer::Refused { error, log_start: state.log.stored().log_start() });
                 return failed.map_or_else(Next::GiveUp, |()| Next::Nothing);
             }
         };
@@ -307,16 +307,16 @@ fn produced(request: &Waiting, state: &State, out: &mut Vec<ReplicaEffect>) {
     let produced = PartitionAnswer::Produced {
         base_offset: request.base_offset,
         log_append_time: request.log_append_time,
-        log_start: state.log.log().log_start(),
+        log_start: state.log.stored().log_start(),
     };
     answer(out, request.from, produced);
 }
 
 fn describe(state: &State) -> ReplicaDescription {
     ReplicaDescription {
-        size_bytes: state.log.log().size_bytes(),
+        size_bytes: state.log.stored().size_bytes(),
         leader_epoch: state.raft.epoch(),
-        log_end: state.log.log().log_end(),
+        log_end: state.log.stored().log_end(),
     }
 }
 

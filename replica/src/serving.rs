@@ -134,7 +134,7 @@ impl Serving {
             },
             Err(error) => not_read(from, &error, state, upkeep),
         };
-        let (records, end) = upkeep.intact_part(from, (records, end), state.log.log());
+        let (records, end) = upkeep.intact_part(from, (records, end), state.log.stored());
         if end == from && upkeep.is_corrupt() {
             // No intact record could be read, so leave the fetch unanswered. The follower retries after each
             // `BeginEpoch` from this leader (rule R17), until the records are repaired or another replica leads.

@@ -101,7 +101,7 @@ impl Upkeep {
         self.check_suspicious(now, state, out);
         self.repair(now, state, out);
         if self.scrub_due == Instant::NEVER && !self.is_busy {
-            self.plan_scrub(now, state.log.log());
+            self.plan_scrub(now, state.log.stored());
         }
         if !self.is_busy && self.scrub_at() <= now.instant {
             self.scrub_due = Instant::NEVER;
@@ -135,7 +135,7 @@ impl Upkeep {
         match result {
             UpkeepResult::Lent { id, records, corrupt_at } => {
                 if let Some(offset) = corrupt_at.filter(|_| self.lending.is_under_way(id)) {
-                    self.check_if_from_disk(offset, state.log.log());
+                    self.check_if_from_disk(offset, state.log.stored());
                 }
                 self.lending.read(id, records, state, out);
                 Ok(())

@@ -59,8 +59,9 @@ impl Votes {
         if granted >= majority && self.has_clean_majority(state) {
             return Outcome::Won { electors: BTreeMap::new() };
         }
-        let is_unanimous = granted == voters || self.has_all_data_voters(state) || state.has_waited_for_all(now);
-        if granted >= majority && is_unanimous && state.may_give_up_records() {
+        let wins_without_clean_majority =
+            granted == voters || self.has_all_data_voters(state) || state.has_waited_for_all(now);
+        if granted >= majority && wins_without_clean_majority && state.may_give_up_records() {
             let electors = self.granted.iter().map(|(key, grant)| (*key, grant.incarnation)).collect();
             return Outcome::Won { electors };
         }

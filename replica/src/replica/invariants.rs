@@ -31,7 +31,7 @@ impl Replica {
 
 impl State {
     fn check(&self, before: &Before) {
-        let (raft, log) = (&self.raft, self.log.log());
+        let (raft, log) = (&self.raft, self.log.stored());
         let (start, end) = (log.log_start(), log.log_end());
         let (high_watermark, flushed) = (self.high_watermark(), log.flushed_offset());
         let is_running = self.lifecycle.is_running();

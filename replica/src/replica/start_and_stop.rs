@@ -19,7 +19,7 @@ impl Replica {
             return;
         }
         let recovery = self.state.log.start(now);
-        self.upkeep.check_segments(&recovery.corrupt_segments, self.state.log.log());
+        self.upkeep.check_segments(&recovery.corrupt_segments, self.state.log.stored());
         match &recovery.corruption {
             Some(corruption) if self.state.is_alone() => self.start_read_only(corruption),
             Some(corruption) => {

@@ -73,7 +73,7 @@ impl Upkeep {
                     // space for the next appends.
                     return state.log.allocate_ahead(out);
                 }
-                SegmentCheck::Gone => self.drop_check(state.log.log()),
+                SegmentCheck::Gone => self.drop_check(state.log.stored()),
             }
         }
     }
@@ -104,11 +104,11 @@ impl Upkeep {
     ) {
         let corrupt = corrupt.filter(|_| state.lifecycle.phase() == Phase::Running);
         if self.checking.take() == Some(Checking::Suspicious) {
-            return self.suspicious_checked(now, (next, upto), corrupt.as_ref(), state.log.log());
+            return self.suspicious_checked(now, (next, upto), corrupt.as_ref(), state.log.stored());
         }
         state.log.scrubbed(&next);
         if let Some(corrupt) = corrupt {
-            self.found(now, &corrupt, DetectedBy::Scrub, None, state.log.log());
+            self.found(now, &corrupt, DetectedBy::Scrub, None, state.log.stored());
         }
     }
 

@@ -108,8 +108,8 @@ impl Upkeep {
         if self.is_busy {
             return;
         }
-        while self.repairs.front().is_some_and(|repair| repair.is_late(state.log.log())) {
-            self.repair_is_late(state.log.log());
+        while self.repairs.front().is_some_and(|repair| repair.is_late(state.log.stored())) {
+            self.repair_is_late(state.log.stored());
         }
         let others = others(&state.raft);
         let Some(repair) = self.repairs.front_mut() else { return };
@@ -118,7 +118,7 @@ impl Upkeep {
             return out.push(ReplicaEffect::Job(DiskJob::upkeep(UpkeepJob::fill(&repair.segment, repair.at, records))));
         }
         if repair.asked.is_some_and(|(_, until)| until <= now.instant) && repair.refused(now.instant, others.len()) {
-            return self.all_refused(now, state.log.log());
+            return self.all_refused(now, state.log.stored());
         }
         if repair.asked.is_some() || repair.again_at > now.instant {
             return;
@@ -152,7 +152,7 @@ impl Upkeep {
         if !records.is_empty() {
             (repair.asked, repair.received) = (None, Some(records));
         } else if repair.refused(now.instant, others(&state.raft).len()) {
-            self.all_refused(now, state.log.log());
+            self.all_refused(now, state.log.stored());
         }
     }
 
@@ -185,7 +185,7 @@ impl Upkeep {
     ) -> Result<(), LogFailed> {
         let others = others(&state.raft).len();
         let Some(repair) = self.repairs.front_mut() else { return Ok(()) };
-        let (partition, log) = (state.partition(), state.log.log());
+        let (partition, log) = (state.partition(), state.log.stored());
         let CorruptRange { from, to, len: bytes, .. } = *repair.corrupt();
         match step {
             UpkeepResult::Checked { .. } | UpkeepResult::Lent { .. } => {}

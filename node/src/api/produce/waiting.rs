@@ -96,7 +96,7 @@ impl Producing {
                 self.left += 1;
                 self.send(cx, append, place, batches);
             }
-            Err(error) => self.settle(cx.version, number, Verdict::bad_batch(&error)),
+            Err(error) => self.record_verdict(cx.version, number, Verdict::bad_batch(&error)),
         }
     }
 
@@ -117,7 +117,7 @@ impl Producing {
     }
 
     /// Adds a partition whose result is already known.
-    pub(super) fn settle(&mut self, version: i16, number: i32, verdict: Verdict) {
+    pub(super) fn record_verdict(&mut self, version: i16, number: i32, verdict: Verdict) {
         self.failed |= verdict.is_error();
         let led_elsewhere = verdict.led_elsewhere();
         let place = self.push(verdict.response(version, number));
