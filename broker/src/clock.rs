@@ -31,7 +31,7 @@ impl Clock {
         Instant::ZERO.after(self.start.elapsed())
     }
 
-    /// Converts `at` to a deadline for the runtime's timers; `None` if `at` means "never".
+    /// Converts `at` to a deadline for the runtime's timers. Returns `None` if `at` is too far away to represent.
     #[must_use]
     pub(crate) fn deadline(&self, at: Instant) -> Option<std::time::Instant> {
         self.start.checked_add(Duration::from_micros(at.as_micros()))

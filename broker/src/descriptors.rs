@@ -1,9 +1,8 @@
 //! The process's limit on open files, and its division between connections and segment files.
 //!
-//! Client connections use as many descriptors as they need, up to a limit, and segment files use the rest: for each new
-//! connection the storage closes some files, and opens them again when it needs them. A reserve belongs to neither. So
-//! with any number of clients and partitions, the HTTP interface, the journals and the connections to other brokers
-//! still work.
+//! Client connections use as many descriptors as they need, up to a limit, and segment files use the rest. As
+//! connections arrive, the storage layer closes segment files and reopens them on demand. A separate reserve keeps the
+//! HTTP interface, the journals and the peer connections working, however many clients and partitions there are.
 
 use std::sync::Once;
 
@@ -11,7 +10,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The maximum number of file descriptors reserved for uses other than client connections and segment files.
 const RESERVE_MAX: u64 = 512;
-/// An eighth of the descriptors, but at most this many, is reserved for segment files however many clients connect.
+/// The cap on descriptors reserved for segment files. Up to this cap, an eighth of the limit is kept from clients.
 const FILES_MAX: u64 = 1_024;
 /// The maximum number of accepted connections that wait for their arbiter.
 const WAITING_MAX: u64 = 1_024;
@@ -43,7 +42,7 @@ impl Shares {
         Self { clients: count(common - files), http: count(reserve / 2), waiting: count(waiting), common }
     }
 
-    /// Returns how many segment files may be open with this number of client connections.
+    /// Returns how many segment files may be open while `connections` clients are connected.
     pub(crate) fn files(self, connections: usize) -> usize {
         count(self.common.saturating_sub(connections as u64))
     }

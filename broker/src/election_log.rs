@@ -1,8 +1,8 @@
 //! Counts and logs elections and changes of in-sync replicas.
 //!
-//! The loss of one broker moves thousands of leaders at once, and thousands of log lines would hide everything else. So
-//! within a few seconds only the first lines name their partitions, and the others are reported as a number. A possible
-//! loss of records is always logged.
+//! Losing one broker moves thousands of leaders at once, and a log line for each would drown out everything else. So
+//! each window of a few seconds logs only its first few changes, followed by a count of the rest. Possible record loss
+//! is always logged.
 
 use metrics::Counter;
 use millrace_raft::{Counters, RoleKind, Status};
@@ -26,9 +26,9 @@ enum Kind {
 
 /// For each kind of log line, the summary message that reports its omitted lines.
 const KINDS: [(Kind, &str); 3] = [
-    (Kind::Elected, "leadership of further partitions has begun here"),
-    (Kind::Ended, "leadership of further partitions has ended here"),
-    (Kind::InSync, "further changes of in-sync replicas"),
+    (Kind::Elected, "became leader of more partitions (not logged individually)"),
+    (Kind::Ended, "stopped leading more partitions (not logged individually)"),
+    (Kind::InSync, "more changes of in-sync replicas (not logged individually)"),
 ];
 
 /// The rate-limit counters for one kind of log line.
@@ -54,7 +54,8 @@ impl Lines {
         may
     }
 
-    /// Returns the number of omitted lines once the rate-limit window is over.
+    /// Returns and resets the number of omitted lines. Returns `None` if the window is still open or nothing was
+    /// omitted.
     fn take(&mut self, now: Instant) -> Option<u64> {
         let over = self.begun.after(MOMENT) <= now && self.omitted > 0;
         over.then(|| std::mem::take(self).omitted)

@@ -58,7 +58,7 @@ pub enum StartError {
         /// The cluster id in the cluster file.
         expected: String,
     },
-    /// The data directory belongs to a broker of a cluster, and there is no cluster file.
+    /// The data directory belongs to a cluster member, but the broker was started without a cluster file.
     #[error(
         "data directory {}: its metadata are decided by broker(s) {}, and this is broker {me} without a cluster file: \
          start it with --cluster-file FILE and the --broker-id it had", path.display(), list(.deciders)
@@ -173,7 +173,7 @@ fn hint(similar: Option<&str>) -> String {
     similar.map(|similar| format!(" (did you mean `{similar}`?)")).unwrap_or_default()
 }
 
-/// Returns an error and its causes in one line, without causes that only repeat the text before.
+/// Formats an error and its causes on one line, skipping any cause whose text is already included.
 #[must_use]
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();

@@ -1,5 +1,5 @@
-//! Listeners. They are bound before the broker starts, so that the chosen ports are known, and accept connections once
-//! it is ready.
+//! The client listeners. They are bound early in startup, so that their ports are known, but accept connections only
+//! once the broker is ready.
 
 use std::io;
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Binds every address of the listener's host; one successful bind is enough.
+    /// Binds every address that the listener's host resolves to. Succeeds if at least one can be bound.
     ///
     /// # Errors
     /// When no address can be bound.
@@ -91,11 +91,11 @@ async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>)
         match listener.accept().await {
             // This broker hangs, so close the connection to make the client try another broker.
             Ok((_, client)) if shared.leaves_clients() => {
-                tracing::debug!(%client, "closed a connection: the broker hangs")
+                tracing::debug!(%client, "closed a new client connection: an arbiter thread of this broker is hung")
             }
             Ok((stream, client)) => {
                 if let Err(error) = admit(stream, client, &name, &shared) {
-                    tracing::debug!(%client, %error, "a connection cannot be accepted");
+                    tracing::debug!(%client, %error, "cannot set up an accepted client connection; closed it");
                 }
             }
             Err(error) => {

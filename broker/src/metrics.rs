@@ -1,7 +1,7 @@
 //! Every metric of the broker: its name, its help text, and its cached handle.
 //!
-//! Each handle is looked up once, here, and the serving path only adds to it. Values that other parts keep, such as
-//! queue lengths and sizes, are read when `/metrics` is rendered, by the HTTP admin.
+//! Each handle is looked up once, here, so the request path only has to update it. Values kept elsewhere, such as queue
+//! lengths and sizes, are sampled when the HTTP interface renders `/metrics`.
 
 use std::collections::VecDeque;
 
@@ -312,7 +312,8 @@ pub(crate) struct PeerMeters {
     pub(crate) connections: Gauge,
     /// Peer connections closed because the queue to their sockets was full ([`PEER_CONNECTIONS_GIVEN_UP`]).
     pub(crate) given_up: Counter,
-    /// Incoming peer connections closed for being too many or sending no hello ([`PEER_CONNECTIONS_REFUSED`]).
+    /// Incoming peer connections closed at the connection limit or the handshake timeout
+    /// ([`PEER_CONNECTIONS_REFUSED`]).
     pub(crate) refused: Counter,
     /// Bytes received from other brokers ([`PEER_RECEIVED`]).
     pub(crate) bytes_in: Counter,
@@ -431,8 +432,8 @@ impl Latencies {
         self.pending.push_back((i32::from_be_bytes(*id), i16::from_be_bytes([*key_high, *key_low]), now));
     }
 
-    /// Records the latency of a request when its response is written to the socket. The frame begins with length and
-    /// correlation id.
+    /// Records the latency of the request that the response `frame` answers. The two are matched by the correlation id,
+    /// which follows the frame's 4-byte length.
     pub(crate) fn end(&mut self, frame: &Frame, now: Instant, meters: &Meters) {
         let head = frame.chunks().first().and_then(|chunk| chunk.get(4..8));
         let Some(id) = head.and_then(|id| id.try_into().ok()).map(i32::from_be_bytes) else { return };

@@ -1,9 +1,9 @@
-//! Detects arbiters that hang. A hung disk blocks every thread that accesses it, also the arbiters, since they write to
-//! files. So each arbiter increments a counter at an interval, and a thread that never accesses a disk checks the
-//! counters (`docs/internals/broker.md`, "When the disk hangs").
+//! Detects hung arbiters. A hung disk blocks every thread that accesses it, including the arbiters, which write to
+//! files. So each arbiter periodically increments a counter, and a watchdog thread that never touches the disk checks
+//! the counters (`docs/internals/broker.md`, "When the disk hangs").
 //!
-//! An arbiter that computes, or waits for a processor, does not hang. So only the time in which the kernel reports its
-//! thread as blocked counts ([`thread_state`]).
+//! An arbiter that is merely busy or waiting for a CPU is not hung. So the watchdog counts only the time during which
+//! the kernel reports the arbiter's thread as blocked ([`thread_state`]).
 //!
 //! While an arbiter hangs, other brokers take over. The thread of the peer sockets closes its connections, so that
 //! other brokers elect leaders. The replicas on the other arbiters resign. Client connections are closed, since their
@@ -75,7 +75,7 @@ impl Pulse {
         }
     }
 
-    /// Returns how much of the time `passed` the arbiter's thread has worked or waited for a processor.
+    /// Estimates how much of the interval `passed` the arbiter's thread spent running or waiting for a CPU.
     fn worked(&self, arbiter: usize, passed: Duration) -> Duration {
         let thread = self.threads.get(arbiter).and_then(OnceLock::get);
         thread.map_or(Duration::ZERO, |thread| thread.worked(passed))
@@ -174,10 +174,10 @@ impl Watch {
     }
 }
 
-/// Starts the thread that checks the arbiters, and calls `after_check` each time. It ends after [`Pulse::stop`].
+/// Starts the watchdog thread, which calls `after_check` after each check of the arbiters until [`Pulse::stop`].
 ///
 /// # Errors
-/// When the process can start no thread.
+/// The thread cannot be spawned.
 pub(crate) fn start(pulse: Arc<Pulse>, clock: Clock, after_check: impl Fn() + Send + 'static) -> io::Result<()> {
     Builder::new().name("pulse".to_owned()).spawn(move || watch_arbiters(&pulse, clock, after_check)).map(drop)
 }
@@ -219,8 +219,8 @@ fn watch_arbiters(pulse: &Pulse, clock: Clock, after_check: impl Fn()) {
 struct Since(Option<Instant>);
 
 impl Since {
-    /// Records whether the condition holds. Returns `Some(None)` when it becomes true, its duration in seconds when it
-    /// becomes false, and `None` if it is unchanged.
+    /// Records whether the condition holds now (`is`). Returns `Some(None)` if it has just begun, `Some(Some(seconds))`
+    /// with its duration if it has just ended, and `None` if nothing changed.
     fn note(&mut self, now: Instant, is: bool) -> Option<Option<u64>> {
         match (self.0, is) {
             (None, true) => {

@@ -1,9 +1,9 @@
-//! Collapses log lines that repeat for one cause. A full disk or a lost broker affects thousands of partitions or
-//! connections, and as many lines would hide everything else. The first few lines of a cause are written at once, the
-//! others are reported as a number every few seconds.
+//! Suppresses repeated log lines that have the same cause. A full disk or a lost broker affects thousands of partitions
+//! or connections, and a line for each would drown out everything else. The first few lines per cause are written
+//! immediately; for the rest, only a count is logged every few seconds.
 //!
-//! The layer applies to every warning and error of the process, and to information about single partitions and
-//! connections. The code that logs needs no change.
+//! This `tracing` layer covers warnings, errors, and info lines about an individual partition or connection. Call sites
+//! need not do anything special.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
@@ -24,7 +24,7 @@ const CAUSES: usize = 512;
 /// The log fields that give the cause of a line. Lines that differ only in other fields count as repeats.
 const REASONS: [&str; 5] = ["broker", "code", "error", "reason", "why"];
 
-/// The log fields that identify one of thousands of subjects, such as a single partition.
+/// A log line with one of these fields is about an individual connection, partition or peer, so it may repeat often.
 const SINGLE: [&str; 3] = ["connection", "partition", "peer"];
 
 /// Log targets that are never suppressed: those with their own rate limit, and this module's summary lines.

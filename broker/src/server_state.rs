@@ -187,7 +187,7 @@ impl Starting {
 }
 
 impl ServerState {
-    /// Returns the identity of this process in the consensus of partitions.
+    /// Returns this process's identity in partition consensus: broker id, directory id and incarnation.
     pub(crate) fn me(&self) -> ReplicaInstance {
         let settings = &self.node.settings;
         let key = ReplicaKey { broker: settings.broker_id, directory: self.directory_id };
@@ -253,7 +253,7 @@ impl ServerState {
         loads.min_by_key(|(_, load)| *load).map_or(0, |(arbiter, _)| arbiter)
     }
 
-    /// Gives segment files the descriptors that client connections don't use.
+    /// Lets segment files use the file descriptors that client connections do not currently need.
     pub(crate) fn share_descriptors(&self) {
         self.disk.set_open_files(self.descriptors.files(self.limits.total()));
     }
@@ -297,8 +297,8 @@ impl ServerState {
         self.pulse.is_silent() && self.members.is_some()
     }
 
-    /// Returns a message when this broker cannot reach a majority of its cluster, itself included; `None` when it can,
-    /// or has no cluster.
+    /// Returns an explanation if the reachable brokers, counting this broker, are not a majority. Returns `None` if
+    /// they are a majority or the broker is standalone.
     pub(crate) fn without_majority(&self) -> Option<String> {
         let brokers = self.members.as_ref()?.load().brokers.len();
         let up = self.peer_report.load().sessions.iter().filter(|(_, status)| status.session.is_some()).count();
@@ -310,8 +310,8 @@ impl ServerState {
         })
     }
 
-    /// Whether every log was opened, and closed with all its records durable. Only then may the clean-shutdown marker
-    /// be written.
+    /// Whether all logs finished opening, and none was closed with unflushed records. Only then may the clean-shutdown
+    /// marker be written.
     pub(crate) fn is_flushed(&self) -> bool {
         self.starting.missing() == 0 && !self.unflushed.load(Ordering::Acquire)
     }

@@ -90,8 +90,8 @@ impl Signals {
         }
     }
 
-    /// Waits for a second Ctrl-C that comes at least [`PATIENCE`] after the first signal. Any other signal counts as a
-    /// repeat of the first.
+    /// Waits for a Ctrl-C that forces an immediate exit; call it after the first signal. Ignores other signals, and any
+    /// Ctrl-C that arrives before [`PATIENCE`] has elapsed.
     pub(crate) async fn insisted(&mut self) {
         let patience = tokio::time::sleep(PATIENCE);
         tokio::pin!(patience);
@@ -106,7 +106,7 @@ impl Signals {
     }
 }
 
-/// Whether the process was started with the signal ignored. It must be called before a handler is installed.
+/// Whether the process was started with `signal` ignored. Call this before installing a handler for the signal.
 fn is_ignored(signal: SignalKind) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     ignores(&status, signal.as_raw_value())
@@ -118,9 +118,9 @@ fn ignores(status: &str, signal: i32) -> bool {
     mask >> (signal - 1) & 1 == 1
 }
 
-/// If `exit_code` is above 128, ends the process with the corresponding signal. A shell then also aborts the enclosing
-/// loop or script, and a supervisor sees no failure. Returns for other codes, and when running as PID 1 of a container,
-/// which signals cannot end.
+/// Kills the process with SIGHUP, SIGINT or SIGTERM if `exit_code` is 128 plus that signal's number. A shell then also
+/// aborts the enclosing loop or script, and a supervisor sees no failure. Does nothing for other codes, or as PID 1 of
+/// a container, which these signals cannot kill.
 pub(crate) fn end_by(exit_code: u8) {
     let signal = i32::from(exit_code) - 128;
     // SIGQUIT is left out, since it would write a core dump.

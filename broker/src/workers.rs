@@ -1,4 +1,4 @@
-//! Worker threads for the long computations of connections: checks of records, and large responses.
+//! Worker threads for CPU-heavy request handling: validating records and building large responses.
 //!
 //! Decompressing and compressing a megabyte takes milliseconds to seconds, and so does a response with thousands of
 //! partitions. On an arbiter, that would delay all its other actors.
@@ -31,8 +31,8 @@ impl Jobs {
     }
 }
 
-/// Runs jobs of one kind on at most half of the processors. A connection has at most one job for each request in
-/// flight, which bounds the waiting jobs.
+/// A pool that runs jobs on at most half of the CPUs. Its backlog is bounded, since each request in flight has at most
+/// one job.
 #[derive(Debug)]
 pub(crate) struct Workers {
     slots: Arc<Semaphore>,
@@ -46,7 +46,7 @@ impl Default for Workers {
 }
 
 impl Workers {
-    /// Runs `job` when a thread is free; `done` is called on the calling thread's arbiter.
+    /// Runs `job` on a worker thread once one is free, then passes the result to `done` on the caller's arbiter.
     #[must_use = "work that is dropped is given up"]
     pub(crate) fn run<T: Send + 'static>(
         &self,

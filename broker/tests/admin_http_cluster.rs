@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 const PARTITIONS: usize = 3;
 
-/// Three brokers, and a topic on all of them with five records in each partition.
+/// Starts three brokers, and creates the topic `t` on all of them with five records in each partition.
 fn cluster(settings: &[&str]) -> Cluster {
     let settings = [&["offsets.topic.num.partitions=3"], settings].concat();
     let cluster = Cluster::start(3, &[SharedTopic { name: "t", partitions: PARTITIONS, configs: &[] }], &settings);

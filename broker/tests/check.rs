@@ -63,8 +63,8 @@ fn run(root: &Path, flags: &[&str]) -> Output {
     common::program().arg("check").args(flags).arg(root).output().expect("the binary runs")
 }
 
-/// Returns the exit code and the findings. Also checks that the text output has the same findings, and that no file was
-/// changed.
+/// Runs `millrace check` on `root`, and returns the exit code and the JSON findings. Asserts that the text output has
+/// the same findings and that no file was changed.
 fn check(root: &Path) -> (i32, Vec<Value>) {
     let before = snapshot(root);
     let output = run(root, &["--json"]);

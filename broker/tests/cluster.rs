@@ -1,5 +1,5 @@
-//! Tests with three broker processes, of which one is killed, stopped or paused: every acknowledged record is in the
-//! log once and in order.
+//! Tests that kill, stop or pause one of three broker processes, and check that every acknowledged record is in the log
+//! exactly once and in order.
 //!
 //! `MILLRACE_KILL_ROUNDS` sets the number of rounds, `MILLRACE_KILL_SEED` the seed for their random timing.
 

@@ -1,9 +1,8 @@
 //! Tests of a full disk: only requests that need disk space fail, and everything works again as soon as there is space.
 //!
-//! Each test runs on a small filesystem: it starts itself again in a namespace of its own (`unshare`) and mounts the
-//! filesystem there, which disappears with the process. Where that is not permitted, the test is skipped, unless
-//! `MILLRACE_DISK_FULL` is `required`. `MILLRACE_DISK_FULL_DIR` can name a directory on a small filesystem (64 to 256
-//! MiB) to use instead.
+//! Each test re-executes itself in a private namespace (`unshare`) and mounts a small filesystem there, which
+//! disappears with the process. Without permission to do so, the test is skipped, unless `MILLRACE_DISK_FULL` is
+//! `required`. Alternatively, set `MILLRACE_DISK_FULL_DIR` to a directory on a small filesystem (64 to 256 MiB).
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -85,8 +84,8 @@ impl Scene {
         }
     }
 
-    /// Fills the filesystem. Produces ever smaller records, each size until all topics refuse it, and grows the filler
-    /// file after each size. In the end not even the preallocated segments have room for the smallest record.
+    /// Fills the filesystem. For each of three decreasing record sizes, produces until every topic refuses, then grows
+    /// the filler file. In the end not even the preallocated segments have room for the smallest record.
     fn fill(&mut self) {
         let mut topics: Vec<&'static str> = self.acknowledged.keys().copied().collect();
         for size in [100_000, 10_000, 0] {
@@ -200,8 +199,8 @@ impl Scene {
         self.client.call(&request, 8).topics[0].partitions[0].error_code
     }
 
-    /// Commits offsets until the preallocated segment of the offsets topic is full, and checks that the next commit
-    /// gets Kafka's error code.
+    /// Commits offsets until the offsets topic's preallocated segment is full. Checks that the commit then fails with
+    /// `NOT_COORDINATOR`, as in Kafka.
     fn assert_commits_fail(&mut self) {
         for round in 1.. {
             assert!(round < FAR_TOO_MANY, "offset commits without end on a full disk");
@@ -214,7 +213,7 @@ impl Scene {
         }
     }
 
-    /// Creates groups until one cannot be stored, and checks that it gets Kafka's error code.
+    /// Creates groups until one cannot be stored. Checks that the error is `NOT_COORDINATOR`, as in Kafka.
     fn assert_groups_fail(&mut self) {
         for round in 0.. {
             assert!(round < 100, "groups without end on a full disk");

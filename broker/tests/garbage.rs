@@ -1,4 +1,4 @@
-//! Tests of invalid bytes: they close their own connection and affect nothing else.
+//! Tests that when a client sends garbage, the broker closes that connection and nothing else is affected.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 

@@ -120,7 +120,8 @@ fn wrong_headers() -> Vec<Case> {
     ]
 }
 
-/// Batches that cannot be decompressed. The topic has another codec, so that the broker must decompress them.
+/// Returns batches with invalid compressed records. Their topic uses a different codec, which forces the broker to
+/// decompress them.
 fn wrong_records() -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
     let names = [

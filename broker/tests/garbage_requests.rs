@@ -1,8 +1,8 @@
-//! Tests of requests with a wrong length at every position, and truncated at every position: the broker answers or
-//! closes the connection, and uses bounded memory.
+//! Tests that corrupt valid requests at each byte position in turn. The broker must answer or close the connection, and
+//! its memory must stay bounded.
 //!
-//! Each request is valid except at one position: there a length of 2^31-1, in either encoding of the protocol,
-//! overwrites the bytes, or the request ends.
+//! At each position, the request is either truncated or overwritten with a length of 2^31-1, in the fixed-width or the
+//! compact encoding.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -45,7 +45,7 @@ fn group(name: &str) -> GroupId {
     GroupId(text(name))
 }
 
-/// Returns requests for records and metadata, each in a version with fixed lengths and in one with compact lengths.
+/// Returns valid data and metadata requests, each in one version with fixed-width lengths and one with compact lengths.
 fn records_and_metadata() -> Vec<Bytes> {
     let produce = produce_request("t", 0, &["value"], -1);
     let fetch = fetch_request("t", 0, 0, 0);
@@ -143,7 +143,7 @@ fn groups() -> Vec<Bytes> {
     ]
 }
 
-/// Returns the valid frame with a wrong length at `at`, in both encodings, and truncated there.
+/// Returns three copies of the valid frame `whole`, each corrupted differently at byte `at`.
 fn corruptions(whole: &[u8], at: usize) -> [Vec<u8>; 3] {
     let over = |bytes: &[u8]| {
         let mut corruption = whole.to_vec();

@@ -58,8 +58,8 @@ fn survives(flush_messages: &str, growth: u64) {
     eprintln!("flush.messages={flush_messages}, seed {seed}: {rounds} rounds, {sent} records");
 }
 
-/// Checks that every batch has the same producer id and epoch: the broker detected the duplicates, and the producer did
-/// not start again.
+/// Checks that every batch has the same producer id and epoch. This shows that the broker deduplicated the retries, and
+/// that the producer never had to reinitialize.
 fn one_producer(broker: &Broker) {
     let mut client = broker.connect();
     let mut identities: Vec<[u8; 10]> = Vec::new();

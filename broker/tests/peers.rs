@@ -170,7 +170,7 @@ fn no_record_is_lost_when_connections_are_cut() {
     let partitions = usize::try_from(PARTITIONS).expect("small");
     let configs = [("min.insync.replicas", "2")];
     let topic = SharedTopic { name: TOPIC, partitions, configs: &configs };
-    // Only the direction from broker 1 to broker 2 needs the proxy, since the smaller id opens the connections.
+    // Only the direction from broker 1 to broker 2 needs the proxy, since the broker with the lower id connects.
     let proxy = Proxy::new();
     let cluster = Cluster::start_by(2, &[topic], &[], |id, other, address| {
         if (id, other) != (1, 2) {

@@ -47,7 +47,7 @@ fn replicas(cluster: &Cluster, by: usize) -> Vec<Vec<i64>> {
     cluster.partitions(by, TOPIC).iter().map(ids).collect()
 }
 
-/// Waits until a broker has applied the end of a reassignment, which other brokers may have applied earlier.
+/// Waits until `broker` reports the `expected` replicas. It may learn of a finished reassignment later than its peers.
 fn await_replicas(cluster: &Cluster, broker: usize, expected: &[Vec<i64>]) {
     until("the replicas are the expected ones", || (replicas(cluster, broker) == expected).then_some(()));
 }

@@ -1,5 +1,5 @@
-//! Tests two brokers with replicas and a witness, as processes. Either replica may be killed, and a replica without all
-//! acknowledged records must not lead.
+//! Tests a cluster of two data brokers and a witness. Either data broker may be killed, and a replica that lacks
+//! acknowledged records must not become leader.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 

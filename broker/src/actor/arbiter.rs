@@ -29,7 +29,7 @@ use crate::inbox::countdown::Countdown;
 use crate::inbox::parcel::Parcel;
 use crate::server_state::ServerState;
 
-/// A core's mail refuses new calls while it holds this many events.
+/// New calls to a core are refused while its event queue holds at least this many events.
 pub(crate) const CALL_BOUND: usize = 4_096;
 
 /// The state that the actors of one arbiter share. It never leaves the arbiter's thread.
@@ -163,8 +163,8 @@ impl Local {
         message.refuse(why, &mut ArbiterHost(self));
     }
 
-    /// Sends the parcels collected during this turn to their arbiters. A call that finds the inbox full is answered
-    /// with an error.
+    /// Sends the parcels collected during this turn to their arbiters. If the destination's inbox is full, calls are
+    /// answered with `ThreadBusy`.
     pub(super) fn send_outbox(self: &Rc<Self>) {
         for (arbiter, batch) in self.outbox.iter().enumerate().filter(|(_, batch)| !batch.borrow().is_empty()) {
             let refused = self.shared.inbox(arbiter).send_batch(&mut batch.borrow_mut());

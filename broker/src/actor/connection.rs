@@ -65,7 +65,7 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
     mail.schedule();
 }
 
-/// The stages in which a connection ends.
+/// The states that a connection passes through as it closes.
 ///
 /// ```text
 /// Open -> Lost -> Closing        Open -> Ended -> Closing        Open -> Closing
@@ -77,7 +77,7 @@ enum End {
     /// The client has closed its side, but the requests already received are still processed. A producer with acks=0
     /// may close right after sending records, and those must still be appended.
     Ended,
-    /// The socket is closed, and the core does not know it yet.
+    /// The socket has failed or the broker is dropping the connection, and the core has not been told yet.
     Lost,
     /// The connection core has closed the connection. With `drain`, queued responses are written before the socket
     /// closes.

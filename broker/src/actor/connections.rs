@@ -13,7 +13,7 @@ use crate::inbox::countdown::Countdown;
 use crate::net::socket::Socket;
 use crate::workers::{Jobs, Workers};
 
-/// The longest interval between two sweeps for idle connections. A sweep also frees their unused buffers.
+/// The longest interval between two checks for idle connections (sweeps). A sweep also frees unused socket buffers.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The shortest interval between two sweeps for idle connections.
@@ -30,7 +30,7 @@ struct Entry {
     jobs: Jobs,
 }
 
-/// The connections of one arbiter; their number is bounded by the permits of their listeners.
+/// The connections of one arbiter. Their number is bounded by the listeners' connection limits.
 pub(crate) struct Connections {
     entries: RefCell<BTreeMap<ConnectionId, Entry>>,
     last: Cell<u64>,

@@ -21,7 +21,7 @@ pub(super) fn start(local: &Rc<Local>, hosted: HostedGroup) {
 
 struct GroupActor {
     hosted: HostedGroup,
-    /// The values that this coordinator has last added to the group gauges, which are sums over all coordinators.
+    /// This coordinator's current contribution to the group gauges, which are sums over all coordinators.
     reported: GroupCoordinatorStats,
 }
 

@@ -147,7 +147,7 @@ impl Observer for ArbiterHost<'_> {
     }
 
     fn started_twice(&mut self, partition: TopicPartition) {
-        tracing::error!(%partition, "the partition is running already, and is not started again");
+        tracing::error!(%partition, "ignoring a request to start a partition that is already running");
     }
 
     fn session_changed(&mut self, broker: BrokerId, process: Option<ReplicaInstance>) {

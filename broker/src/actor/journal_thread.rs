@@ -1,7 +1,7 @@
 //! The thread that writes the metadata journal.
 //!
-//! It has one job at a time: the actor of the metadata store collects further writes during a batch. A snapshot can
-//! take long, which is why it is not done on a thread that flushes partitions.
+//! The thread writes one batch at a time; meanwhile the metadata actor collects the next batch. Writing a snapshot can
+//! be slow, so the journal does not share a thread with partition flushes.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl JournalThread {
     /// Starts the thread; completions go to `inbox`.
     ///
     /// # Errors
-    /// When the process can start no thread.
+    /// The thread cannot be spawned.
     pub(crate) fn start(mut journal: Journal, inbox: Arc<Inbox>) -> io::Result<Self> {
         // One slot is enough: the metadata actor sends the next batch only after the previous one has completed.
         let (batches, jobs) = bounded::<Vec<JournalWrite>>(1);

@@ -1,9 +1,9 @@
 //! The queue of events for one actor.
 //!
-//! The actix mailbox carries only [`Wake`], because its bound does not fit: every clone of an address adds a slot, and
-//! a completion of the storage threads must never be refused. The arbiter refuses calls when this queue is long. Other
-//! events are always taken: there is at most one completion for each job of the core, and one answer for each of its
-//! calls.
+//! The actix mailbox carries only [`Wake`], because its capacity limit is unsuitable for events: every clone of an
+//! address adds a slot, and storage completions must never be refused. Instead, the arbiter refuses calls when this
+//! queue is long. Other events are always accepted, since a core gets at most one completion per job and one answer per
+//! call.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -13,7 +13,7 @@ use millrace_types::Instant;
 
 use super::timers::{Fire, TimerSlot};
 
-/// Tells an actor that its [`Mail`] is not empty. At most one is on its way to an actor.
+/// Tells an actor to take a turn and process its [`Mail`]. At most one `Wake` is pending per actor.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct Wake;
@@ -22,7 +22,7 @@ pub(crate) struct Wake;
 /// its largest burst of calls needed.
 const KEPT_CAPACITY: usize = 64;
 
-/// The events that wait for one actor. It stays on the arbiter of its actor.
+/// The event queue of one actor. Only the thread of that actor's arbiter uses it.
 pub(crate) struct Mail<E> {
     queue: RefCell<VecDeque<E>>,
     scheduled: Cell<bool>,

@@ -1,9 +1,9 @@
 //! Keeps connections with expensive requests from starving the timers, sockets and replicas of their arbiter.
 //!
-//! The runtime polls timers and sockets after a number of turns, not after a time. With requests for thousands of
-//! partitions, sixty turns take seconds, in which no heartbeat is sent and no producer is answered. So after
-//! connections have used [`SHARE`], further ones wait until the runtime has polled. Connections whose last turn was
-//! long form a queue, and only one of them gets a turn between two polls.
+//! The runtime polls timers and sockets after a fixed number of turns, however long they take. With requests for
+//! thousands of partitions, sixty turns take seconds, during which no heartbeat is sent and no producer is answered. So
+//! once connections have run for a total of [`SHARE`], they all wait until the runtime has polled. Connections whose
+//! last turn was long are queued, and only one of them runs between two polls.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -37,14 +37,14 @@ impl Pace {
         took >= LONG
     }
 
-    /// Whether a connection may have its turn; `long` is set if its last turn was long. If it may not, the caller must
-    /// call [`Self::postpone`].
+    /// Returns whether a connection may take its turn now. `long` says that its last turn was long. On `false`, the
+    /// caller must call [`Self::postpone`].
     pub(crate) fn admits(&self, long: bool) -> bool {
         if long { !self.resting.get() } else { self.spent.get() < SHARE }
     }
 
-    /// Postpones a connection's turn. `long` says that its last turn was long: then the call of `wake` grants the turn.
-    /// Otherwise `wake` only tells the connection to call `admits` again.
+    /// Postpones a connection's turn until `wake` is called. If its last turn was `long`, the connection may then run
+    /// right away. Otherwise it must check `admits` again.
     pub(crate) fn postpone(&self, long: bool, wake: Wake) {
         debug_assert!(self.resting.get(), "a turn is postponed only while others have taken the time");
         if long {
@@ -54,7 +54,7 @@ impl Pace {
         }
     }
 
-    /// Records the duration of a connection's turn.
+    /// Charges a connection's turn to the shared time budget. Short turns are not charged.
     pub(crate) fn took(self: &Rc<Self>, took: Duration) {
         if !Self::is_long(took) {
             return;

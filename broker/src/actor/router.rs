@@ -32,7 +32,7 @@ impl Router {
         let _address = Self { local, batch: Vec::new() }.start();
     }
 
-    /// Handles completions; returns whether more may be waiting.
+    /// Handles a bounded number of storage completions. Returns `true` if it hit the bound, so more may be waiting.
     fn completions(&self) -> bool {
         for _ in 0..COMPLETIONS_PER_TURN {
             match self.local.shared.inbox(self.local.number).take_completion() {

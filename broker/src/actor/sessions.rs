@@ -79,7 +79,8 @@ impl SessionsHandle {
         self.for_sockets.borrow_mut().push(effect);
     }
 
-    /// Drops `countdown` when all waiting events are handled, and their frames were passed to the sockets.
+    /// Drops `countdown` once the actor has handled all queued events and passed the resulting frames to the socket
+    /// thread.
     pub(super) fn drain(&self, countdown: Countdown) {
         self.draining.borrow_mut().push(countdown);
         self.mail.schedule();
@@ -135,8 +136,8 @@ impl Fire for SessionsHandle {
         self.mail.slot()
     }
 
-    /// Frames that have arrived are handled before the timer, and the core learns how late the timer is. Otherwise a
-    /// busy broker would mistake its own delay for the silence of other brokers.
+    /// Queues the frames received so far, then the timer's lateness, and only then the timer event. Otherwise a busy
+    /// broker would mistake its own delay for the silence of its peers.
     fn fire(&self, at: Instant) {
         self.take_arrivals();
         let now = self.clock.instant().max(at);

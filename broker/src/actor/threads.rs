@@ -19,8 +19,8 @@ use crate::server_state::ServerState;
 pub(crate) struct Arbiters(Vec<Arbiter>);
 
 impl Arbiters {
-    /// Starts as many arbiters as `shared` has inboxes, the actors of the metadata store and the sessions, and the
-    /// thread that detects arbiters that hang.
+    /// Starts one arbiter per inbox in `shared`. Also starts the metadata actor, the sessions actor if `sessions` is
+    /// given, and the thread that detects hung arbiters.
     ///
     /// # Errors
     /// When a thread cannot be started.

@@ -1,7 +1,7 @@
 //! The timers of one arbiter: one queue for all its actors, and one task that sleeps until the first is due.
 //!
-//! An actor has one timer. Moving it to a later moment costs nothing: its entry stays in the queue, and is inserted
-//! again when it comes up too early. Deadlines of requests move all the time, and always to later moments.
+//! Each actor has one timer. Postponing it is cheap: its entry stays in the queue, and is requeued when the old
+//! deadline arrives. This matters because request deadlines move constantly, and always to later times.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

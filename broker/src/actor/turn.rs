@@ -1,7 +1,7 @@
 //! The loop of every actor.
 //!
-//! A turn takes events from the actor's [`Mail`], up to a budget of events and of time, and steps the core for each. At
-//! its end the collected output leaves together: responses to the socket, parcels to other arbiters.
+//! In one turn, the actor passes events from its [`Mail`] to its core until none are left or the event or time budget
+//! runs out. It then sends all collected output at once: responses to the socket, parcels to other arbiters.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -36,7 +36,8 @@ pub(super) trait Behaviour: Unpin + 'static {
     /// Whether [`Pace`] may postpone the actor's turns.
     const IS_PACED: bool = false;
 
-    /// Returns an event from another source than the mail, such as a socket. Called when the mail is empty.
+    /// Returns the next event from an additional source, such as a socket. Called when the actor's event queue is
+    /// empty.
     fn pull(&mut self, _local: &Local) -> Option<Self::Event> {
         None
     }
@@ -47,7 +48,8 @@ pub(super) trait Behaviour: Unpin + 'static {
     /// Sends the output that the steps of this turn have collected.
     fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After;
 
-    /// Drops an event that is still in the mail when the actor ends. A call must be answered with an error.
+    /// Disposes of an event that is still queued when the actor stops. If the event is a call, the implementation must
+    /// answer it with an error.
     fn discard(&mut self, _event: Self::Event, _local: &Rc<Local>) {}
 }
 

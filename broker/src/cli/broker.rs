@@ -52,7 +52,7 @@ pub(super) fn run(args: &BrokerArgs) -> CliResult {
 /// One row of the broker list.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Row {
-    /// `None` if the cluster does not reach the broker and thus reports no address.
+    /// `None` if the cluster reports no address for this broker because it is unreachable.
     address: Option<String>,
     rack: Option<String>,
     leaders: usize,

@@ -126,13 +126,13 @@ impl CliError {
         Self { code: EXIT_MISSING, message: message.into() }
     }
 
-    /// The error for a command that a signal has ended. It needs no message.
+    /// Creates the error for a command that was ended by a signal. It carries an exit code but no message.
     #[must_use]
     pub(super) fn ended_by(signal: Ending) -> Self {
         Self { code: signal.exit_code(), message: String::new() }
     }
 
-    /// The error for one item, such as a topic, of a command that handles several. `what` names the item.
+    /// Wraps a client error, prefixing its message with `what`, such as the name of the topic that failed.
     #[must_use]
     pub(super) fn about(what: &str, error: &ClientError) -> Self {
         let (code, hint) = advice(error);
@@ -266,7 +266,7 @@ impl Failures {
     }
 }
 
-/// Prints the result for each item, such as a topic or group, that the command has handled.
+/// Prints `done` (such as "created") and the name for each topic or group whose outcome is a success.
 ///
 /// # Errors
 /// The first item that failed.
@@ -302,7 +302,7 @@ pub(super) async fn partitions_of(admin: &Admin, topic: &str, only: &[i32]) -> R
     Ok(described.iter().map(|one| TopicPartition::new(topic, one.partition)).collect())
 }
 
-/// Like [`partitions_of`], with leaders and replicas.
+/// Like [`partitions_of`], but also returns each partition's leader and replicas.
 ///
 /// # Errors
 /// The topic, or one of the partitions, does not exist.

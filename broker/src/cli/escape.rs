@@ -1,4 +1,4 @@
-//! Backslash sequences in the values of flags. Shells do not replace them.
+//! Expands backslash escapes such as `\n` in flag values, since shells pass them through literally.
 
 /// Replaces the sequences `\n`, `\r`, `\t`, `\0` and `\xHH` by their bytes. Before any other character, the backslash
 /// is removed.

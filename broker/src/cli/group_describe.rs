@@ -1,5 +1,5 @@
-//! `millrace group describe`: shows members, committed offsets and lag. One lookup finds the log ends of all groups'
-//! partitions.
+//! `millrace group describe`: shows members, committed offsets and lag. The end offsets for all groups are fetched in a
+//! single lookup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +71,7 @@ async fn group(admin: &Admin, name: &str) -> Result<Group, ClientError> {
     if described.state == "Dead" && committed.is_empty() { Err(missing()) } else { Ok(Group { described, committed }) }
 }
 
-/// The log ends of the partitions that the groups read. Partitions that do not exist or have no leader are left out.
+/// Returns the end offsets of the partitions that `groups` consume, omitting missing and leaderless partitions.
 async fn ends(admin: &Admin, groups: &[Group]) -> Result<Found, CliError> {
     let wanted: BTreeSet<&TopicPartition> = groups.iter().flat_map(Group::partitions).collect();
     let topics: BTreeSet<&str> = wanted.iter().map(|partition| &*partition.topic).collect();

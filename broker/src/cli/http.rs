@@ -11,7 +11,8 @@ use super::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
 /// The largest response, in bytes.
 const RESPONSE_MAX: u64 = 64 << 20;
 
-/// Sends a request to `address` (`host:port`). It is a loopback address, since the interface listens on no other.
+/// Sends a request to the admin interface at `address` (`host:port`), and returns the JSON response. The interface
+/// listens only on loopback addresses.
 ///
 /// # Errors
 /// The interface cannot be reached within `timeout`, or refused the request. The error contains its reason.
@@ -40,7 +41,8 @@ pub(super) fn ask(
     Err(CliError::with_code(code, format!("{address}: {}: {}", part("error"), part("message"))))
 }
 
-/// One request by HTTP/1.0, where the server closes the connection after the response.
+/// Sends one request and returns the raw response. Uses HTTP/1.0, so the response ends when the server closes the
+/// connection.
 fn exchange(address: &str, method: &str, path: &str, body: &str, timeout: Duration) -> std::io::Result<Vec<u8>> {
     let mut stream = connect(address, timeout)?;
     stream.set_read_timeout(Some(timeout))?;

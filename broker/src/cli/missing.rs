@@ -61,7 +61,8 @@ pub(super) async fn explain<T>(
     outcomes.into_iter().map(explained).collect()
 }
 
-/// The name most similar to `wanted`, if it is similar enough for a spelling mistake. Ignores upper and lower case.
+/// Returns the name in `known` that is closest to `wanted`, ignoring case. Returns `None` if no name is close enough to
+/// suggest a typo.
 fn nearest<'a>(wanted: &str, known: &'a [String]) -> Option<&'a str> {
     let wanted = wanted.to_lowercase();
     let length = wanted.chars().count();

@@ -81,7 +81,8 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
     Ok(())
 }
 
-/// Queries every broker. Prints an error for each that fails, and shows the others.
+/// Prints the partition's state as reported by each broker in `admin`. If a broker fails, prints the error and
+/// continues with the next broker.
 fn describe(json: bool, (topic, number): (&str, i32), admin: &[String], timeout: Duration) -> Result<(), CliError> {
     let heads = ["BROKER", "LEADER", "REPLICAS", "START", "HIGH-WATERMARK", "END", "END-EPOCH"];
     let mut rows: Vec<Vec<String>> = vec![heads.iter().map(ToString::to_string).collect()];

@@ -1,4 +1,4 @@
-//! The output of a long command. Another thread writes it, so that a slow reader delays neither heartbeats nor signals.
+//! Writes standard output on a separate thread, so that a slow reader delays neither heartbeats nor signal handling.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -33,7 +33,7 @@ impl Printer {
         self.taken.load(Ordering::Acquire)
     }
 
-    /// Begins to write the text, unless a write is running.
+    /// Starts writing the buffered text in the background. Does nothing if a write is already in progress.
     ///
     /// # Errors
     /// An earlier write failed.

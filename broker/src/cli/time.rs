@@ -12,7 +12,7 @@ use crate::clock::Clock;
 pub(super) const FORMS: &str = "a date such as 2026-01-31 or 2026-01-31T14:00:00+01:00 (UTC without a zone), a time \
                                 ago such as -2h or -1d12h, or seconds or milliseconds since 1970";
 
-/// The smallest numeric time accepted, apart from 0. As seconds since 1970 it is in March 1973, so a smaller number is
+/// The smallest numeric time accepted, apart from 0. Read as Unix seconds this is March 1973, so a smaller number is
 /// probably a mistake.
 const SMALLEST: i64 = 100_000_000;
 

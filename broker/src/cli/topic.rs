@@ -184,8 +184,8 @@ async fn alter(
     Ok(())
 }
 
-/// Splits one argument into settings. As in Kafka's tools, it may contain several, such as
-/// `retention.ms=7d,segment.bytes=1GiB`. A comma that no key follows is part of the value.
+/// Splits one argument into key-value pairs. As in Kafka's tools, an argument may hold several settings, such as
+/// `retention.ms=7d,segment.bytes=1GiB`. A comma separates settings only if it is followed by a known key and `=`.
 fn split_settings(key: &str, value: &str) -> Vec<(String, String)> {
     let mut pairs = vec![(key.to_owned(), String::new())];
     for (number, part) in value.split(',').enumerate() {

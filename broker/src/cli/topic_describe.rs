@@ -1,4 +1,4 @@
-//! `millrace topic describe`: shows partitions, offsets and configuration. Each lookup covers all topics.
+//! `millrace topic describe`: shows partitions, offsets and configuration. Requests are batched across topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::connect::{CliError, Connect, Failures, table};
 use super::missing::{Kind, explain};
 use super::offsets;
 
-/// The number of topics in one request for configurations. It limits the response to a few megabytes.
+/// The maximum number of topics per DescribeConfigs request. This keeps the response to a few megabytes.
 const CONFIGS_AT_ONCE: usize = 1000;
 
 /// Prints the topics in `names`, or all non-internal topics if `names` is empty.

@@ -61,7 +61,7 @@ fn variable(key: &str) -> String {
     format!("{PREFIX}{}", key.to_ascii_uppercase().replace(['.', '-'], "_"))
 }
 
-/// Whether Kubernetes sets this variable in every pod for a Service whose name begins with `millrace`.
+/// Whether this is one of the variables that Kubernetes injects into pods for a Service named `millrace...`.
 fn is_of_service(name: &str, value: &str) -> bool {
     let is_port = |text: &str| text.parse::<u16>().is_ok();
     if name.ends_with("_SERVICE_HOST") || name.contains("_SERVICE_PORT_") || name.ends_with("_SERVICE_PORT") {

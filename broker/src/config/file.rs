@@ -1,5 +1,5 @@
-//! Reads keys from a file. It is TOML, or the properties file of a Kafka broker. `num.partitions = 3` and
-//! `partitions = 3` under `[num]` are the same in TOML.
+//! Reads a configuration file, either TOML or a Kafka broker's properties file. In TOML, `partitions = 3` under `[num]`
+//! is equivalent to `num.partitions = 3`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,7 +27,8 @@ pub(super) fn read(path: &Path, values: &mut Values) {
     }
 }
 
-/// Whether a text is a Java properties file. The extension decides; without a known one, the contents do.
+/// Whether the file is in Java properties format rather than TOML. Guesses from `text` unless the extension is
+/// `.properties` or `.toml`.
 fn is_properties(path: &Path, text: &str) -> bool {
     let extension = path.extension().map(|extension| extension.to_ascii_lowercase());
     match extension.as_ref().and_then(|extension| extension.to_str()) {

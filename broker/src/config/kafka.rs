@@ -6,8 +6,9 @@ use super::layers::{Setting, Values};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 
-/// Runs after all keys are read: reports those without effect, and removes the controller's listeners. Refuses a key if
-/// ignoring it would make the broker serve without the requested security, or alone instead of in a cluster.
+/// Handles Kafka-only keys after all sources have been read: removes the controller listeners, and warns about keys
+/// that have no effect. A key is an error if ignoring it would drop requested security, or start the broker standalone
+/// instead of in a cluster.
 pub(super) fn settle(values: &mut Values) {
     let all = values.known.get("listeners").map(|setting| setting.value.clone());
     leave_out_controller(values);

@@ -138,7 +138,7 @@ impl Values {
         self.kafkas = Some(name.to_owned());
     }
 
-    /// Where a key is set; `None` for one that has its default.
+    /// Returns where `key` was set (file, environment variable or flag), or `None` if it was not set.
     pub(super) fn place(&self, key: &str) -> Option<&str> {
         self.known.get(key).map(|setting| setting.place.as_str())
     }
@@ -165,8 +165,8 @@ fn spelled(key: &str, value: &str) -> Result<String, String> {
     }
 }
 
-/// Whether an empty value means that the key is not set. Tools often pass unset variables as empty ones. One of the few
-/// exceptions is an empty `admin.listener`, which turns the admin interface off.
+/// Whether an empty value for `key` should be treated as unset, since tools often pass unset variables as empty
+/// strings. One exception is `admin.listener`, where an empty value turns the admin interface off.
 fn is_left_out(key: &str, origin: Origin) -> bool {
     match origin {
         Origin::Toml | Origin::Flag => false,
@@ -181,7 +181,7 @@ fn unquoted(text: &str) -> &str {
     between('"').or_else(|| between('\'')).unwrap_or(text)
 }
 
-/// Returns the most similar key, if it is similar enough for a spelling mistake.
+/// Returns the configuration key closest to `text`, or `None` if no key is close enough to suggest a typo.
 pub(super) fn similar(text: &str) -> Option<String> {
     let limit = text.len() / 4 + 1;
     broker_keys()

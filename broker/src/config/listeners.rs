@@ -8,7 +8,7 @@ use millrace_metadata::config::BrokerConfig;
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 
-/// The addresses to bind. Addresses with the same name are one listener for clients.
+/// Returns the addresses to bind, from `listeners`. Addresses that share a name appear to clients as one listener.
 pub(super) fn bound(broker: &BrokerConfig) -> Result<Vec<ListenerAddress>, StartError> {
     let text = broker.value("listeners").unwrap_or_default();
     let listeners = parse("listeners", &text)?;
@@ -18,8 +18,8 @@ pub(super) fn bound(broker: &BrokerConfig) -> Result<Vec<ListenerAddress>, Start
     Ok(listeners)
 }
 
-/// The protocols of Kafka that Millrace does not support. A listener with such a name has that protocol, unless
-/// `listener.security.protocol.map` gives it another.
+/// The Kafka security protocols that Millrace does not support. A listener named after one of them is taken to use that
+/// protocol, unless `listener.security.protocol.map` says otherwise.
 const UNSUPPORTED: [&str; 3] = ["SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// Refuses listeners with an unsupported protocol. A user who configures encryption or authentication must not get a
@@ -90,8 +90,8 @@ impl Advertised {
         Ok(Self(advertised))
     }
 
-    /// The endpoints of a broker whose listeners are bound to `bound`. A listener on every interface without an
-    /// advertised address gets `host_name`.
+    /// Returns the endpoint to advertise for each listener in `bound`. A listener that binds a wildcard address and has
+    /// no advertised address is advertised as `host_name`.
     #[must_use]
     pub fn endpoints(&self, bound: &[ListenerAddress], host_name: &str) -> Vec<Endpoint> {
         let mut endpoints: Vec<Endpoint> = Vec::new();

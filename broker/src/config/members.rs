@@ -48,7 +48,7 @@ impl PeerAddress {
         self.0.port
     }
 
-    /// Whether it means every interface of a machine. A broker can bind such an address but not connect to it.
+    /// Whether this is a wildcard address (all interfaces). A broker can bind such an address but not connect to it.
     #[must_use]
     pub fn is_wildcard(&self) -> bool {
         self.0.host.is_empty() || self.0.is_wildcard()

@@ -129,7 +129,7 @@ fn with_rack(broker: BrokerConfig, members: Option<&Members>) -> Result<BrokerCo
         .map_err(|source| StartError::InvalidValue { place: "cluster file".to_owned(), source })
 }
 
-/// The admin interface's address, which must not be reachable from other machines.
+/// Resolves `admin.listener`. Returns `None` if it is empty, and fails unless it is a loopback address.
 fn admin(broker: &BrokerConfig) -> Result<Option<SocketAddr>, StartError> {
     let text = broker.value("admin.listener").unwrap_or_default();
     if text.is_empty() {

@@ -1,9 +1,9 @@
-//! Expands `~` in paths. A shell does so only at the start of a word, not in a file, a variable or `--flag=~/x`.
+//! Expands `~` in paths. The shell does not do this for configuration files, environment variables or `--flag=~/x`.
 
-/// The path with the user's home directory in place of a leading `~`.
+/// Replaces a leading `~` in `path` with the user's home directory.
 ///
 /// # Errors
-/// When there is no home directory, or it would be another user's.
+/// The home directory is unknown, or the path uses the unsupported form `~user`.
 pub fn expand(path: &str) -> Result<String, String> {
     let Some(rest) = path.strip_prefix('~') else { return Ok(path.to_owned()) };
     if !rest.is_empty() && !rest.starts_with('/') {

@@ -1,5 +1,5 @@
 //! Reads Java properties files, such as Kafka's `server.properties`. A line is `key=value`, `key: value` or
-//! `key value`. Comments begin with `#` or `!`. A `\` at the end continues a line, and begins an escape elsewhere.
+//! `key value`. Comments begin with `#` or `!`. A trailing `\` continues the line; any other `\` begins an escape.
 
 /// A key with its value, and the number of the line on which it begins.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ const fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\x0c')
 }
 
-/// Whether the last character is a `\` that no other one escapes.
+/// Whether the line ends in an unescaped `\`, and so continues on the next line.
 fn is_continued(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
@@ -63,7 +63,7 @@ fn property(text: &str, line: usize) -> Result<Property, BadEscape> {
     }
 }
 
-/// The text without its escapes; `None` when `\u` is not followed by four hexadecimal digits.
+/// Decodes the escape sequences in `text`. Returns `None` for an invalid `\uXXXX` escape.
 fn unescape(text: &str) -> Option<String> {
     // Collect UTF-16 code units: Java writes a character above U+FFFF as two `\uXXXX` escapes (a surrogate pair).
     let mut units: Vec<u16> = Vec::with_capacity(text.len());

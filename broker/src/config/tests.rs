@@ -154,7 +154,7 @@ fn faults(report: &Report) -> Vec<String> {
     report.faults.iter().map(|fault| crate::error::chain(fault)).collect()
 }
 
-/// The settings of the `server.properties` that Kafka 4 comes with, for a broker that is its own controller.
+/// The `server.properties` that ships with Kafka 4, for a combined broker and controller.
 const STOCK: &str = "\
 process.roles=broker,controller
 node.id=1

@@ -112,7 +112,7 @@ async fn describe(state: &State) -> Result<DescribeClusterResponse, ApiError> {
     Ok(response)
 }
 
-/// Returns the registered brokers, and those of the cluster file that are not registered.
+/// Returns the registered brokers, plus any broker in the cluster file that has not registered.
 fn brokers(state: &State, described: DescribeClusterResponse) -> Vec<Broker> {
     let report = state.shared.peer_report();
     let session = |id: i32| {

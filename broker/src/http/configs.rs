@@ -78,8 +78,8 @@ pub(super) async fn alter_topic(
     Ok(())
 }
 
-/// Converts a setting's value, which may have a unit such as `7d`, for Kafka's protocol. An invalid value is passed on,
-/// so that the broker rejects it.
+/// Converts a value with a unit to the plain number that Kafka's protocol expects, such as `7d` to milliseconds.
+/// Returns `value` unchanged if it cannot be parsed or `key` is unknown, leaving the broker to report the error.
 pub(super) fn plain(key: &str, value: String) -> StrBytes {
     let read = topic_key(key).and_then(|key| key.plain(&value).ok());
     StrBytes::from_string(read.unwrap_or(value))

@@ -54,7 +54,7 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, &name(code), message)
     }
 
-    /// Returns `Ok` for Kafka's code 0, otherwise its error.
+    /// Converts a Kafka error code to an HTTP error response. Returns `Ok` for code 0 (no error).
     pub(crate) fn check(code: i16, message: Option<&str>) -> Result<(), Self> {
         let code = ErrorCode::from_code(code);
         if code == ErrorCode::None {

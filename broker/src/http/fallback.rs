@@ -7,7 +7,7 @@ use actix_web::{HttpRequest, HttpResponse, ResponseError};
 use super::error::ApiError;
 use super::openapi;
 
-/// Answers a request for an unknown path, or with a method that the path does not have.
+/// Answers 404 for an unknown path, or 405 if the path exists but does not support the request's method.
 pub(super) async fn not_served(request: HttpRequest) -> HttpResponse {
     let (method, path) = (request.method(), request.path());
     let allowed = openapi::methods(path);

@@ -61,7 +61,8 @@ pub(crate) async fn list(state: Data<State>) -> Json<GroupList> {
     Json(GroupList { groups: groups.into_values().collect(), unknown })
 }
 
-/// Returns the partitions of `__consumer_offsets` by their leaders, which coordinate the groups in them.
+/// Groups the partitions of `__consumer_offsets` by leader, that is, by group coordinator. Leaderless partitions are
+/// listed under `None`.
 fn coordinators(state: &State) -> BTreeMap<Option<BrokerId>, Vec<i32>> {
     let directory = &state.shared.node.directory;
     let mut coordinators: BTreeMap<Option<BrokerId>, Vec<i32>> = BTreeMap::new();

@@ -1,9 +1,9 @@
 //! Rejects requests that are not meant for this machine.
 //!
-//! The interface has no authentication. It listens only on loopback addresses, which excludes other machines, but not a
-//! web page in a browser on this machine. The host name of such a page may resolve to 127.0.0.1 after the page was
-//! loaded (DNS rebinding), and then the browser treats the interface as the page's own server. But the `Host` field of
-//! such a request still names the page's host.
+//! The interface has no authentication. Listening on loopback keeps out other machines, but not a web page in a local
+//! browser. After the page has loaded, its host name may be re-resolved to 127.0.0.1 (DNS rebinding), so that the
+//! browser treats this interface as the page's own server. Such requests are recognizable because their `Host` header
+//! still names the page's host.
 
 use std::net::IpAddr;
 
@@ -16,8 +16,8 @@ use actix_web::{Error, ResponseError};
 
 use super::error::ApiError;
 
-/// Passes on a request if its `Host` header names this machine. A request without `Host` also passes, since browsers
-/// always send the header. The HTTP server accepts such a request only with HTTP/1.0.
+/// Rejects a request unless its `Host` header is `localhost` or a loopback address. An HTTP/1.0 request may omit the
+/// header; this is safe because browsers always send it.
 pub(super) async fn own_host(
     request: ServiceRequest,
     next: Next<impl MessageBody + 'static>,

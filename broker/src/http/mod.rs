@@ -1,8 +1,8 @@
 //! The HTTP admin interface: health, metrics, the cluster as JSON, and a web console that shows it.
 //!
-//! The interface has no authentication, so its address must be a loopback one ([`crate::config`] rejects any other).
-//! Handlers only translate: they send Kafka's requests to this broker ([`crate::own_client::local`]), and to other
-//! brokers for state that only those have ([`crate::own_client::remote`]). So any broker can answer for the cluster.
+//! The interface has no authentication, so [`crate::config`] allows only a loopback address. Handlers translate HTTP
+//! into Kafka requests to this broker ([`crate::own_client::local`]), or to the broker that holds the requested state
+//! ([`crate::own_client::remote`]). So any broker can answer for the whole cluster.
 
 mod brokers;
 mod configs;

@@ -27,7 +27,7 @@ pub(super) async fn offsets(state: &State, wanted: &Partitions, timestamp: i64) 
     let asked = by_leader(state, wanted).into_iter().map(|(leader, partitions)| async move {
         let found = ask(state, leader, partitions, timestamp).await;
         found.unwrap_or_else(|error| {
-            tracing::debug!(%leader, %error, "the offsets of a leader's partitions cannot be read");
+            tracing::debug!(%leader, %error, "ListOffsets request to a partition leader failed");
             Offsets::new()
         })
     });

@@ -54,7 +54,7 @@ pub(super) fn describe() -> utoipa::openapi::OpenApi {
     Document::openapi()
 }
 
-/// Returns the methods of a path for the `Allow` field; none when there is no such path.
+/// Returns the HTTP methods that `path` supports, for the `Allow` header. The list is empty for an unknown path.
 pub(super) fn methods(path: &str) -> &'static [&'static str] {
     static SERVED: LazyLock<Vec<(String, Vec<&'static str>)>> = LazyLock::new(|| {
         let methods = |item: &PathItem| {

@@ -1,5 +1,5 @@
-//! Tests of the routes, their OpenAPI document, and the `Host` check. No broker runs behind the handlers, so status 500
-//! shows that a route exists just as 200 does. A missing route answers 404.
+//! Tests of the routes, their OpenAPI document, and the `Host` check. These tests run no broker, so an existing route
+//! may answer 500 instead of 200. Only a missing route answers 404.
 
 use std::collections::BTreeSet;
 

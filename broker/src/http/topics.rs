@@ -185,7 +185,7 @@ pub(crate) async fn delete(state: Data<State>, name: Path<String>) -> Result<Htt
     Ok(HttpResponse::NoContent().finish())
 }
 
-/// Returns the metadata of one topic, without creating it.
+/// Returns the metadata of one topic. A missing topic is an error, and is not auto-created.
 pub(super) async fn metadata(state: &State, name: &str) -> Result<MetadataResponseTopic, ApiError> {
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);

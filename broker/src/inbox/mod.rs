@@ -1,9 +1,9 @@
 //! The queues from other threads to one arbiter.
 //!
-//! *Parcels* come from other arbiters in batches: one lock and at most one wake-up for each turn of the sender. Calls
-//! are refused above a bound. Other parcels are always taken, since they result from work that was accepted before.
-//! *Completions* come from the storage threads over a bounded channel. A storage thread waits when it is full; an
-//! arbiter never waits, so the two cannot block each other.
+//! *Parcels* come from other arbiters in batches, at the cost of one lock and at most one wake-up per turn of the
+//! sender. Calls are refused when too many are queued. Other parcels are always accepted, since they result from work
+//! already admitted. *Completions* come from the storage threads over a bounded channel. A storage thread blocks while
+//! the channel is full, but an arbiter never blocks, so the two cannot deadlock.
 
 pub(crate) mod countdown;
 pub(crate) mod parcel;

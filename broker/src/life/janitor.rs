@@ -1,5 +1,5 @@
-//! Periodic work: free disk space, the division of descriptors, metrics, summaries of omitted log lines, and the check
-//! whether a majority of the brokers is reachable.
+//! Periodic background tasks. They read the free disk space, rebalance file descriptors, maintain the metrics, report
+//! omitted log lines, and check that a majority of the brokers is reachable.
 
 use std::sync::Arc;
 use std::time::Duration;

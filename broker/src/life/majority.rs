@@ -11,14 +11,15 @@ use crate::server_state::ServerState;
 /// How often to check whether a majority of the brokers is reachable.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a majority may be unreachable before the first warning: brokers that start together are not reachable at
-/// once.
+/// How long a majority may be unreachable before the first warning. Brokers that start together need a moment to
+/// connect.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// How often the warning about an unreachable majority is repeated.
 const REPEAT: Duration = Duration::from_secs(30);
 
-/// Logs at the start which brokers a cluster member waits for, and later each time it loses or regains a majority.
+/// Logs which brokers this broker is waiting for, and starts a task that logs when it reaches or loses a majority. Does
+/// nothing for a standalone broker.
 pub(crate) fn start(shared: &Arc<ServerState>) {
     let Some(members) = shared.members.as_ref().map(|members| members.load_full()) else { return };
     let me = shared.node.settings.broker_id;

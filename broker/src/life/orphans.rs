@@ -1,4 +1,4 @@
-//! Removes the data left by topic deletions and reassignments that a process exit has interrupted ([`Orphans`]). The
+//! Removes data left behind when the process exited during a topic deletion or reassignment ([`Orphans`]). The
 //! write-ahead log entries are dropped before the broker serves clients; directories of deleted topics are removed in
 //! the background.
 //!
@@ -32,19 +32,19 @@ pub(crate) fn find(disk: &dyn Disk, image: &Image, wal: &Wal, me: ReplicaKey) ->
     for entry in entries {
         match parse_partition_dir(&entry.name).filter(|_| entry.is_dir) {
             Some(partition) => drop(found.insert(partition)),
-            None => tracing::warn!(name = entry.name, "unknown entry in the directory of the partitions is ignored"),
+            None => tracing::warn!(name = entry.name, "ignoring an entry that is not a partition directory"),
         }
     }
     let remembered = wal.partitions().map(|(partition, state)| (partition, HardState::from(state))).collect();
     Ok(Orphans::find(image, &remembered, &found, me))
 }
 
-/// Durably drops the orphans from the write-ahead log. The data of retired replicas is removed before the broker
-/// serves, since their partitions may be assigned to it again.
+/// Durably drops the orphans from the write-ahead log. Also removes the data of retired replicas right away, since
+/// their partitions may be assigned to this broker again once it is serving.
 ///
 /// # Errors
 /// The write-ahead log cannot be written; then no directory may be removed. Or the data of a retired replica cannot be
-/// removed; a later replica would take it for its own.
+/// removed; a future replica of that partition would mistake the stale data for its own.
 pub(crate) fn forget(
     orphans: &Orphans,
     disk: &dyn Disk,

@@ -26,8 +26,8 @@ const GENERATION: u32 = 0;
 /// The number of keepalives per session timeout.
 const KEEPALIVES: u32 = 4;
 
-/// The recorded starts (incarnation and nonce) of this broker and its peers. They are copied from the write-ahead log
-/// before it moves to the storage threads.
+/// The recorded process starts (incarnation and nonce) of this broker and its peers. They are copied out of the
+/// write-ahead log before the storage threads take ownership of that log.
 pub(crate) struct Identity {
     directory: DirectoryId,
     starts: Vec<Start>,

@@ -47,8 +47,8 @@ use crate::{descriptors, http, metrics, random};
 /// partitions that have one.
 const LEADERS: Duration = Duration::from_secs(30);
 
-/// How long a cluster member waits at startup for partition leaders. The wait is shorter, since other brokers may lead,
-/// and this broker can direct clients to them.
+/// How long a cluster member waits at startup for partition leaders. It waits less than a standalone broker, since it
+/// can direct clients to leaders on other brokers.
 const CLUSTER_LEADERS: Duration = Duration::from_secs(5);
 
 /// Runs a broker until a signal ends it.
@@ -70,7 +70,7 @@ async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
         started = start(config, filter) => started?,
         signal = signals.wait() => {
             // It is safe to exit now: nothing was acknowledged yet, and the next start runs recovery.
-            tracing::info!(%signal, "stopped during the start");
+            tracing::info!(%signal, "received a signal during startup; exiting");
             return Ok(());
         }
     };
@@ -188,7 +188,7 @@ fn lock(config: &Config) -> Result<DataDir, StartError> {
     Ok(data_dir)
 }
 
-/// Opens the write-ahead log, records this start in it, and returns the state of the replicas.
+/// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.
 fn open(data_dir: &DataDir) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>), StartError> {
     let boot = NewStart {
         directory: data_dir.identity().directory_id,
@@ -204,8 +204,8 @@ fn open(data_dir: &DataDir) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>
     Ok((wal, remembered))
 }
 
-/// Refuses to start a cluster member's data directory without a cluster file: the broker would wait for the others
-/// without connecting to them.
+/// Fails if the data directory belongs to a cluster member but no cluster file is configured. The broker would
+/// otherwise wait forever for peers that it never connects to.
 fn refuse_without_members(config: &Config, store: &MetadataStore) -> Result<(), StartError> {
     let me = own_id(&config.broker);
     let mut deciders: Vec<BrokerId> = store.image().acceptors().iter().map(|acceptor| acceptor.broker).collect();
@@ -224,8 +224,8 @@ fn metadata(
     bound: &[ListenerAddress],
 ) -> Result<(MetadataStore, Journal), StartError> {
     let disk: &Arc<dyn Disk> = data_dir.disk();
-    // Allow creating the journal also while the write-ahead log has no partition: the directory's first start may have
-    // ended before it created the journal.
+    // A missing journal may also be created if the write-ahead log has no partitions yet: the very first start may have
+    // been interrupted before it created the journal.
     let create = data_dir.is_fresh() || wal.partitions().next().is_none();
     let options = JournalOptions { create, ..JournalOptions::default() };
     disk.create_dir(Path::new(METADATA_DIR))?;

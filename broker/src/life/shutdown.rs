@@ -28,8 +28,8 @@ use crate::server_state::ServerState;
 /// The time limit at shutdown for answering pending requests and closing the connections.
 const DRAIN: Duration = Duration::from_secs(2);
 
-/// The time limit for handing over leaderships at shutdown. The other brokers elect leaders for any partitions that
-/// remain.
+/// The time limit for handing over leaderships at shutdown. Partitions not handed over in time get a new leader through
+/// a normal election.
 const HAND_OVER: Duration = Duration::from_secs(5);
 
 /// How long a stopping broker keeps answering clients after handing over its leaderships, to redirect them to the new
@@ -132,7 +132,7 @@ fn marked(data_dir: &DataDir) -> bool {
     }
 }
 
-/// Sends a parcel to every arbiter and waits until all have carried it out; returns false after the time limit.
+/// Sends a parcel to every arbiter and waits until all have handled it. Returns `false` if `limit` expires first.
 async fn everywhere(shared: &ServerState, limit: Duration, parcel: impl Fn(Countdown) -> Parcel) -> bool {
     let (pending, done) = countdown();
     send_to_all(shared, || parcel(pending.clone()));

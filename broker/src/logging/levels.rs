@@ -45,7 +45,7 @@ impl Filter {
     }
 }
 
-/// Returns the loggers with the levels that `log.level` sets.
+/// Parses `text`, the value of `log.level`, into a level per logger. Loggers that it does not mention get `None`.
 fn levels(text: &str) -> Levels {
     let mut levels: Levels = WRITERS.iter().map(|name| ((*name).to_owned(), None)).collect();
     levels.insert(ROOT.to_owned(), None);

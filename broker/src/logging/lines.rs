@@ -1,5 +1,5 @@
-//! A queue of log lines with a thread that writes them. If the disk is full or the reader is slow or gone, lines are
-//! lost, but a thread that logs never waits and never fails.
+//! A queue of log lines, and the thread that writes them. Logging never blocks or fails: lines are dropped instead if
+//! the disk is full, or if the reader of standard error is slow or gone.
 
 use std::io;
 use std::sync::Arc;
@@ -37,11 +37,11 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Starts the writer thread. `out` writes a line and counts its written bytes. `report` logs the number of lost
-    /// lines, as soon as lines can be written again.
+    /// Starts the writer thread. `out` writes one line, and adds the number of bytes written to its second argument.
+    /// `report` is called with the number of lost lines once writing works again.
     ///
     /// # Errors
-    /// The process can start no thread.
+    /// The thread cannot be spawned.
     pub(super) fn start(
         out: impl Fn(&[u8], &mut usize) -> io::Result<()> + Send + 'static,
         report: impl Fn(u64) + Send + 'static,
@@ -58,8 +58,8 @@ impl Lines {
         self.counts.lost.load(Ordering::Relaxed)
     }
 
-    /// Queues `line`, if any, and waits until all queued lines are written. Each of the up to three waits is limited to
-    /// `patience`.
+    /// Queues `line`, if any, and waits until all queued lines are written. The timeout `patience` applies separately
+    /// to queueing the line, queueing the flush request, and waiting for the flush.
     pub(super) fn finish(&self, line: Option<String>, patience: Duration) {
         if let Some(line) = line {
             self.counts.waiting.fetch_add(line.len(), Ordering::Relaxed);

@@ -29,7 +29,7 @@ static LINES: OnceLock<Arc<Lines>> = OnceLock::new();
 /// How long the process waits at exit for its remaining log lines to be written.
 const LAST_LINES: Duration = Duration::from_secs(1);
 
-/// Starts logging according to `log.level` and `log.format`. The first line lists settings without effect.
+/// Starts logging according to `log.level` and `log.format`, then logs `notices`, the warnings about ignored settings.
 ///
 /// # Errors
 /// `log.level` is invalid, or the thread cannot be started.
@@ -97,8 +97,8 @@ const ONCE_IN_NODE: [&str; 2] = ["millrace_cluster", "millrace_replica"];
 /// Returns the filter for `log.level`.
 fn filter(text: &str) -> Result<EnvFilter, String> {
     let directives: Vec<&str> = text.split(',').map(str::trim).filter(|directive| !directive.is_empty()).collect();
-    // `EnvFilter` treats an unknown word as a target to log at every level, so a misspelled level would silence all
-    // other targets. This check skips directives with a span in brackets, since a comma may separate its fields.
+    // Reject unknown levels: `EnvFilter` would take a misspelled level for a target name, and silence all other
+    // targets. Filters with a span (`[...]`) are not checked, since a span may contain commas.
     let slip = directives.iter().find_map(|directive| {
         let level = directive.rsplit_once('=').map_or(*directive, |(_, level)| level);
         (!LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level))).then_some(level)
@@ -116,8 +116,8 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     EnvFilter::try_new(text).map_err(|error| error.to_string())
 }
 
-/// Ends the process at a panic of any thread, after the panic was logged. A core that panicked may have broken its
-/// invariants, and the other actors would wait for its answers for ever.
+/// Installs a hook that logs a panic on any thread and then aborts the process. A core that panicked may have broken
+/// its invariants, and other actors would wait forever for its answers.
 pub(crate) fn abort_on_panic() {
     panic::set_hook(Box::new(|info| {
         tracing::error!(panic = %info, "a thread has panicked; the process ends");

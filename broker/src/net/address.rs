@@ -41,7 +41,7 @@ pub enum AddressError {
     /// The host is empty where a client needs one.
     #[error("`{0}` has no host, but clients need one to connect to")]
     NoHost(String),
-    /// The host means every interface, but a client needs one address.
+    /// The host is a wildcard address such as 0.0.0.0, which clients cannot connect to.
     #[error("`{0}` means every interface of a machine, and no client can connect to that: write a name or an address")]
     Wildcard(String),
 }
@@ -77,7 +77,7 @@ impl fmt::Display for ListenerAddress {
 }
 
 impl ListenerAddress {
-    /// Whether the host is the address that means every interface.
+    /// Whether the host is a wildcard address (`0.0.0.0` or `::`).
     #[must_use]
     pub fn is_wildcard(&self) -> bool {
         self.host.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_unspecified())

@@ -1,10 +1,10 @@
 //! Bounds the memory of large requests for the whole broker (`queued.max.request.bytes`): both partly received requests
 //! and unanswered ones.
 //!
-//! Each connection may begin a request of `socket.request.max.bytes`. Many clients that do so and then send nothing
-//! more could use all memory. When the bound is reached, the broker stops reading the connections with a large
-//! incomplete request. Only the one with the fewest missing bytes continues, so that requests complete and free memory.
-//! A connection that has sent nothing for [`SILENCE`], although it was read, is closed if others wait for its memory.
+//! Each connection may start a request of up to `socket.request.max.bytes`, so many clients that stall mid-request
+//! could exhaust memory. At the limit, the broker stops reading from connections with a large incomplete request. Only
+//! the request closest to completion continues, so that requests still finish and free memory. A client that stalls for
+//! longer than [`SILENCE`] is disconnected if other connections are waiting for memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ impl Arriving {
         self.bound
     }
 
-    /// Updates the bytes of complete requests that a connection has in flight.
+    /// Updates the total when one connection's complete but unanswered requests change from `before` to `after` bytes.
     pub(crate) fn exchange_in_flight(&self, before: usize, after: usize) {
         let counted = |bytes: usize| if bytes < SMALL { 0 } else { bytes };
         let (before, after) = (counted(before), counted(after));
@@ -176,7 +176,8 @@ impl Arrival {
         self.all.may_continue(self.connection, now)
     }
 
-    /// Updates the received and missing bytes of the request, when the client has sent no more for the moment.
+    /// Records that `arrived` bytes of the current request were received and `missing` bytes remain. Called when
+    /// reading pauses. A small or complete request is not tracked.
     pub(crate) fn note(&mut self, arrived: usize, missing: usize, now: impl FnOnce() -> Instant) {
         if arrived < SMALL || missing == 0 {
             self.end();

@@ -1,10 +1,9 @@
-//! Splits the bytes of a socket into frames: a length prefix of four bytes, then as many bytes.
+//! Splits a socket's byte stream into frames. Each frame is a 4-byte length followed by a payload of that length.
 //!
-//! Each connection reuses one buffer. A frame is a slice of it, and when the requests of earlier frames are done, their
-//! memory takes the next ones. The buffer grows with the received bytes, not with the announced length, so that a
-//! hostile client must really send the bytes for which it wants memory. There is one exception: a length up to
-//! [`TRUSTED_LENGTH`] is trusted from a client that has sent [`READ_ROOM`] bytes at once before. The buffer of a
-//! connection without a complete frame has [`FIRST_ROOM`] bytes.
+//! Each connection has one buffer, initially of [`FIRST_ROOM`] bytes. Frames are slices of this buffer, and their
+//! memory is reused once they are dropped. The buffer grows as bytes arrive, so a hostile client cannot force a large
+//! allocation just by announcing a large length. As an exception, once a client has sent [`READ_ROOM`] bytes of a
+//! single frame, up to [`TRUSTED_LENGTH`] bytes are allocated in advance.
 
 use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
@@ -16,8 +15,8 @@ const FIRST_ROOM: usize = 4 * 1024;
 /// Bytes to read at a time when the length of the next frame is unknown.
 const READ_ROOM: usize = 64 * 1024;
 
-/// A frame up to this length gets its whole buffer at once. So the largest requests of common clients (1 MiB of records
-/// and their envelope) are read without a copy.
+/// The most bytes allocated in advance for a client's frame. This fits the largest requests of common clients (1 MiB of
+/// records plus headers), so they are read without a copy.
 const TRUSTED_LENGTH: usize = 1024 * 1024 + 64 * 1024;
 
 /// The reason why a length prefix is invalid.
@@ -64,7 +63,7 @@ impl FrameReader {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    /// Returns the received and the missing bytes of an incomplete frame.
+    /// Returns how many bytes of the current frame have been received, and how many are still missing.
     pub(crate) fn progress(&self) -> (usize, usize) {
         let arrived = self.buffer.len();
         let length = self.announced().ok().flatten().map_or(0, |length| 4 + length);
@@ -76,9 +75,9 @@ impl FrameReader {
         self.max = max;
     }
 
-    /// Trusts every length prefix up to the maximum frame size from now on, so that a frame gets its whole buffer at
-    /// once. Its pages only use memory as the bytes arrive. A growing buffer would copy long frames, and block the
-    /// reading thread meanwhile.
+    /// From now on, allocates each frame's whole buffer as soon as its length is known, up to the maximum frame size.
+    /// The pages use no physical memory until bytes arrive. Growing the buffer instead would block the reading thread
+    /// while it copies long frames.
     pub(crate) fn trust(&mut self) {
         self.trusts = true;
     }

@@ -1,7 +1,8 @@
-//! Closes client connections from a thread that does not serve them, when their arbiters hang. Otherwise each client
-//! would wait for the time-out of its request before it contacts another broker.
+//! Lets another thread close client connections when their arbiter hangs. Otherwise each client would wait for its
+//! request to time out before trying another broker.
 //!
-//! A connection has a second descriptor only while it waits for its arbiter. Then the arbiter shares its own socket.
+//! Until an arbiter takes over a new connection, this module holds a duplicate of its file descriptor. After that it
+//! shares the arbiter's socket, so no extra descriptor is needed.
 
 use std::collections::BTreeMap;
 use std::io;

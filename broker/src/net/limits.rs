@@ -36,7 +36,8 @@ pub(crate) enum Exceeded {
 }
 
 impl Limits {
-    /// Returns a permit for a connection from `address`, unless a limit is reached.
+    /// Returns a permit for a new connection from `address`. Fails if the broker already has `total` connections, or
+    /// `per_ip` connections from that address.
     pub(crate) fn acquire(self: &Arc<Self>, address: IpAddr, total: usize, per_ip: usize) -> Result<Permit, Exceeded> {
         // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`. Count it under its plain IPv4 address.
         let address = address.to_canonical();

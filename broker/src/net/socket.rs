@@ -1,8 +1,8 @@
-//! A client's socket on its arbiter: it receives frames, sends chunks, and has a task that waits for the kernel.
+//! A client's non-blocking socket: reads request frames and writes queued responses.
 //!
-//! The connection's actor reads and writes in its own turns, without blocking. The task only waits until the socket is
-//! ready, and wakes the actor. So a request that arrives while its arbiter is busy costs only one wake-up for reading,
-//! handling and answering together.
+//! The connection's actor does all reading and writing during its turns. A helper task only waits until the socket is
+//! ready, and wakes the actor. So a request that arrives while the arbiter is busy is read, handled and answered with a
+//! single wake-up.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -90,7 +90,7 @@ impl Socket {
         })
     }
 
-    /// Whether too many bytes wait to be sent, so that the client must read before the broker accepts further requests.
+    /// Whether the unsent responses exceed their limit. If so, no more requests are read until the client catches up.
     pub(crate) fn is_congested(&self) -> bool {
         self.out_bytes.get() > WRITE_BOUND
     }
@@ -154,7 +154,7 @@ impl Socket {
         self.out.borrow_mut().extend(frame.into_chunks());
     }
 
-    /// Ends a turn: writes the queued chunks, until the kernel's buffer is full.
+    /// Writes queued responses until the kernel's buffer is full, and resets the read budget. Called after each turn.
     pub(crate) fn flush(&self) {
         self.read_this_turn.set(0);
         let mut out = self.out.borrow_mut();
@@ -190,8 +190,8 @@ impl Socket {
         self.sweep.set(true);
     }
 
-    /// If an idle check (sweep) was requested, returns the bytes received and sent since the previous one, and frees
-    /// unused memory.
+    /// Performs a pending idle check (sweep): returns the bytes received and sent since the previous check, and frees
+    /// an empty read buffer if there was no traffic. Returns `None` if no check was requested.
     pub(crate) fn take_sweep(&self) -> Option<u64> {
         if !self.sweep.replace(false) {
             return None;
@@ -203,7 +203,7 @@ impl Socket {
         Some(moved)
     }
 
-    /// Waits for the socket, and calls `wake` each time it becomes readable or writable as needed.
+    /// Calls `wake` whenever a read or write that had to wait can be retried. Returns only if the socket fails.
     pub(crate) async fn wait_ready(self: Rc<Self>, wake: impl Fn()) {
         loop {
             if self.waits_for_room.replace(false) {

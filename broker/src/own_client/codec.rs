@@ -41,8 +41,8 @@ pub(crate) fn encode<R: Request>(request: &R, version: i16) -> Result<Bytes, Cod
     Ok(frame.freeze())
 }
 
-/// Decodes a response from a frame without its length prefix. The lengths are checked first, since the codec allocates
-/// memory for any length that it reads.
+/// Decodes a response frame whose length prefix has been removed. Array and string lengths are validated first, since
+/// the codec would allocate memory for any length that it reads.
 ///
 /// # Errors
 /// When the frame is malformed.

@@ -1,7 +1,7 @@
 //! Lets the broker send requests to its own cores, without a socket.
 //!
-//! The HTTP interface uses Kafka's requests and responses, so that each operation has one implementation. A request
-//! becomes a frame. An arbiter handles it with a new connection core, and the response comes back.
+//! The HTTP interface is built on Kafka requests, so that each operation has only one implementation. Each request is
+//! encoded as a frame and sent to an arbiter, which serves it like a request on a new client connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

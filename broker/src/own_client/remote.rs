@@ -1,8 +1,8 @@
 //! Sends requests to the other brokers of the cluster, as any client does.
 //!
-//! Only a broker itself knows the state of its partitions and groups, so a response about the whole cluster needs
-//! requests to the others. Each request uses a new connection to the address that the other broker advertises to
-//! clients. The time-out is short, since a hung broker accepts connections and never answers.
+//! Each broker knows the state only of its own partitions and groups, so a cluster-wide response needs requests to the
+//! other brokers. Each request opens a new connection to the target's advertised client address. The timeout is short,
+//! since a hung broker accepts connections but never answers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 use crate::own_client::codec::{self, CodecError};
 use crate::server_state::ServerState;
 
-/// The maximum number of requests in progress at a time; further ones wait, and the wait counts for their time-out.
+/// The maximum number of concurrent requests. Further requests wait, and the wait counts toward their timeout.
 const CONCURRENT: usize = 16;
 
 /// How long to wait for a response, including the time to connect.
@@ -89,7 +89,7 @@ impl RemoteClient {
     }
 }
 
-/// Sends one request and reads one response on a new connection, both without their length prefix.
+/// Sends `request` on a new connection and returns the response. Adds and strips the length prefixes.
 async fn exchange(endpoint: &Endpoint, request: &Bytes) -> std::io::Result<Bytes> {
     let mut stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
     let mut frame = BytesMut::with_capacity(4 + request.len());

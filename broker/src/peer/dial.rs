@@ -59,8 +59,8 @@ async fn reach(mut name: watch::Receiver<Known>) -> io::Result<TcpStream> {
     }
 }
 
-/// Tries each address for a share of the connect timeout, since some may never respond. Returns "connection refused"
-/// only if all addresses refuse, which shows that the peer's process is gone.
+/// Tries the addresses in turn, splitting the connect timeout evenly among them since some may never respond. Returns
+/// "connection refused" only if all addresses refuse, which shows that the peer's process is gone.
 async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let share = PATIENCE / u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
     let mut failure: Option<io::Error> = None;

@@ -1,7 +1,8 @@
 //! Lets any thread check whether another broker has closed its connections.
 //!
-//! When a process is killed, the kernel closes its connections within microseconds. A client then asks another broker
-//! for the leader, possibly before the sessions have handled the close. The answer would name the dead leader.
+//! When a broker is killed, the kernel closes its connections within microseconds. Its clients then ask this broker for
+//! the new leader, possibly before the sessions actor has noticed the close. Without this check, the response would
+//! name the dead leader.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +23,7 @@ pub(crate) struct Ends {
 }
 
 impl Ends {
-    /// Watches a connection with `broker` until [`Ends::remove`].
+    /// Starts watching a connection to `broker` for a close, until [`Ends::remove`] is called.
     ///
     /// # Errors
     /// When the process has no descriptor left.

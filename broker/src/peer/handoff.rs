@@ -1,8 +1,8 @@
 //! The queues between the actor of the sessions and the thread of the peer sockets.
 //!
-//! Neither side waits for the other. The [`SocketQueue`] is short, since the sessions send at most a window and a frame
-//! per connection. Above its bound a connection is reset. [`Arrivals`] are bounded by a budget per connection, whose
-//! reader stops until the actor has handled the earlier frames.
+//! Neither side blocks on the other. The [`SocketQueue`] stays short, since the sessions queue at most one send window
+//! plus one frame per connection. If it fills up anyway, a connection that writes to it is reset. [`Arrivals`] are
+//! limited by a memory budget per connection: when that is used up, reading pauses until the actor catches up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -65,7 +65,7 @@ impl SocketQueue {
         self.changed.notify_one();
     }
 
-    /// Waits for effects and moves them into `into`, which must be empty. Returns whether more may follow.
+    /// Waits for effects and moves them into `into`, which must be empty. Returns `false` once the queue is stopped.
     pub(crate) async fn take(&self, into: &mut Batch) -> bool {
         loop {
             let stopped = self.stopped.load(Ordering::Acquire);
@@ -107,7 +107,7 @@ impl Budget {
     }
 }
 
-/// The share of a frame in the [`Budget`] of its connection; given back when it is dropped.
+/// A guard that counts one frame's memory against its connection's [`Budget`] until the guard is dropped.
 #[derive(Debug)]
 pub(crate) struct Charge {
     budget: Arc<Budget>,

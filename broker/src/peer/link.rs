@@ -1,4 +1,4 @@
-//! One connection with another broker: frames in, frames out, keepalives in between.
+//! One connection to another broker: reads and writes frames, and sends periodic keepalives.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -118,7 +118,7 @@ impl Link {
     /// Serves the connection until it ends.
     pub(super) async fn run(self: Rc<Self>, io: Rc<Io>, mut stream: TcpStream, reader: FrameReader) {
         if let Err(error) = io.ends.add(self.id, self.broker, &stream) {
-            tracing::debug!(broker = %self.broker, %error, "cannot watch a peer connection for its close from other threads");
+            tracing::debug!(broker = %self.broker, %error, "cannot duplicate a peer socket to poll for disconnects");
         }
         let (read, write) = stream.split();
         let ended = {
@@ -158,9 +158,9 @@ impl Link {
         io.arrivals.push(SessionsEvent::Peer { broker: self.broker, event });
     }
 
-    /// Passes received frames to the sessions actor, beginning with those buffered in `reader`. A keepalive is passed
-    /// on only if it is the first frame. Later ones are not needed: every read is reported as a sign that the peer is
-    /// alive, even in the middle of a long frame.
+    /// Passes received frames to the sessions actor, starting with any already buffered in `reader`. Keepalives are
+    /// dropped unless they are the connection's first frame: every read is already reported as a sign of life, even in
+    /// the middle of a long frame.
     async fn reading(&self, io: &Io, mut read: ReadHalf<'_>, mut reader: FrameReader) -> io::Result<()> {
         reader.limit(MAX_FRAME);
         reader.trust();
@@ -184,7 +184,7 @@ impl Link {
         }
     }
 
-    /// Writes frames and keepalives, until an end is requested and the queue is empty.
+    /// Writes frames and keepalives until a close has been requested and all queued frames are sent.
     async fn writing(&self, io: &Io, mut write: WriteHalf<'_>) -> io::Result<()> {
         let mut chunks: VecDeque<Bytes> = VecDeque::new();
         let mut beat: Option<Interval> = None;
@@ -248,7 +248,8 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, millis)?)
 }
 
-/// The next whole frame; its length is checked before anything is allocated for it.
+/// Returns the next frame, or `None` if it is incomplete. The length is validated before memory is allocated. `greeted`
+/// is false while waiting for the hello, which has a smaller size limit.
 pub(super) fn next_frame(reader: &mut FrameReader, greeted: bool) -> io::Result<Option<Bytes>> {
     let invalid = |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
     if let Some(prefix) = reader.prefix() {

@@ -1,4 +1,4 @@
-//! Incoming connections from other brokers. Each must identify itself by a hello, within limits of time and size.
+//! Accepts connections from other brokers. Each must begin with a hello frame, subject to a timeout and a size limit.
 
 use std::io;
 use std::rc::Rc;
@@ -19,8 +19,8 @@ const GREETING: Duration = Duration::from_secs(2);
 /// The maximum number of connections without a hello; further ones are closed.
 const GREETING_MAX: usize = 128;
 
-/// The maximum number of connections that have sent their hello; further ones are closed. The sessions keep one for
-/// each shard of each broker, and close all others.
+/// The maximum number of accepted connections that have sent their hello; new connections beyond it are closed. The
+/// sessions actor keeps only one connection per peer and shard.
 const ACCEPTED_MAX: usize = 4_096;
 
 /// How long accepting pauses when the process has no descriptor left.
@@ -52,7 +52,7 @@ pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
     }
 }
 
-/// Reads the first frame and passes it to the sessions. Then serves the connection like any other.
+/// Reads the hello of an accepted connection, passes it to the sessions actor, and serves the connection until it ends.
 async fn greet(io: Rc<Io>, mut stream: TcpStream) {
     let mut reader = FrameReader::new(MAX_FIRST_FRAME);
     let first = timeout(GREETING, first_frame(&io, &mut stream, &mut reader)).await;

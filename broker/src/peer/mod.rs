@@ -5,9 +5,9 @@
 //!                                -> SocketQueue -> |             | -> sockets, keepalives
 //! ```
 //!
-//! `millrace_cluster::sessions` reads and writes the messages. This module splits the bytes into frames, writes frames
-//! in their order, and sends keepalives between them. The thread does no work for partitions, so that their load does
-//! not make the broker look dead (`docs/peer_protocol.md`, P5).
+//! `millrace_cluster::sessions` encodes and decodes the messages. This module splits incoming bytes into frames, writes
+//! outgoing frames in order, and sends keepalives. The thread does no partition work, so heavy load cannot delay
+//! keepalives and make the broker look dead (`docs/peer_protocol.md`, P5).
 
 mod dial;
 pub(crate) mod ends;

@@ -1,8 +1,8 @@
 //! Resolves the host names of other brokers.
 //!
-//! If the first name server is down, a look-up takes longer than the connect timeout. So a look-up outlives the dial
-//! that starts it, and its result is cached for later dials. Each name has at most one look-up in progress. There are
-//! enough threads for all names, so a slow name delays no other broker.
+//! If the first name server is down, a lookup takes longer than the connect timeout. So a lookup continues after its
+//! connection attempt has given up, and the result is cached for later attempts. Each name has at most one lookup in
+//! progress, and there is a thread for each name, so a slow lookup does not delay connections to other brokers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

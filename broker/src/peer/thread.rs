@@ -97,7 +97,7 @@ impl Io {
         }
     }
 
-    /// Whether this broker keeps no connections to others, because an arbiter hangs.
+    /// Whether an arbiter hangs. If so, this broker drops all peer connections so that its peers consider it dead.
     pub(super) fn is_mute(&self) -> bool {
         self.pulse.is_silent()
     }
@@ -128,7 +128,7 @@ impl Io {
             SocketEffect::Write { connection, frame } => self.with(connection, |link| link.write(frame)),
             SocketEffect::Keepalives { connection, every } => self.with(connection, |link| link.keep_alive(every)),
             SocketEffect::Close { connection, why } => {
-                tracing::debug!(connection, why, "a connection with a broker is closed");
+                tracing::debug!(connection, why, "closing a peer connection");
                 self.with(connection, Link::close);
             }
         }
@@ -159,7 +159,7 @@ impl PeerThread {
     /// Starts the thread.
     ///
     /// # Errors
-    /// When the process can start no thread, or the socket cannot be registered with the runtime.
+    /// The thread cannot be spawned, or the socket cannot be registered with the runtime.
     pub(crate) fn start(parts: Parts) -> io::Result<Self> {
         parts.listener.set_nonblocking(true)?;
         // One blocking thread per broker is enough: only DNS lookups block, and each host name has one lookup at a
@@ -171,7 +171,7 @@ impl PeerThread {
         Ok(Self { queue, thread })
     }
 
-    /// Sends the queued frames, closes all connections, and ends the thread. It blocks until then.
+    /// Blocks until the thread has sent its queued frames, closed all connections and exited.
     pub(crate) fn stop(self) {
         self.queue.stop();
         if self.thread.join().is_err() {

@@ -1,4 +1,4 @@
-//! Reads from the kernel whether a thread works or is blocked.
+//! Reads from /proc whether a thread is running or blocked.
 
 use std::fs::File;
 use std::io;

@@ -259,8 +259,8 @@ pub fn command_at(address: &str, directory: &Path, settings: &[&str]) -> Command
     command
 }
 
-/// Runs `command` through `env` with the option `change`, which sets how a signal is handled. Otherwise the command
-/// would inherit the handling from the test, which may itself run under `nohup`.
+/// Wraps `command` in `env`, passing the option `change` to set a signal's disposition. Otherwise the command would
+/// inherit the disposition from the test, which may itself run under `nohup`.
 pub fn with_signals(change: &str, command: &Command) -> Command {
     let mut changed = Command::new("env");
     changed.arg(change).arg(command.get_program()).args(command.get_args());

@@ -42,13 +42,13 @@ impl Draw {
 /// The producer's results so far: acknowledged records, and any fatal error.
 #[derive(Default)]
 struct Known {
-    /// The number in every acknowledged record, by partition and offset.
+    /// The number that each acknowledged record carries as its value, keyed by partition and offset.
     acknowledged: BTreeMap<(i32, i64), u64>,
     /// The error that has stopped the producer.
     failed: Option<String>,
 }
 
-/// The progress of the producer, for the thread that kills its broker.
+/// The producer's progress, shared with the test thread that injects faults.
 #[derive(Default)]
 pub struct Progress {
     known: Mutex<Known>,
@@ -78,8 +78,8 @@ fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
 }
 
-/// Starts a producer on a thread of its own. It sends as fast as possible until it is stopped, and then waits for all
-/// acknowledgements. Returns the number of sent records.
+/// Starts a producer thread that sends as fast as possible until it is stopped, and then waits for all
+/// acknowledgements. Joining the thread yields the number of records sent.
 pub fn produce(bootstrap: &str, progress: &Arc<Progress>) -> JoinHandle<u64> {
     let mut config = ProducerConfig::new(bootstrap);
     config.linger = Duration::from_millis(1);

@@ -1,4 +1,4 @@
-//! Simulates a start on a data directory, up to the recovery of the logs. All changes are discarded.
+//! Performs a dry run of broker startup on a data directory, including log recovery. Nothing is written to disk.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -43,7 +43,7 @@ pub(super) fn check(data_dir: &DataDir, config: &BrokerConfig, report: &mut Repo
     }
 }
 
-/// Opens the write-ahead log as the next start does.
+/// Opens the write-ahead log as broker startup would. On failure, adds the error to `report` and returns `None`.
 fn write_ahead_log(data_dir: &DataDir, report: &mut Report) -> Option<Wal> {
     let directory = data_dir.identity().directory_id;
     let boot = NewStart { directory, boot_id: data_dir.boot_id().to_owned(), nonce: 0 };
@@ -64,7 +64,7 @@ fn write_ahead_log(data_dir: &DataDir, report: &mut Report) -> Option<Wal> {
     }
 }
 
-/// Replays the metadata as the next start does.
+/// Replays the metadata journal as broker startup would. On failure, adds the error to `report` and returns `None`.
 fn metadata(data_dir: &DataDir, config: &BrokerConfig, wal: Option<&Wal>, report: &mut Report) -> Option<Image> {
     let dir = Path::new(METADATA_DIR);
     let create = data_dir.is_fresh() || wal.is_some_and(|wal| wal.partitions().next().is_none());

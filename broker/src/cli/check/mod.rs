@@ -1,4 +1,4 @@
-//! `millrace check`: checks a data directory and reports what the next start would recover. It changes no byte.
+//! `millrace check`: checks a data directory without modifying it, and reports what the next start would recover.
 
 mod directory;
 mod report;

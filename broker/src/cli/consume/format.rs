@@ -66,7 +66,8 @@ impl FromStr for Format {
 }
 
 impl Format {
-    /// Appends the record to `out`. Its bytes are not changed. `null` replaces a key or value that is null.
+    /// Appends the formatted record to `out`, without escaping its bytes. The argument `null` is the text to print for
+    /// a null key or value.
     pub(super) fn write(&self, record: &ConsumerRecord, null: &str, out: &mut Vec<u8>) {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let length = |bytes: Option<&[u8]>| bytes.map_or_else(|| "-1".to_owned(), |bytes| bytes.len().to_string());
@@ -88,7 +89,7 @@ impl Format {
     }
 }
 
-/// The timestamp in the form that `--offset @DATE` accepts. `-` if the record has none.
+/// Formats a timestamp as a date that `--offset @DATE` accepts. Returns `-` if it is negative or out of range.
 fn date(timestamp: i64) -> String {
     let date = Timestamp::from_millisecond(timestamp).ok().filter(|_| timestamp >= 0);
     date.map_or_else(|| "-".to_owned(), |date| format!("{date:.3}"))
@@ -105,8 +106,8 @@ fn headers(headers: &[Header], null: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Adds bytes to a JSON document: UTF-8 as text in the field `name`, others as Base64 in the field `name` with the
-/// suffix `_base64`.
+/// Adds `bytes` to a JSON document. Valid UTF-8 goes into the field `name` as text. Anything else is Base64-encoded and
+/// goes into the field `<name>_base64`.
 fn put(document: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     let (name, value) = match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
         None => (name.to_owned(), Value::Null),

@@ -61,7 +61,8 @@ pub(super) fn run(args: &ConsumeArgs) -> CliResult {
     run_to_end(consume(args))
 }
 
-/// Prints until the requested end or a signal. Then commits the offsets of the printed records, and leaves the group.
+/// Prints records until `--max`, `--exit-at-end` or a signal ends the run. A group member then commits the offsets of
+/// the printed records and leaves its group.
 async fn consume(args: &ConsumeArgs) -> Result<(), CliError> {
     let mut signals = Signals::listen()?;
     let mut run = tokio::select! {

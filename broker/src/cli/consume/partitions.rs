@@ -1,4 +1,4 @@
-//! Follows the partitions of the topic while `millrace consume` runs: new ones, and those without a leader.
+//! Tracks the topic's partitions while `millrace consume` runs, to notice new and leaderless partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use millrace_client::{ClientError, PartitionDescription, TopicPartition};
 use super::ConsumeArgs;
 use super::start::some;
 
-/// How long a partition may lack a leader before the command reports it. An election takes less.
+/// How long a partition may be leaderless before the command warns about it. A normal election finishes sooner.
 const NOTICE: Duration = Duration::from_secs(1);
 
 /// The partitions that the command reads. All times are relative to the start of the command.

@@ -1,5 +1,5 @@
-//! One run of `millrace consume`: polls and prints records. At its end it commits the offsets of exactly the printed
-//! ones.
+//! One run of `millrace consume`: polls and prints records. On exit, a group member commits offsets only for records
+//! that were actually printed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
@@ -33,17 +33,18 @@ const LAST_WRITE: Duration = Duration::from_secs(1);
 /// sessions of dead members must expire first.
 const JOIN_NOTICE: Duration = Duration::from_secs(5);
 
-/// How long a new member waits for partitions with `--exit-at-end`: longer than the session timeout of a dead member.
+/// How long a new group member waits for an assignment with `--exit-at-end`. This is long enough for a dead member's
+/// session to expire.
 const JOIN_MAX: Duration = Duration::from_secs(60);
 
-/// The number of polls between two checks whether this member has read all its own partitions to their ends.
+/// After every this many polls, a group member checks whether it has read all its assigned partitions to the end.
 const POLLS: u64 = 64;
 
 /// The maximum age of the metadata. Each refresh may find new partitions.
 const METADATA_AGE: Duration = Duration::from_secs(2);
 
-/// How long `--exit-at-end` waits for a partition that has had no leader since the command started, unless `--timeout`
-/// is given. It equals the wait for an unreachable cluster.
+/// How long `--exit-at-end` waits for a partition that has been leaderless since the command started, unless
+/// `--timeout` is given. Commands wait equally long for an unreachable cluster.
 const LEADER_WAIT: Duration = Duration::from_millis(2500);
 
 const NOT_COMMITTED: &str =
@@ -98,7 +99,7 @@ impl RebalanceListener for Joined {
 }
 
 impl<'a> Run<'a> {
-    /// Finds the partitions and where to begin in them.
+    /// Connects the consumer, looks up the topic's partitions, and sets the offsets at which reading starts.
     pub(super) async fn start(args: &'a ConsumeArgs) -> Result<Self, CliError> {
         let admin = args.connect.admin().await?;
         let described = describe_partitions(&admin, &args.topic, &args.partition).await?;
@@ -132,7 +133,8 @@ impl<'a> Run<'a> {
         Ok(run)
     }
 
-    /// Begins to read partitions that have a leader. `are_all` is set if the command reads no other partitions.
+    /// Starts reading `partitions`, which must have leaders. `are_all` is true if the command reads no other
+    /// partitions.
     async fn begin(&mut self, partitions: Vec<TopicPartition>, are_all: bool) -> Result<(), CliError> {
         if partitions.is_empty() {
             return Ok(());
@@ -181,7 +183,7 @@ impl<'a> Run<'a> {
         Ok(self.consumer.assign(&[&self.consumer.assignment(), partitions].concat())?)
     }
 
-    /// Begins to read partitions that are new or have got a leader, and reports those without one.
+    /// Starts reading partitions that are new or have gained a leader, and warns about leaderless partitions.
     async fn follow_metadata(&mut self) -> Result<(), CliError> {
         let now = Duration::from_micros(self.clock.instant().as_micros());
         if now < self.next_look {
@@ -202,7 +204,7 @@ impl<'a> Run<'a> {
         if now < self.args.connect.patience().unwrap_or(LEADER_WAIT) { Ok(()) } else { self.give_up_leaderless() }
     }
 
-    /// Fails if the only unread partitions have had no leader since the start.
+    /// With `--exit-at-end`, fails if every partition left to read has been leaderless since the command started.
     fn give_up_leaderless(&self) -> Result<(), CliError> {
         let Some(unread) = &self.unread else { return Ok(()) };
         let own: Vec<i32> = if self.args.group.is_some() {
@@ -266,7 +268,8 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Whether to print the record. Marks its partition as fully read if the record is the last one.
+    /// Returns whether to print `record`. With `--exit-at-end`, also marks its partition as fully read once the end
+    /// offset is reached.
     fn is_wanted(&mut self, record: &ConsumerRecord) -> bool {
         let Some(unread) = &mut self.unread else { return true };
         let end = unread.get(&record.partition).copied();

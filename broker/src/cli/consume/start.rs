@@ -62,7 +62,7 @@ pub(super) struct Range {
 }
 
 impl Range {
-    /// Requests the offsets from the leaders. `are_all` is set if the command reads no other partitions.
+    /// Looks up the start and end offsets of `partitions`. `are_all` is true if the command reads no other partitions.
     ///
     /// # Errors
     /// The leaders did not answer, or no partition has reached the requested offset.

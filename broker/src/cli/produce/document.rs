@@ -9,7 +9,7 @@ use crate::cli::time;
 
 type Fields = Map<String, Value>;
 
-/// Fills in `record` from a line of JSON. The partition and the timestamp that `record` already has take precedence.
+/// Fills in `record` from a line of JSON. A partition or timestamp already set in `record` overrides the JSON value.
 ///
 /// # Errors
 /// The line is not a JSON object, or a field is unknown or invalid.

@@ -1,5 +1,4 @@
-//! Reads lines from standard input. A separate thread does so, since a read from a terminal or a pipe cannot be
-//! cancelled.
+//! Reads lines from standard input on a separate thread, because a read from a terminal or pipe cannot be cancelled.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -47,7 +46,8 @@ impl Input {
         Ok(Self { blocks, wanted: Some(wanted) })
     }
 
-    /// The next lines with their line ends. The last line of the input may have none. `None` at the end of the input.
+    /// Returns the next block of lines, or `None` at the end of the input. Lines keep their line endings, though the
+    /// input's last line may lack one.
     pub(super) async fn next(&mut self) -> Option<io::Result<Bytes>> {
         self.blocks.recv().await
     }
@@ -125,7 +125,7 @@ mod tests {
 
     use super::*;
 
-    /// The lines read from `text`. With `stopped`, the stop comes before the first read.
+    /// Feeds `text` to the reader and returns the blocks of lines. If `stopped`, requests a stop before the first read.
     fn lines(text: &[u8], stopped: bool) -> Vec<Bytes> {
         let (reader, mut writer) = io::pipe().expect("a pipe");
         writer.write_all(text).expect("room");

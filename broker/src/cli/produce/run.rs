@@ -1,5 +1,4 @@
-//! One run of `millrace produce`. It sends the lines in order and waits for their acknowledgements. At any time it
-//! knows which lines are acknowledged.
+//! One run of `millrace produce`: sends the input lines in order, and tracks which of them have been acknowledged.
 
 use std::collections::VecDeque;
 use std::io::IsTerminal;
@@ -119,7 +118,7 @@ impl Run {
         }
     }
 
-    /// A sentence with the number of records sent.
+    /// Returns a sentence that tells the user how many records were sent, and up to which input line.
     pub(super) fn summary(&self) -> String {
         let Self { sent, acknowledged, line, .. } = self;
         match (sent, acknowledged) {
@@ -186,7 +185,8 @@ impl Run {
         self.check_printed(printed);
     }
 
-    /// Processes the result of the first unacknowledged record, and of the next ones that also have a result.
+    /// Processes `outcome`, the result of the oldest unacknowledged record, and then any following results that are
+    /// ready.
     async fn take(&mut self, outcome: Result<RecordMetadata, ClientError>) {
         let (mut outcome, mut records, mut bytes) = (Some(outcome), 0, 0);
         while let Some(result) = outcome {
@@ -209,7 +209,7 @@ impl Run {
         self.check_printed(printed);
     }
 
-    /// If standard output is closed, stops sending and printing.
+    /// Stops sending and printing if `printed` shows that a write to standard output failed.
     fn check_printed(&mut self, printed: Result<(), CliError>) {
         if let Err(error) = printed {
             self.prints = false;
@@ -240,7 +240,7 @@ async fn first(unacknowledged: &mut VecDeque<Sent>) -> Result<RecordMetadata, Cl
     }
 }
 
-/// Removes the byte order mark that Windows puts before UTF-8.
+/// Strips a UTF-8 byte order mark, which Windows tools add, from the first block of input. Fails on UTF-16 input.
 fn plain(block: Bytes) -> Result<Bytes, CliError> {
     let wide = block.starts_with(b"\xFF\xFE") || block.starts_with(b"\xFE\xFF");
     if wide && block.iter().take(64).any(|byte| *byte == 0) {

@@ -1,4 +1,4 @@
-//! The web console: a page that uses only this HTTP interface, and is part of the binary.
+//! The web console: a page that is embedded in the binary and talks only to this HTTP interface.
 
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use actix_web::{HttpResponse, get};
