@@ -1,9 +1,9 @@
-//! The attribute `#[mutation(...)]`: it lets tests break the rule that the function below it implements.
+//! The attribute `#[mutation(...)]`, which lets tests deliberately break the rule that a function implements.
 
 use proc_macro::{Delimiter, Group, TokenStream, TokenTree};
 
-/// Lets tests break the function below. While the mutation is on, the function returns at once, with the value after
-/// `=>`.
+/// Lets tests break the annotated function. While the named mutation is active, the function skips its body and returns
+/// the value after `=>`.
 ///
 /// ```ignore
 /// /// A vote goes to one candidate in an epoch.
@@ -17,8 +17,8 @@ use proc_macro::{Delimiter, Group, TokenStream, TokenTree};
 /// fn end_sessions(&mut self) { ... }
 /// ```
 ///
-/// The value is an expression over the function's parameters. A function may have several of these attributes. The name
-/// `_` matches every mutation. Checks of invariants use it: they are skipped while any rule is broken.
+/// The value is an expression that may use the function's parameters. A function may have several of these attributes.
+/// The name `_` matches every mutation; invariant checks use `_` so that they are skipped while any rule is broken.
 ///
 /// The calling crate declares the enum `Mutation` in `crate::mutation`, with `millrace_types::mutation_switch!`.
 /// Outside of tests, and without the feature `mutations`, the attribute changes nothing.

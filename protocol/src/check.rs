@@ -8,11 +8,11 @@
 //! - Compressed records are decompressed only if a rule needs them: another `compression.type`, required keys, or a
 //!   lower bound for timestamps. Decompressing every batch would cost more than all other work on it together.
 //!
-//! So a batch may pass with a valid checksum and records that cannot be decompressed. It harms only the producer that
-//! sealed it, since every reader limits and checks what it decompresses.
+//! A batch with a valid checksum may therefore be accepted although its records cannot be decompressed. This harms only
+//! the producer that sent it, since every reader bounds and validates what it decompresses.
 //!
-//! Timestamps are checked by the greatest timestamp in the header, which indexes and retention use as well. Some
-//! producers leave it out. If the field cannot be right, the records are decompressed and the header is corrected.
+//! The timestamp check uses the header's max timestamp, as indexes and retention do. Some producers leave that field
+//! unset. If its value is implausible, the records are decompressed and the header is corrected.
 
 mod error;
 mod job;
@@ -37,12 +37,13 @@ pub struct ValidBatches {
     header: BatchHeader,
     /// The bytes after the header, as the log will store them.
     payload: Bytes,
-    /// Checksum of `payload`, if the leader has to write its time into the header.
+    /// Checksum of `payload`. Set only with LogAppendTime, where the leader changes the header and must update the
+    /// checksum.
     payload_crc: Option<u32>,
 }
 
 impl ValidBatches {
-    /// Checks the records of one partition at the time `now`.
+    /// Validates the records produced to one partition. Timestamp limits are relative to `now`.
     ///
     /// # Errors
     /// The first broken rule, see [`BatchError`].
@@ -124,14 +125,14 @@ impl ValidBatches {
         &self.payload
     }
 
-    /// Whether the leader has to write its time into the batch.
+    /// Whether the topic uses LogAppendTime, so that the leader must write the append time into the batch.
     #[must_use]
     pub const fn is_stamped(&self) -> bool {
         self.payload_crc.is_some()
     }
 
-    /// Writes the leader's time into the header if the topic has LogAppendTime. Only the 40 bytes of the header are
-    /// checksummed again, since the checksum of the payload is known.
+    /// Writes the append time `now` into the header if the topic uses LogAppendTime. The payload's checksum is reused,
+    /// so only the 40 header bytes that the CRC covers are hashed again.
     pub fn stamp(&mut self, now: Timestamp) {
         if let Some(payload_crc) = self.payload_crc {
             self.header.set_log_append_time(now);
@@ -145,7 +146,8 @@ fn checksum(header: &RawHeader, payload_crc: u32, payload_len: usize) -> u32 {
     crc32c_combine(crc32c(&header[CRC_START..]), payload_crc, payload_len)
 }
 
-/// Returns the header of a batch after the broker has changed its codec or its greatest timestamp.
+/// Returns `header` with the given codec and max timestamp, and with its length and checksum recomputed for `payload`.
+/// Fails if the batch now exceeds `max.message.bytes`.
 fn reseal(
     mut header: BatchHeader,
     codec: Codec,

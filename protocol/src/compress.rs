@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 
 use thiserror::Error;
 
-/// The compression of a batch's records. The number is that in the batch attributes (bits 0 to 2).
+/// The compression codec of a batch's records. The discriminant is the value in bits 0 to 2 of the batch attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[repr(u8)]
 pub enum Codec {
@@ -54,7 +54,7 @@ pub enum CodecError {
     },
 }
 
-/// Compression levels. LZ4 has only one here.
+/// Compression levels for gzip and Zstandard. The LZ4 encoder used here has no level setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Levels {
     /// 1 to 9 (`compression.gzip.level`); any other value selects the codec's default.
@@ -107,7 +107,7 @@ impl Codec {
     /// Compresses `bytes` at the codec's level in `levels` and appends them to `out`.
     ///
     /// # Errors
-    /// The encoder fails. For bytes in memory, that means a lack of memory.
+    /// The encoder fails. Since no I/O is involved, this means that it ran out of memory.
     pub fn compress(self, bytes: &[u8], levels: Levels, out: &mut Vec<u8>) -> Result<(), CodecError> {
         let failed = |error: &dyn std::fmt::Display| malformed(self, error);
         match self {
@@ -147,7 +147,8 @@ fn malformed(codec: Codec, error: &dyn std::fmt::Display) -> CodecError {
     CodecError::Malformed { codec, reason: error.to_string() }
 }
 
-/// Reads to the end, but at most one byte beyond `limit`. So a decompression bomb costs no more than a valid batch.
+/// Reads all of `reader`, but fails as soon as the output exceeds `limit` bytes. This bounds the cost of a
+/// decompression bomb.
 fn read_bounded(codec: Codec, reader: impl Read, limit: usize) -> Result<Vec<u8>, CodecError> {
     let mut decompressed = Vec::new();
     let bound = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);

@@ -92,8 +92,8 @@ pub enum HeaderError {
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes`. Only three things are checked: that the bytes hold a header, that the
-    /// length field covers it, and the format version.
+    /// Parses the header at the start of `bytes`. Checks only that the header is complete, that its length field is
+    /// large enough for a header, and that the format version is 2.
     ///
     /// # Errors
     /// See [`HeaderError`].
@@ -143,9 +143,9 @@ impl BatchHeader {
         }
     }
 
-    /// Returns the header of a batch without records that replaces the records at `offsets`. The batch has `size` bytes
-    /// with its header, and keeps the leader epoch and the greatest timestamp of those records. The checksum is not
-    /// computed.
+    /// Returns the header of an empty placeholder batch that replaces the records at `offsets`. `size` is the batch's
+    /// total size in bytes. `leader_epoch` and `newest` are the epoch and the max timestamp of the replaced records.
+    /// The checksum is not computed.
     #[must_use]
     pub fn without_records(
         offsets: &Range<Offset>,
@@ -236,15 +236,15 @@ impl BatchHeader {
         if self.attributes & LOG_APPEND_TIME == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
     }
 
-    /// Whether the greatest timestamp in the header is plausible. Some producers leave it out, or write one below that
-    /// of the first record.
+    /// Whether the header's max timestamp is plausible. Some producers leave it unset, or set it below the first
+    /// record's timestamp.
     #[must_use]
     pub fn has_max_timestamp(&self) -> bool {
         let is_set = self.max_timestamp > 0 && self.max_timestamp >= self.base_timestamp;
         is_set || self.records <= 0 || self.timestamp_type() == TimestampType::LogAppendTime
     }
 
-    /// The greatest timestamp according to the header, or the first record's if the producer has left it out.
+    /// Returns the header's max timestamp. If that field is implausible, returns at least the first record's timestamp.
     #[must_use]
     pub fn latest_timestamp(&self) -> Timestamp {
         if self.has_max_timestamp() { self.max_timestamp } else { self.max_timestamp.max(self.base_timestamp) }
@@ -256,7 +256,7 @@ impl BatchHeader {
         self.base_offset.saturating_add(i64::from(record.offset_delta))
     }
 
-    /// The timestamp of a record of this batch, or that of the leader if the batch has LogAppendTime.
+    /// Returns the timestamp of `record`, a record of this batch. With LogAppendTime, this is the leader's append time.
     #[must_use]
     pub fn timestamp_of(&self, record: &RawRecord<'_>) -> Timestamp {
         match self.timestamp_type() {
@@ -283,7 +283,7 @@ impl BatchHeader {
     }
 }
 
-/// Returns the sequence number `delta` after `sequence`. It wraps from `i32::MAX` to 0.
+/// Adds `delta` to the sequence number `sequence`, wrapping from `i32::MAX` to 0.
 pub(crate) fn increment_sequence(sequence: i32, delta: i32) -> i32 {
     let sum = i64::from(sequence) + i64::from(delta);
     i32::try_from(sum).unwrap_or_else(|_| i32::try_from(sum - (i64::from(i32::MAX) + 1)).unwrap_or(0))

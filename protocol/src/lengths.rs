@@ -1,4 +1,4 @@
-//! Checks the lengths in a message against its size, before the codec reads it.
+//! Validates the length fields of a message against the message's size before it is decoded.
 //!
 //! The codec (the crate `kafka-protocol`) trusts the length of an array: it first allocates memory for all elements. So
 //! a frame of twenty bytes could request hundreds of gigabytes. The check follows the layout of the message, reads only
@@ -17,9 +17,9 @@ use layout::{Layout, REQUESTS, RESPONSES};
 pub use walk::InvalidText;
 use walk::{Limits, Walk};
 
-/// Maximum array elements and tagged fields of one request, since an element takes more bytes in memory than on the
-/// wire. A request with 200,000 partitions stays below this limit. A much larger one would block the other actors of
-/// the arbiter for a noticeable time.
+/// Maximum total number of array elements and tagged fields in a request. The size limit alone is not enough, since
+/// decoded elements take more space than on the wire. A request for 200,000 partitions fits; a much larger request
+/// would noticeably block the other actors on its thread.
 pub const MAX_ELEMENTS: usize = 1 << 18;
 
 /// Maximum tagged fields of one struct in a request. Kafka's own messages have fewer than ten.
@@ -57,7 +57,8 @@ pub enum LengthError {
     },
 }
 
-/// Checks the body of a request and returns its length. Bytes after it do not belong to the request.
+/// Validates the length fields of a request body. Returns how many bytes of `body` the request occupies; trailing bytes
+/// are ignored.
 ///
 /// # Errors
 /// See [`LengthError`].

@@ -1,4 +1,4 @@
-//! One record in the bytes of a batch: it is read in place, without a copy, and written.
+//! Reads and writes a single record of a batch. Reading borrows from the batch instead of copying.
 
 use crate::varint::{FieldError, put_varint, take_length, take_varint, varint_size};
 

@@ -115,8 +115,8 @@ impl RecordIter {
         &self.header
     }
 
-    /// Reads the next record with `read`, which gets the batch's header, the record, and the memory that holds its
-    /// fields. Returns `None` after the last record and after an error.
+    /// Parses the next record and returns the result of calling `read` on it. `read` gets the batch header, the record,
+    /// and the buffer that the record borrows from. Returns `None` after the last record or after an error.
     ///
     /// # Errors
     /// The record cannot be read, has an offset outside of its batch, or `read` refuses it.
@@ -162,8 +162,8 @@ impl Iterator for RecordIter {
     }
 }
 
-/// Returns the decompressed records of `batch`, which must be complete. `limit` applies to compressed records only,
-/// since the others take no additional memory.
+/// Returns the decompressed records of `batch`, which must be complete. `limit` does not apply to uncompressed records,
+/// since they are borrowed and take no additional memory.
 pub(crate) fn decompressed<'a>(
     header: &BatchHeader,
     batch: &'a [u8],

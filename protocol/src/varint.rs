@@ -49,7 +49,7 @@ fn take_long_varint(bytes: &mut &[u8]) -> Result<i64, FieldError> {
 /// Takes a length from the start of `bytes`. Returns `None` for -1, which means null.
 ///
 /// # Errors
-/// The length is negative, or beyond the bytes that follow it.
+/// The length is malformed, is below -1, or exceeds the number of remaining bytes.
 #[inline]
 pub(crate) fn take_length(bytes: &mut &[u8], name: &'static str) -> Result<Option<usize>, FieldError> {
     match take_varint(bytes)? {

@@ -1,4 +1,4 @@
-//! Measures how long a group commit of N dirty files takes: a flush of each file against one `syncfs`.
+//! Measures how long a group flush of N dirty files takes, comparing one `fdatasync` per file with a single `syncfs`.
 //!
 //! `cargo run --release -p millrace-storage --example group_flush -- DIRECTORY [ROUNDS]`. Each round dirties 4 KiB in
 //! each of N preallocated files and sends N flush jobs at once; the time runs until the last is done. Prints medians

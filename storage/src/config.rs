@@ -19,7 +19,7 @@ pub struct LogConfig {
     pub segment_jitter_ms: i64,
     /// Age after which a segment is deleted (`retention.ms`); negative for never.
     pub retention_ms: i64,
-    /// Bytes above which the oldest segments are deleted (`retention.bytes`); negative for never.
+    /// Log size above which the oldest segments are deleted (`retention.bytes`). A negative value means no limit.
     pub retention_bytes: i64,
     /// Maximum size of a batch (`max.message.bytes`).
     pub max_message_bytes: usize,
@@ -77,7 +77,7 @@ impl LogConfig {
     /// larger because they also serve as the time index, but a topic moved from Kafka should roll at the same size.
     const INDEX_ENTRY: u64 = 8;
 
-    /// The length at which a segment is rolled, within the range of 32-bit positions.
+    /// Returns the size at which a segment is rolled: `segment_bytes`, capped so that file positions fit into an `i32`.
     pub(crate) fn segment_limit(&self) -> u64 {
         self.segment_bytes.clamp(1, Self::SEGMENT_MAX)
     }

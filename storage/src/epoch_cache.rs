@@ -4,7 +4,8 @@
 
 use millrace_types::{LeaderEpoch, Offset};
 
-/// The epochs of a log, oldest first. Epochs without a record are kept (consensus rule 1.4).
+/// The leader epochs of a log with their start offsets, oldest first. An epoch has an entry even if its leader appended
+/// no records (consensus rule 1.4).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EpochCache {
     entries: Vec<(LeaderEpoch, Offset)>,
@@ -49,15 +50,15 @@ impl EpochCache {
         }
     }
 
-    /// The epoch of the record at `offset`: the last one that begins at or below it.
+    /// Returns the leader epoch of the record at `offset`, or `None` if no known epoch starts at or below `offset`.
     #[must_use]
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|entry| entry.1 <= offset);
         Some(self.entries.get(after.checked_sub(1)?)?.0)
     }
 
-    /// Drops the epochs that a truncation to `to` voids: those above `epoch`, and those that begin above `to` (rule
-    /// T2). Returns whether there were any.
+    /// Drops the epochs that are newer than `epoch` or start above the truncation offset `to` (rule T2). Returns
+    /// whether any were dropped.
     pub(crate) fn truncate(&mut self, to: Offset, epoch: LeaderEpoch) -> bool {
         let before = self.entries.len();
         self.entries.retain(|entry| entry.0 <= epoch && entry.1 <= to);

@@ -106,7 +106,7 @@ impl AppendError {
         }
     }
 
-    /// Converts a disk error. A full disk does not count as a failed write.
+    /// Maps a full disk to `Full`, which is temporary, and every other disk error to `Storage`.
     pub(crate) fn disk(error: DiskError) -> Self {
         if error.is_full() { Self::Full(error) } else { Self::Storage(error) }
     }

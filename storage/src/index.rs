@@ -7,7 +7,7 @@ use millrace_protocol::crc32c;
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 use thiserror::Error;
 
-/// No timestamp: below every timestamp that a record can have.
+/// The maximum timestamp of an empty set of batches. It is lower than any record's timestamp.
 pub(crate) const NO_MAX: Timestamp = i64::MIN;
 
 const MAGIC: [u8; 4] = *b"MRIX";
@@ -117,10 +117,9 @@ pub(crate) struct Summary {
     pub(crate) used: u64,
     /// The greatest timestamp, [`NO_MAX`] if there is none.
     pub(crate) max_timestamp: Timestamp,
-    /// Whether there are batches whose headers lack the greatest timestamp. The timestamp of their first record counts
-    /// instead.
+    /// Whether any batch header lacks a max timestamp. For such a batch, the timestamp of its first record is used.
     pub(crate) estimated: bool,
-    /// The leader epochs of its batches and the first offset of each in this segment.
+    /// The leader epochs of the segment's batches, each with its first offset in this segment.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
@@ -144,7 +143,7 @@ pub(crate) enum SidecarError {
     Order,
 }
 
-/// The bytes of a sidecar. All integers are big-endian; the layout is in `docs/file_format.md`.
+/// Encodes a sidecar file. All integers are big-endian; the layout is in `docs/file_format.md`.
 pub(crate) fn encode_sidecar(summary: &Summary, index: &Index) -> Vec<u8> {
     let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
     let mut out = Vec::with_capacity(HEAD_LEN + summary.epochs.len() * EPOCH_LEN + index.entries.len() * ENTRY_LEN + 8);
@@ -183,7 +182,7 @@ pub(crate) struct SidecarHead {
     pub(crate) last: Option<Entry>,
 }
 
-/// Reads the summary of a sidecar and its last entry. That touches two pages, however long the sidecar is.
+/// Decodes only the summary and the last index entry, so it touches just the first and last pages of a long sidecar.
 pub(crate) fn decode_head(bytes: &[u8]) -> Result<SidecarHead, SidecarError> {
     let (summary, count, rest) = split_summary(bytes)?;
     if rest.len() != count.saturating_mul(ENTRY_LEN).saturating_add(CRC_LEN) {
@@ -225,7 +224,8 @@ pub(crate) fn decode_sidecar(bytes: &[u8]) -> Result<(Summary, Index), SidecarEr
     Ok((summary, Index { entries }))
 }
 
-/// The summary, the number of entries (no more than fit into the bytes), and the remaining bytes.
+/// Decodes the summary. Returns it with the number of index entries and the remaining bytes. If the declared entries do
+/// not fit, the count is replaced by the number of remaining bytes, which callers reject as too large.
 fn split_summary(bytes: &[u8]) -> Result<(Summary, usize, &[u8]), SidecarError> {
     let mut head = bytes.get(..HEAD_LEN).ok_or(SidecarError::Short)?;
     if !head.starts_with(&MAGIC) {

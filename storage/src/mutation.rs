@@ -1,7 +1,7 @@
 //! The rules of durability that tests break on purpose, to prove that they would notice.
 //!
-//! The attribute `#[mutation(...)]` above a rule names its mutation. Outside of tests, and without the feature
-//! `mutations`, it does nothing.
+//! The attribute `#[mutation(...)]` on a function names the mutation that breaks the function's rule. The attribute has
+//! an effect only in tests or with the feature `mutations`.
 
 /// A way to break a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum Mutation {
     TrustSuspect,
     /// A log that was truncated after a failed flush is treated as complete.
     TrustFlushedNote,
-    /// A flush does not make the name of a segment durable.
+    /// The first flush of a new segment does not sync its directory entry.
     NoDirectorySync,
     /// Producer snapshots above a truncation are kept.
     KeepSnapshotsAboveTruncation,

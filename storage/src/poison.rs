@@ -30,7 +30,7 @@ impl Poison {
         self.0.get().is_some()
     }
 
-    /// Returns an error if a flush of `path` has failed.
+    /// Returns an error if a failure has been recorded. `path` is the file that the error names.
     ///
     /// # Errors
     /// [`DiskError::Poisoned`] with the first failure.

@@ -1,5 +1,6 @@
-//! The limit on open files. Logs with unflushed records share the descriptors. When connections have used them all, a
-//! log loses nothing: it still flushes, and refuses only appends that need another file.
+//! Tests logs under a low limit of open files. Even logs with unflushed records can share the available descriptors. If
+//! connections use up all descriptors, a log loses nothing: it still flushes, and rejects only appends that need
+//! another file.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! A page that the disk cannot read counts as corruption, which is repaired. The process goes on.
+//! An unreadable page is treated as corruption and repaired, instead of crashing the process.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -15,7 +15,7 @@ macro_rules! mutation_switch {
             static BROKEN: std::cell::Cell<Option<$mutation>> = const { std::cell::Cell::new(None) };
         }
 
-        /// Breaks `mutation` on this thread while `body` runs. The rule holds again afterwards, even if `body` panics.
+        /// Activates `mutation` on this thread while `body` runs, and deactivates it afterwards, even if `body` panics.
         #[cfg(any(test, feature = "mutations"))]
         pub fn with_broken<T>(mutation: Option<$mutation>, body: impl FnOnce() -> T) -> T {
             struct Reset;
@@ -29,8 +29,8 @@ macro_rules! mutation_switch {
             body()
         }
 
-        /// Breaks each rule while its scenario runs, and asserts that the scenario fails. `finder` is the test name to
-        /// print for the report of which test catches which mutation.
+        /// Runs each scenario with its mutation active, and asserts that the scenario panics. `finder` is the calling
+        /// test's name, printed for the report of which test catches which mutation.
         #[cfg(test)]
         #[allow(dead_code, reason = "not every crate tests its mutations with scenarios")]
         pub(crate) fn assert_noticed(finder: &str, scenarios: &[($mutation, fn())]) {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Random numbers that depend on the seed alone, so they are the same on every machine (SplitMix64, Steele et al.
-/// 2014). They are not fit for secrets.
+/// A seeded random number generator that yields the same sequence on every machine (SplitMix64, Steele et al. 2014). It
+/// is not cryptographically secure.
 #[derive(Debug, Clone)]
 pub struct Random {
     state: u64,
@@ -18,8 +18,8 @@ impl Random {
         Self { state: seed }
     }
 
-    /// A seed made from all of `parts`, in their order. Similar parts give unrelated sequences: each starts anywhere
-    /// among 2^64 numbers.
+    /// Hashes `parts`, in order, into a seed. Similar inputs give unrelated sequences, because the seeds are spread
+    /// over all 2^64 values.
     #[must_use]
     pub fn seed(parts: &[u64]) -> u64 {
         parts.iter().fold(0, |seed, part| Self::new(seed ^ part).number())

@@ -93,7 +93,8 @@ impl BatchError {
     pub const fn error_code(&self) -> ErrorCode {
         match self {
             Self::Crc { .. } | Self::Header(HeaderError::Length { .. }) => ErrorCode::CorruptMessage,
-            // Kafka calls an unknown format corrupt, but an old format or an incomplete batch invalid.
+            // As in Kafka, an unknown format version is `CorruptMessage`, while an old version or an incomplete batch
+            // is `InvalidRecord`.
             Self::Header(HeaderError::Magic { magic }) if *magic < 0 || *magic > 2 => ErrorCode::CorruptMessage,
             Self::TooLarge { .. } | Self::Records(RecordError::Codec(CodecError::TooLarge { .. })) => {
                 ErrorCode::MessageTooLarge

@@ -9,7 +9,7 @@ use crate::header::{BatchHeader, CRC_START, TimestampType};
 use crate::raw_record::RawRecord;
 use crate::record::RecordError;
 
-/// Checks the length and the checksum of the batch, and that the request holds only this one.
+/// Checks the batch's length and checksum, and that no bytes follow the batch in `records`.
 pub(super) fn check_extent(header: &BatchHeader, records: &Bytes, limits: &BatchLimits) -> Result<(), BatchError> {
     let (size, available) = (header.size(), records.len());
     if size > available {

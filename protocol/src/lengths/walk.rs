@@ -4,7 +4,7 @@ use super::LengthError;
 use super::layout::{Layout, Struct, Type};
 use crate::varint::take_unsigned;
 
-/// The byte before an optional struct that is present. The codec takes any other value for absent.
+/// The marker byte that precedes an optional struct if it is present. The codec treats any other value as absent.
 const PRESENT: u8 = 1;
 
 /// Maximum nesting of structs. Layouts are not recursive, so this only guards against a mistake in the tables.

@@ -1,4 +1,4 @@
-//! The files in the directory of a partition, and findings about producer snapshots and unfinished files.
+//! Lists a partition's directory for the log check, and reports invalid producer snapshots and leftover `.tmp` files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -41,7 +41,7 @@ impl Files {
         Ok(files)
     }
 
-    /// Reads the segments with offsets from `start` on.
+    /// Scans every segment, except those that lie entirely below the log start offset `start`.
     pub(super) fn scan(&self, disk: &Arc<dyn Disk>, dir: &Path, start: Offset) -> Result<Vec<Scanned>, DiskError> {
         let bases: Vec<Offset> = self.logs.iter().copied().collect();
         let mut scanned = Vec::with_capacity(bases.len());
@@ -54,7 +54,7 @@ impl Files {
         Ok(scanned)
     }
 
-    /// Adds findings about all files other than segments.
+    /// Adds a finding for each invalid producer snapshot and each leftover `.tmp` file.
     pub(super) fn judge(&self, disk: &Arc<dyn Disk>, dir: &Path, check: &mut LogCheck) -> Result<(), DiskError> {
         let recovery = |name: &str, what: String, next_start: &str| Finding {
             severity: Severity::Recovery,

@@ -1,5 +1,4 @@
-//! Checking a log without changing it: all its files are read, and it is recovered on a disk that keeps changes in
-//! memory.
+//! Checks a log without modifying it: reads all of its files, and runs recovery on a disk that keeps changes in memory.
 
 mod files;
 mod judge;
@@ -26,7 +25,7 @@ pub enum Severity {
     Corruption,
 }
 
-/// A problem found by the check: something that differs from the files that a clean stop leaves.
+/// A problem found by the check. Any deviation from the state of the files after a clean stop counts as one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// How serious the problem is.
@@ -58,9 +57,9 @@ pub struct LogCheck {
     pub findings: Vec<Finding>,
 }
 
-/// Reads every file of the log in `dir` and recovers it. `disk` should forget its changes, as that of
-/// [`DataDir::inspect`](crate::DataDir::inspect) does. `known` is the hard state that the broker would pass to recovery
-/// at startup.
+/// Reads every file of the log in `dir`, runs recovery, and returns the findings. Recovery writes, so `disk` should be
+/// an overlay, such as the disk of [`DataDir::inspect`](crate::DataDir::inspect). `known` is the hard state that the
+/// broker would pass to recovery at startup.
 ///
 /// # Errors
 /// The disk fails.

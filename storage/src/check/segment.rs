@@ -84,7 +84,8 @@ impl Comparison {
     }
 }
 
-/// Reads the segment `base`.
+/// Scans the segment with base offset `base` and compares it with its sidecar. `following` is the base offset of the
+/// next segment, or `None` for the last segment.
 pub(super) fn scan_segment(
     disk: &Arc<dyn Disk>,
     dir: &Path,

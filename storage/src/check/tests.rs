@@ -24,7 +24,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 4_000, initial_segment_bytes: 4096, retention_ms: -1, ..LogConfig::default() }
 }
 
-/// A disk with a log of ten batches of about 1000 bytes, three in each segment, all flushed and sealed.
+/// Returns a disk with a flushed log of ten batches of about 1000 bytes, three per segment, and the log's hard state.
 fn written() -> (SimDisk, Known) {
     let disk = SimDisk::new(1, FaultPlan::default());
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());

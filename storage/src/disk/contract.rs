@@ -38,7 +38,8 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// `map_len`, so that the file can grow to that length without being remapped.
     ///
     /// # Errors
-    /// [`DiskError::Exists`], [`DiskError::Full`] (then there is no file), [`DiskError::NotFound`] without its parent.
+    /// [`DiskError::Exists`]; [`DiskError::Full`], which leaves no file behind; [`DiskError::NotFound`] if the parent
+    /// directory is missing.
     fn create(&self, path: &Path, len: u64, map_len: u64) -> Result<FileRef, DiskError>;
 
     /// Opens the file `path`. A `map_len` of 0 means the length of the file. The first read creates the mapping.
@@ -91,8 +92,8 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// [`DiskError::Io`].
     fn sync_all(&self) -> Result<(), DiskError>;
 
-    /// Whether [`Disk::sync_all`] reports write-back errors. Otherwise its success does not mean anything, and each
-    /// file has to be flushed by itself.
+    /// Whether [`Disk::sync_all`] reports write-back errors. If not, a successful call does not prove durability, and
+    /// each file must be flushed individually.
     fn sync_all_reports(&self) -> bool {
         true
     }
@@ -108,9 +109,9 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     fn space(&self) -> Result<Space, DiskError>;
 }
 
-/// An open file. It is written by gathered writes, within its allocated length, and read through a shared mapping.
+/// An open file. Writes are vectored and must stay within the allocated length. Reads use a shared memory mapping.
 pub trait File: Send + Sync + std::fmt::Debug {
-    /// The path by which it was opened, relative to the root of the disk.
+    /// The path that the file was opened with, relative to the root of the disk.
     fn path(&self) -> &Path;
 
     /// The allocated length in bytes.
@@ -135,14 +136,15 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// [`DiskError::OutOfRange`]: nothing was written.
     fn write_at(&self, pos: u64, parts: &[&[u8]]) -> Result<(), DiskError>;
 
-    /// The `len` bytes from `pos` on; the real disk does not copy them. A caller may only read bytes that are not
-    /// written to any more, and must drop them before a [`File::truncate`] below them.
+    /// Returns `len` bytes starting at `pos`, without copying on the real disk. The range must no longer be written to,
+    /// and the caller must drop the result before [`File::truncate`] removes any part of the range.
     ///
     /// # Errors
     /// [`DiskError::OutOfRange`], [`DiskError::Io`] when the process can create no more mappings.
     fn read(&self, pos: u64, len: usize) -> Result<Bytes, DiskError>;
 
-    /// A copy of `range`. For a few bytes or a small file that is cheaper than a mapping. It waits for the device.
+    /// Copies the bytes in `range` into a new buffer, which may block on disk I/O. The real disk overrides this method
+    /// with `pread`, which is cheaper than mapping the file for a small read.
     ///
     /// # Errors
     /// [`DiskError::OutOfRange`], [`DiskError::Io`] if the device cannot read the bytes.
@@ -171,8 +173,8 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// [`DiskError::Io`].
     fn flush(&self) -> Result<(), DiskError>;
 
-    /// Allows the disk to close the file between two calls, when others need its descriptor. Only for a file that keeps
-    /// its name as long as it is used: it is opened again by that name.
+    /// Allows the disk to close the file between operations to free a descriptor. The disk reopens the file by path, so
+    /// the file must not be renamed while this handle is in use.
     fn allow_closing(&self) {}
 
     /// Asks the kernel to begin writing `range` to the device, so that a later flush has less to write. Nothing is

@@ -1,10 +1,8 @@
-//! The descriptors of segments' files: a bounded cache, since a process can have fewer open files than a broker has
-//! partitions.
+//! A bounded cache of file descriptors for segments. A broker can have more partitions than its limit of open files.
 //!
-//! When other files need a descriptor, a file is closed, and opened again at its next use. Written bytes may still be
-//! dirty then. The kernel reports a failed write-back once to each open file description that existed before, so one
-//! that is opened later can miss it. Therefore the old description is kept alive by a mapping of one page, which takes
-//! no descriptor, and the next flush checks it too.
+//! An evicted file is closed, possibly with dirty pages, and reopened on its next use. The kernel reports a failed
+//! write-back once to each open file description that existed at the time, so the reopened file could miss the error. A
+//! one-page mapping, which needs no descriptor, therefore keeps the old description alive for the next flush to check.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -22,8 +20,8 @@ use rustix::process::{Resource, getrlimit};
 use super::mmap::OldDescription;
 use super::real::retry;
 
-/// When the cache is over capacity, it examines up to twice as many files as it has to close, or up to this many if
-/// that is more. The bound keeps opening a file cheap even while many are in use.
+/// Minimum number of files that an eviction pass may examine. A pass examines at most `max(2 * surplus, CHECKS_MIN)`
+/// files, which keeps opening a file cheap even while many are in use.
 const CHECKS_MIN: usize = 64;
 /// Number of files to close at once when the process runs out of file descriptors.
 const GIVE_UP: usize = 16;
@@ -35,7 +33,7 @@ const TRIES: usize = 8;
 /// Minimum capacity of the cache, even if the process has a very low limit of open files.
 const CAPACITY_MIN: usize = 16;
 
-/// The open files that can be closed when others need their descriptors.
+/// The cache of open files that may be closed to free their descriptors.
 #[derive(Debug)]
 pub(super) struct Descriptors {
     capacity: AtomicUsize,
@@ -65,7 +63,7 @@ impl Descriptors {
         })
     }
 
-    /// Sets how many files may be open, and closes further ones.
+    /// Sets how many files may be open, and closes idle files over the new limit.
     pub(super) fn set_capacity(&self, capacity: usize) {
         self.capacity.store(capacity.max(CAPACITY_MIN), Ordering::Relaxed);
         self.trim();
@@ -82,12 +80,12 @@ impl Descriptors {
         open().inspect_err(|error| self.report(error))
     }
 
-    /// Makes every file of the disk durable, when there is no descriptor to flush a single one.
+    /// Flushes the whole filesystem (`syncfs`). This is the fallback when no descriptor is left to flush a single file.
     pub(super) fn sync_all(&self) -> io::Result<()> {
         retry(|| syncfs(&self.root))
     }
 
-    /// Logs, once, that descriptors are missing and what the operator can do.
+    /// Logs advice for the operator the first time that `error` shows that the process is out of descriptors.
     fn report(&self, error: &io::Error) {
         if !lacks_descriptors(error) || self.reported.swap(true, Ordering::Relaxed) {
             return;

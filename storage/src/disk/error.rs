@@ -59,7 +59,7 @@ pub enum DiskError {
         /// The error of the operating system.
         source: Arc<io::Error>,
     },
-    /// An earlier flush failed, so nothing written since is durable for certain (consensus rules, 2.2).
+    /// An earlier flush failed, so the durability of later writes cannot be guaranteed (consensus rules, 2.2).
     #[error("{}: closed for writing since a flush failed: {cause}", path.display())]
     Poisoned {
         /// The file that refuses the write.
@@ -96,7 +96,7 @@ impl DiskError {
         }
     }
 
-    /// Converts the error `source` of the operating system, for `operation` on `path`.
+    /// Converts the I/O error `source`, which `operation` on `path` returned, into the matching variant.
     pub(crate) fn io(path: &Path, operation: &'static str, source: io::Error) -> Self {
         let path = path.to_owned();
         match source.kind() {

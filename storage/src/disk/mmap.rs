@@ -78,7 +78,7 @@ fn register(range: Range<usize>, path: &Path) -> Option<usize> {
     Some(slot)
 }
 
-/// Frees the slot of a mapping. Called before the mapping is removed, so that no other mapping has its range yet.
+/// Frees a mapping's slot in the table. Call this before unmapping, while no new mapping can reuse the address range.
 fn release(slot: usize) {
     TABLE[slot].start.store(0, Ordering::Release);
     TABLE[slot].end.store(0, Ordering::Release);
@@ -100,7 +100,8 @@ pub(crate) struct Mapping {
 }
 
 impl Mapping {
-    /// Maps the first `len` bytes of `file`. That may be more than its length; bytes beyond it must not be read.
+    /// Maps the first `len` bytes of `file`. `len` may exceed the file's length, but bytes past the end of the file
+    /// must not be read.
     pub(crate) fn new(file: &fs::File, len: usize, path: &Path) -> io::Result<Arc<Self>> {
         let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
         let start = raw.as_ptr() as usize;
@@ -114,8 +115,8 @@ impl Mapping {
         self.raw.len()
     }
 
-    /// The bytes at `range`, which keep the mapping alive; `None` outside of the mapping. The caller has checked that
-    /// they are inside the file.
+    /// Returns the bytes in `range`, or `None` if the range exceeds the mapping. The result keeps the mapping alive.
+    /// The caller must have checked that the range lies within the file.
     pub(crate) fn bytes(self: &Arc<Self>, range: Range<usize>) -> Option<Bytes> {
         if range.start > range.end || range.end > self.raw.len() {
             return None;
@@ -123,7 +124,7 @@ impl Mapping {
         Some(Bytes::from_owner(MappedSlice { mapping: Arc::clone(self), range }))
     }
 
-    /// Reads the pages of `range` from the device; an unreadable page is an error here, not a signal.
+    /// Loads the pages of `range` into memory. An unreadable page returns an error instead of raising SIGBUS.
     pub(crate) fn populate(&self, range: Range<usize>) -> io::Result<()> {
         self.raw.advise_range(Advice::PopulateRead, range.start, range.len())
     }

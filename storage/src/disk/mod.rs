@@ -9,11 +9,11 @@
 //! | `create`, `allocate`, `truncate` (the length) | at once | `flush` of the file, or `sync_all` |
 //! | `create`, `rename`, `remove_file`, `create_dir`, `remove_dir_all` (the name) | at once | `sync_dir` of the parent, or `sync_all` |
 //!
-//! Before that, a power loss may keep any part of the changes: any subset of 4 KiB pages, torn at 512 bytes, in any
-//! order.
+//! Until a change is durable, a power loss may keep any part of it. Any subset of the 4 KiB pages may reach the disk,
+//! in any order, and a page may be torn at 512-byte boundaries.
 //!
-//! After a failed flush the pages are clean in the cache and in any state on the disk, and a later flush reports
-//! success. That later flush only makes the lengths of files durable, which are metadata of the filesystem.
+//! After a failed flush, the kernel marks the pages clean although their contents on disk are undefined. A later flush
+//! reports success without rewriting them. It does make the file's length durable, since that is filesystem metadata.
 
 mod contract;
 mod descriptors;

@@ -27,8 +27,8 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Opens the existing directory `root`. Also installs the handler, once per process, that ends the process with the
-    /// name of the file when a mapped page cannot be read.
+    /// Opens the existing directory `root`. Also installs a SIGBUS handler, once per process: if a mapped page cannot
+    /// be read, the handler prints the file's name and exits.
     ///
     /// # Errors
     /// [`DiskError::NotFound`], or [`DiskError::Io`] when `root` cannot be opened or the handler not installed.
@@ -41,8 +41,8 @@ impl RealDisk {
         Ok(Self { root: root.to_owned(), root_dir, descriptors, read_only: false, sync_all_reports })
     }
 
-    /// As [`RealDisk::open`], but opens files for reading only. So no permission to write is needed, and no write
-    /// succeeds. Files can still be renamed or removed: put an [`OverlayDisk`](super::OverlayDisk) over it.
+    /// Like [`RealDisk::open`], but opens files read-only, so it needs no write permission and writes fail. Renames and
+    /// removals still take effect; wrap the disk in an [`OverlayDisk`](super::OverlayDisk) to prevent them.
     ///
     /// # Errors
     /// As [`RealDisk::open`].
@@ -50,7 +50,7 @@ impl RealDisk {
         Ok(Self { read_only: true, ..Self::open(root)? })
     }
 
-    /// The operating system's path of `path`, which must stay below the root.
+    /// Joins `path` to the root. Rejects paths that could escape the root, such as absolute paths or paths with `..`.
     fn full(&self, path: &Path) -> Result<PathBuf, DiskError> {
         if path.components().all(|part| matches!(part, Component::Normal(_))) {
             return Ok(self.root.join(path));
@@ -60,8 +60,8 @@ impl RealDisk {
     }
 }
 
-/// Whether `syncfs` of this release of Linux reports write-back errors. That is so from 5.8 on; earlier releases always
-/// report success. A release string that cannot be parsed counts as an old one.
+/// Whether `syncfs` reports write-back errors on the Linux version `release`. It does since 5.8; older kernels always
+/// report success. An unparsable version is treated as older.
 fn syncfs_reports(release: &str) -> bool {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse::<u32>().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= (5, 8)

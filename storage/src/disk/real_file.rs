@@ -54,7 +54,8 @@ impl RealFile {
         Err(DiskError::OutOfRange { path: self.path.clone(), pos, len, file_len })
     }
 
-    /// The mapping. It is created by the first call, and again when the file has outgrown it.
+    /// Returns a mapping that covers the file up to position `end`. Maps the file on first use, and remaps it if the
+    /// current mapping is too short.
     fn mapping(&self, end: u64) -> Result<Arc<Mapping>, DiskError> {
         let mut map = self.map.lock();
         if let Some(mapping) = map.as_ref().filter(|mapping| end <= mapping.len() as u64) {

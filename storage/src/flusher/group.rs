@@ -1,8 +1,7 @@
 //! The group commit: one thread takes every waiting flush job, makes their files durable together, and answers them.
 //!
-//! While one group is flushed, jobs for the next one collect. So the groups grow with the load, and the number of
-//! flushes does not. A few files are flushed one by one, spread over the helper threads; many files are flushed by one
-//! `syncfs`.
+//! While one group is being flushed, jobs queue up for the next. Higher load therefore means larger groups, not more
+//! flushes. Small groups are flushed file by file, spread over the helper threads; large groups use a single `syncfs`.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +21,8 @@ const MAX_GROUP: usize = 16_384;
 /// power loss may lose the offsets recorded since, and recovery must then check more records. Flushing the WAL after
 /// every group would avoid that, but cost a second flush per group.
 const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum number of files that wait for helper threads; the thread of the group commit flushes further ones itself.
+/// Maximum number of files queued for the helper threads. If the queue is full, the group commit thread flushes the
+/// file itself.
 const MAX_TASKS: usize = 1024;
 
 /// A message in the flush queue.
@@ -126,7 +126,7 @@ impl GroupCommit {
     }
 }
 
-/// Threads that flush files side by side. They end when this value is dropped.
+/// Helper threads that flush files in parallel. They exit when this value is dropped.
 pub(super) struct Helpers {
     tasks: Sender<FileRef>,
     /// Files waiting to be flushed. The group commit thread takes from this queue too.

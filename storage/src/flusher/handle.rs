@@ -61,8 +61,8 @@ impl StorageHandle {
         self.send("flush", &self.0.flushes, &self.0.stats.flushes_waiting, message)
     }
 
-    /// Writes records to the write-ahead log and makes them durable. `Truncating`, `Truncated` and `Forget` void the
-    /// flushed offset of every flush job that was sent before them.
+    /// Queues a durable write of `records` to the write-ahead log. A `Truncating`, `Truncated` or `Forget` record
+    /// invalidates the flushed offsets of the partition's earlier flush jobs.
     ///
     /// # Errors
     /// [`QueueFull`]: the records are dropped, `done` is not called.
@@ -79,7 +79,7 @@ impl StorageHandle {
         self.offer_job(job).map_err(|(error, _)| error)
     }
 
-    /// As [`StorageHandle::run`], but gives a refused job back.
+    /// Like [`StorageHandle::run`], but returns the job to the caller if it cannot be queued.
     ///
     /// # Errors
     /// [`QueueFull`], and the job.
@@ -103,7 +103,7 @@ impl StorageHandle {
         self.offer(queue, sender, waiting, message).map_err(|(error, _)| error)
     }
 
-    /// As [`StorageHandle::send`], but gives a refused message back.
+    /// Like [`StorageHandle::send`], but returns the message to the caller if it cannot be queued.
     fn offer<T>(
         &self,
         queue: &'static str,
@@ -134,12 +134,12 @@ impl StorageHandle {
         &self.0.stats
     }
 
-    /// Refuses further jobs, finishes the waiting ones except for removals of files, makes the write-ahead log durable
-    /// and ends the threads. A second call does nothing.
+    /// Stops the storage threads: rejects new jobs, finishes all queued jobs except file removals, and flushes the
+    /// write-ahead log. A second call does nothing.
     ///
     /// # Errors
-    /// The last flush of the write-ahead log failed, or that of any group since the start. The stop was not clean then
-    /// and must not be marked as clean.
+    /// The final WAL flush failed, or a group flush has failed since startup. The caller must not mark the stop as
+    /// clean.
     pub fn stop(self) -> Result<(), DiskError> {
         self.0.gate.lock().closed = true;
         let running = self.0.running.lock().take();

@@ -11,7 +11,7 @@ use crate::disk::{DiskError, FileRef};
 /// Called once, on a storage thread, with the result of a job.
 pub type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 
-/// The files of one partition that must be durable before its log is flushed up to an offset.
+/// The files to flush in order to make one partition's log durable up to the offset `upto`.
 #[derive(Debug, Clone)]
 pub struct FlushWork {
     /// Files written since the previous `FlushWork` was created.
@@ -53,7 +53,7 @@ impl fmt::Debug for FlushJob {
     }
 }
 
-/// Slow work other than flushes and writes to the write-ahead log: allocation ahead, cold reads, removal of files.
+/// Slow work other than flushes and WAL writes: preallocating space, reading cold data, removing files.
 pub struct StorageJob {
     name: &'static str,
     work: Work,
@@ -66,7 +66,7 @@ enum Work {
 }
 
 impl StorageJob {
-    /// A job that calls `work`; `name` is its purpose, for logs.
+    /// Creates a job that calls `work`. `name` describes the job in log messages.
     pub fn new(name: &'static str, work: impl FnOnce() + Send + 'static) -> Self {
         Self { name, work: Work::Once(Box::new(work)) }
     }
@@ -76,9 +76,9 @@ impl StorageJob {
         Self { name, work: Work::Background(Box::new(work)) }
     }
 
-    /// A job that removes files on a background thread, with other jobs in between. Each call of `step` removes a few
-    /// files and returns whether there are more. The job ends early when the threads stop: the next startup removes the
-    /// rest.
+    /// Creates a job that removes files on a background thread. Each call of `step` removes a few files and returns
+    /// whether more remain; other jobs can run between calls. At shutdown the job is abandoned, and the next startup
+    /// removes the rest.
     pub fn removal(name: &'static str, step: impl FnMut() -> bool + Send + 'static) -> Self {
         Self { name, work: Work::Removal(Box::new(step)) }
     }
@@ -89,7 +89,7 @@ impl StorageJob {
         self.name
     }
 
-    /// Whether the job is one for a background thread.
+    /// Whether the job runs on a background thread.
     pub(super) const fn is_background(&self) -> bool {
         !matches!(self.work, Work::Once(_))
     }

@@ -7,9 +7,9 @@
 //! | `disk` | slow work that something waits for: allocation ahead, cold reads | [`StorageHandle::run`] |
 //! | `background` | work that nothing waits for: finishing sealed segments, removal of files | the same, by the kind of the job |
 //!
-//! No job waits for one in another queue. A failed flush is reported to every job of its group and never retried
-//! (consensus rules, 2.2). The offset that a group has flushed is recorded in the write-ahead log and becomes durable
-//! with the next flush of that log. Acknowledgements do not wait for it.
+//! No job waits for a job in another queue. A failed flush is reported to every job in its group and never retried
+//! (consensus rules, 2.2). After a group flush, the new flushed offsets are appended to the WAL and become durable with
+//! the next WAL flush. Acknowledgements do not wait for that WAL flush.
 
 mod group;
 mod handle;

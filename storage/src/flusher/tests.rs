@@ -18,7 +18,7 @@ use crate::disk::{CrashKind, Disk, DiskError, Fault, FaultPlan, File, FileRef, O
 use crate::journal::JournalOptions;
 use crate::wal::{self, NewStart, Wal};
 
-/// A file whose flush reports that it began, and waits for the test.
+/// A file whose `flush` signals `began` and then blocks until the test sends on `go`.
 #[derive(Debug)]
 struct Gated {
     inner: FileRef,

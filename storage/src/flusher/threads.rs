@@ -27,12 +27,12 @@ pub struct StorageOptions {
     /// Capacity of each queue. A partition has at most one flush and one write to the write-ahead log under way, so
     /// this also bounds the partitions that can flush at the same time.
     pub queue_capacity: usize,
-    /// Threads that flush files, including that of the group commit; at least 1.
+    /// Number of threads that flush files, including the group commit thread; at least 1.
     pub flush_threads: usize,
     /// Threads for slow jobs; at least 1.
     pub disk_threads: usize,
-    /// A group of more files than this is flushed by one `syncfs`. That also writes dirty pages of other programs on
-    /// the same filesystem, so a data directory should have a filesystem of its own. `usize::MAX` turns it off.
+    /// A group with more files than this is flushed by one `syncfs`; `usize::MAX` means never. `syncfs` also writes the
+    /// dirty pages of other programs, so a data directory should have its own filesystem.
     pub sync_all_above: usize,
 }
 
@@ -65,7 +65,7 @@ impl StorageThreads {
     /// Starts the threads over `disk`. They own the write-ahead log from here on.
     ///
     /// # Errors
-    /// The operating system refuses a thread.
+    /// A thread cannot be spawned by the operating system.
     pub fn start(options: StorageOptions, disk: Arc<dyn Disk>, wal: Wal) -> io::Result<Self> {
         let capacity = options.queue_capacity.max(1);
         let (flushes, flush_queue) = bounded(capacity);
@@ -129,7 +129,7 @@ impl StorageThreads {
 }
 
 impl Running {
-    /// Ends the threads in the order in which they feed each other: slow jobs, group commit, write-ahead log.
+    /// Stops the threads, upstream first: the disk and background threads, then the group commit, then the WAL thread.
     pub(super) fn stop(self, queues: &Queues) -> Result<(), DiskError> {
         // A send or a join fails only when the thread has ended already. Then there is nothing to drain.
         for _ in &self.disk {

@@ -1,8 +1,8 @@
-//! The write-ahead log's own thread, and the flushed offsets that the group commit records in the log.
+//! The WAL thread, and the code that records the group commit's flushed offsets in the WAL.
 //!
-//! Writes are collected like flush jobs: all that wait are appended, made durable by one flush, and answered. The flush
-//! runs outside of the lock, so that the group commit can record flushed offsets meanwhile; it never waits for this
-//! thread.
+//! WAL writes are batched like flush jobs: the thread appends all queued writes, flushes once, and runs their
+//! callbacks. It releases the WAL lock during the flush, so the group commit can record flushed offsets without
+//! waiting.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,13 +58,13 @@ impl Inner {
         self.voided.get(tp).is_some_and(|voided| voided.ticket > ticket)
     }
 
-    /// The flushed offsets that no truncation or removal has voided.
+    /// Filters out of `offsets` the entries that a later truncation or removal has invalidated.
     fn valid(&self, offsets: FlushedOffsets) -> FlushedOffsets {
         offsets.into_iter().filter(|(tp, (_, ticket))| !self.is_void(tp, *ticket)).collect()
     }
 
-    /// Whether the partition was removed after the flush job with this ticket was sent, so that a failure of that job
-    /// no longer matters. After a mere truncation it does matter: the remaining records may be the unflushed ones.
+    /// Whether `tp` was removed after the flush job with `ticket` was sent, so that a failure of the job no longer
+    /// matters. A truncation does not count, because the records that it keeps may still be unflushed.
     fn is_removed(&self, tp: &TopicPartition, ticket: u64) -> bool {
         self.voided.get(tp).is_some_and(|voided| voided.ticket > ticket && voided.removed)
     }
@@ -100,8 +100,8 @@ impl SharedWal {
         }
     }
 
-    /// Records the offsets that a group has flushed: (partition, upto, ticket of the job). They are appended here or,
-    /// if the WAL is busy, by the WAL thread, and become durable with its next flush.
+    /// Records a group's flushed offsets, given as (partition, offset, ticket of the job). If the WAL is busy, the WAL
+    /// thread appends them later. They become durable with the next WAL flush.
     pub(super) fn record_flushed(&self, jobs: Vec<(TopicPartition, Offset, u64)>) {
         let last_ticket = jobs.iter().map(|job| job.2).max().unwrap_or(0);
         let mut flushed = self.flushed.lock();
@@ -128,8 +128,8 @@ impl SharedWal {
         }
     }
 
-    /// Records that the flush of a group failed, so that recovery does not trust its records when it finds them in the
-    /// page cache. Flushed offsets from before the failure are recorded first.
+    /// Marks the logs of a failed group flush as suspect, so that recovery does not trust unflushed records that it
+    /// finds in the page cache. Their flushed offsets from before the failure are recorded first.
     pub(super) fn record_failed(&self, jobs: &[(TopicPartition, Offset, u64)], error: &DiskError) {
         let mut inner = self.inner.lock();
         inner.failure.get_or_insert_with(|| error.clone());
@@ -288,7 +288,7 @@ impl SharedWal {
     /// Appends the remaining flushed offsets and makes everything durable, as the last step of a stop.
     ///
     /// # Errors
-    /// The first failure of any group since the start, or that of this flush.
+    /// This WAL flush failed, or a group flush has failed since startup (the first such error is returned).
     pub(super) fn close(&self) -> Result<(), DiskError> {
         let mut inner = self.inner.lock();
         self.append_flushed(&mut inner, self.take_flushed(|| false));

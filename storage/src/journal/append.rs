@@ -87,7 +87,7 @@ impl Journal {
         Ok((journal, opened.records, opened.report))
     }
 
-    /// Reads what [`Journal::open`] would read, without changing anything.
+    /// Returns the same records as [`Journal::open`], but does not modify any file.
     ///
     /// # Errors
     /// As [`Journal::open`].
@@ -132,7 +132,7 @@ impl Journal {
         }
     }
 
-    /// Makes everything appended so far durable, and marks that in the file.
+    /// Flushes everything appended so far, then appends a mark that records the new durable position.
     ///
     /// # Errors
     /// [`JournalError::Disk`]; the journal is then closed for writing.
@@ -160,7 +160,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether the records after the snapshot have outgrown it, so that [`Journal::snapshot`] is due.
+    /// Whether enough bytes have been appended since the last snapshot that [`Journal::snapshot`] should be called.
     #[must_use]
     pub fn needs_snapshot(&self) -> bool {
         !self.poison.is_set() && self.writer.tail_len() > self.snapshot_at
@@ -169,9 +169,9 @@ impl Journal {
     /// Replaces everything appended so far by `records`, durably.
     ///
     /// # Errors
-    /// [`JournalError`]. After a full disk, or a failure before the new file has replaced the old one, the journal is
-    /// as before, and the next snapshot is due when more records have come. A later failure closes the journal for
-    /// writing.
+    /// [`JournalError`]. If writing the new file fails, for example on a full disk, the journal stays usable, and a
+    /// retry becomes due after more appends. If renaming the file or syncing the directory fails, the journal is closed
+    /// for writing.
     pub fn snapshot(&mut self, records: &[&[u8]]) -> Result<(), JournalError> {
         self.poison.check(self.path())?;
         self.snapshot_at = self.writer.tail_len() + self.options.room / 4;

@@ -11,7 +11,7 @@ use crate::disk::DiskError;
 pub struct JournalOptions {
     /// Bytes allocated for records after the snapshot.
     pub room: u64,
-    /// When fewer bytes than this are left, the file grows, before an append needs the space.
+    /// The file is grown in advance when fewer than this many allocated bytes remain.
     pub reserve: u64,
     /// Maximum size of a record, in bytes.
     pub max_record: usize,
@@ -36,7 +36,7 @@ pub struct JournalReport {
     pub snapshot_records: u64,
     /// Records appended since the snapshot.
     pub tail_records: u64,
-    /// Position in the file at which a torn tail was truncated. It was never durable.
+    /// The file position at which a torn tail was truncated, if any. The removed bytes were never durable.
     pub truncated_at: Option<u64>,
 }
 

@@ -10,7 +10,7 @@ use super::frame::{FRAME_LEN, Frame, HEADER_LEN, Header, Kind, padded_len, total
 use super::recover::Names;
 use crate::disk::{Disk, DiskError, FileRef};
 
-/// Maximum number of records written by one call. So a large snapshot needs no large buffer.
+/// Maximum number of snapshot records per write, so that a large snapshot does not need a large buffer.
 const CHUNK_RECORDS: usize = 256;
 const PADDING: [u8; 8] = [0; 8];
 
@@ -50,8 +50,8 @@ impl Writer {
         self.marked >= self.durable.load(Ordering::Acquire)
     }
 
-    /// Ensures that `len` more bytes fit, and grows the file before it is full. A full disk is an error only when they
-    /// do not fit.
+    /// Ensures that `len` more bytes fit, growing the file if less than `options.reserve` would remain. A full disk is
+    /// an error only if the `len` bytes themselves do not fit.
     pub(super) fn make_room(&self, len: u64, options: &JournalOptions) -> Result<(), DiskError> {
         let needed = self.end.saturating_add(len);
         if needed.saturating_add(options.reserve) <= self.file.len() {

@@ -69,12 +69,12 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..at + 4)?.try_into().ok().map(u32::from_le_bytes)
 }
 
-/// Bytes of the file that a frame with this payload takes.
+/// Returns the on-disk size of a frame with `payload` bytes of payload, including header and padding.
 pub(super) fn padded_len(payload: usize) -> u64 {
     (FRAME_LEN as u64 + payload as u64).next_multiple_of(8)
 }
 
-/// Bytes of the file that the frames of `records` take.
+/// Returns the total on-disk size of the frames for `records`.
 pub(super) fn total_len(records: &[&[u8]]) -> u64 {
     records.iter().map(|record| padded_len(record.len())).sum()
 }
@@ -134,8 +134,8 @@ impl<'a> Frame<'a> {
         bytes
     }
 
-    /// The frame at `position` of a file's `bytes`; `None` unless it is complete, its checksum matches, and it was
-    /// written there.
+    /// Decodes the frame at `position` in the file contents `bytes`. Returns `None` if the frame is incomplete or
+    /// invalid. The checksum covers `generation` and `position`, so a stale or misplaced frame is invalid too.
     pub(super) fn decode(bytes: &'a [u8], generation: u64, position: u64) -> Option<Self> {
         let bytes = bytes.get(usize::try_from(position).ok()?..)?;
         if u32_at(bytes, 0)? != tag(generation) {

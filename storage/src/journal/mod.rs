@@ -1,14 +1,14 @@
 //! An append-only file of records with checksums and snapshots, which keeps working on a full disk.
 //!
-//! A journal `name` is the file `name-<generation>.journal`: a header, a snapshot, and the records appended since. The
-//! next snapshot is a complete new file of the next generation. It is written, flushed and renamed, and the directory
-//! is synced, before the old file goes. The old file becomes `name.spare`, the space for the next snapshot. So neither
-//! records nor snapshots need a new block.
+//! The journal `name` is stored in `name-<generation>.journal`: a header, a snapshot, and the records appended since.
+//! Each snapshot starts a new file with the next generation. Once the new file and its name are durable, the old file
+//! is renamed to `name.spare` and reused for the next snapshot. Records and snapshots thus go into space that is
+//! already allocated.
 //!
-//! Each record holds the position up to which the file was durable when the record was written. That distinguishes a
-//! torn tail, which was never acknowledged, from corruption: a bad record below a position that a later record calls
-//! durable is never truncated. Records of another generation, or at another position, fail their checksum, so stale
-//! bytes are never read as records.
+//! Each record stores the position up to which the file was durable when the record was written. If a later record
+//! shows that a bad record was durable, recovery reports corruption and truncates nothing. Otherwise the bad record is
+//! a torn tail, which was never acknowledged. Checksums cover the generation and the position, so stale bytes are never
+//! mistaken for records.
 
 mod append;
 mod error;

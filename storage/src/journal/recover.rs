@@ -52,7 +52,7 @@ impl Names {
         Ok(self.generations(disk)?.into_iter().max())
     }
 
-    /// The spare file, grown to `wanted` bytes or, on a full disk, to `least`.
+    /// Opens or creates the spare file and grows it to `wanted` bytes. On a full disk, `least` bytes are enough.
     pub(super) fn spare(&self, disk: &dyn Disk, least: u64, wanted: u64) -> Result<FileRef, DiskError> {
         let path = self.spare_path();
         let file = match disk.open(&path, 0) {
@@ -76,8 +76,8 @@ impl Names {
         }
     }
 
-    /// Durably renames the spare file, open as `file`, to the name of `generation`, and reopens it. If reopening fails,
-    /// keeps using `file`.
+    /// Durably renames the spare file so that it becomes the journal file of `generation`. Returns a newly opened
+    /// handle, or the old handle `file` if opening fails.
     pub(super) fn publish(&self, disk: &dyn Disk, generation: u64, file: FileRef) -> Result<FileRef, DiskError> {
         let path = self.file(generation);
         disk.rename(&self.spare_path(), &path)?;
@@ -91,8 +91,8 @@ impl Names {
         disk.sync_dir(&self.dir)
     }
 
-    /// Makes the file of a replaced generation the next spare. If that fails, the file merely wastes space until the
-    /// next startup.
+    /// Renames the obsolete file of `generation` so that it becomes the spare file. If that fails, the file merely
+    /// wastes space until the next startup.
     pub(super) fn recycle(&self, disk: &dyn Disk, generation: u64) {
         if let Err(error) = disk.rename(&self.file(generation), &self.spare_path()) {
             tracing::warn!(%error, "cannot recycle an old journal file as the spare file");
@@ -179,7 +179,8 @@ impl Found {
     }
 }
 
-/// Reads the file of `generation`. Every record that was ever durable must be good.
+/// Reads the file of `generation` without modifying it. Fails if a record that is known to have been durable is
+/// invalid.
 pub(super) fn read(disk: &dyn Disk, names: &Names, generation: u64) -> Result<Found, JournalError> {
     let path = names.file(generation);
     let file = disk.open(&path, 0)?;

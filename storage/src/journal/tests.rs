@@ -295,7 +295,7 @@ struct Model {
     durable: usize,
 }
 
-/// Runs the steps until one fails, since the power went off. A snapshot keeps all records.
+/// Runs `steps` until the simulated power loss fails one of them. Snapshot steps include every record appended so far.
 fn run(journal: &mut Journal, steps: &[Step], model: &mut Model) -> Result<(), JournalError> {
     for step in steps {
         match step {

@@ -88,7 +88,7 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Opens and locks the data directory `root`. One that does not exist is created with the identity `new`.
+    /// Opens and locks the data directory `root`. If the directory does not exist, creates it with the identity `new`.
     ///
     /// # Errors
     /// [`DataDirError`].
@@ -113,8 +113,8 @@ impl DataDir {
         Ok(Self { _lock: Some(lock), ..Self::open_on(disk, new, boot_id)? })
     }
 
-    /// Opens the existing data directory `root` for inspection: changes of its disk stay in memory. Until the value is
-    /// dropped, no broker can start on the directory; other inspections can.
+    /// Opens the existing data directory `root` for inspection; all writes stay in memory. The returned value holds a
+    /// shared lock, which keeps brokers out but allows other inspections.
     ///
     /// # Errors
     /// [`DataDirError`].
@@ -212,8 +212,8 @@ fn take(lock: &fs::File, root: &Path, operation: FlockOperation) -> Result<(), D
     }
 }
 
-/// The kernel's random id of this boot, and the id of the filesystem of `file`. A copy of the directory on another
-/// filesystem does not share the page cache.
+/// Returns the kernel's random boot id combined with the id of the filesystem that holds `file`. The filesystem id is
+/// included because a copy of the directory on another filesystem does not share the page cache.
 fn boot_id(file: &fs::File) -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     Ok(format!("{}/{:x}", boot.trim(), fstatvfs(file)?.f_fsid))

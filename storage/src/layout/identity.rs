@@ -11,7 +11,7 @@ use crate::disk::{Disk, DiskError};
 pub(super) const IDENTITY: &str = "directory.json";
 const CLEAN: &str = "clean";
 const VERSION: u64 = 1;
-/// Maximum length of a file that is read, in bytes.
+/// Maximum accepted size of the identity file and the clean-stop marker, in bytes.
 const MAX_LEN: u64 = 64 << 10;
 
 /// The identity of a data directory.
@@ -40,8 +40,8 @@ struct CleanMarker {
     directory_id: DirectoryId,
 }
 
-/// Returns the directory's identity, and whether this call created it. A directory with data never gets a new identity,
-/// since the data belongs to the cluster named in the lost one.
+/// Returns the directory's identity, and whether this call created it. Fails if the directory has data but no identity
+/// file, because only the lost file could tell which cluster the data belongs to.
 pub(super) fn load_or_create(disk: &dyn Disk, new: NewIdentity) -> Result<(Identity, bool), DataDirError> {
     match read(disk, IDENTITY) {
         Ok(bytes) => parse(&bytes).map(|identity| (identity, false)),
@@ -73,8 +73,8 @@ pub(super) fn write_clean_marker(disk: &dyn Disk, identity: &Identity) -> Result
     write(disk, CLEAN, &CleanMarker { format_version: VERSION, directory_id: identity.directory_id })
 }
 
-/// Returns whether there is a valid clean-stop marker, and removes any marker durably, so that the start after a crash
-/// of this process does not find it.
+/// Returns whether a valid clean-stop marker exists. Durably removes the marker, valid or not, so that a later crash is
+/// not mistaken for a clean stop.
 pub(super) fn consume_clean_marker(disk: &dyn Disk, identity: &Identity) -> Result<bool, DataDirError> {
     let bytes = match read(disk, CLEAN) {
         Err(DataDirError::Disk(error)) if error.is_not_found() => return Ok(false),

@@ -32,7 +32,7 @@ pub fn remove_partition_dir(disk: &dyn Disk, tp: TopicPartition) -> Result<(), D
     }
 }
 
-/// The removal of the directory of a partition's log, file by file, so that it can be interrupted between two files.
+/// Removes a partition's directory one file at a time, so that the work can be interrupted between files.
 #[derive(Debug)]
 pub struct PartitionRemoval {
     disk: Arc<dyn Disk>,
@@ -47,7 +47,8 @@ impl PartitionRemoval {
         Self { disk, tp, files: None }
     }
 
-    /// Removes the next file. After the last one it removes the directory, and returns the result of that.
+    /// Removes the next file and returns `None`. Once no file is left, removes the directory and returns
+    /// `Some(result)`.
     pub fn step(&mut self) -> Option<Result<(), DiskError>> {
         let dir = partition_dir(self.tp);
         let files = self.files.get_or_insert_with(|| self.disk.list(&dir).unwrap_or_default());
@@ -58,7 +59,7 @@ impl PartitionRemoval {
     }
 }
 
-/// The partition whose directory in [`TOPICS_DIR`] has this name; `None` for any other name.
+/// Parses the name of a partition directory in [`TOPICS_DIR`]. Returns `None` if `name` is not such a name.
 #[must_use]
 pub fn parse_partition_dir(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
@@ -67,8 +68,8 @@ pub fn parse_partition_dir(name: &str) -> Option<TopicPartition> {
     (tp.partition >= 0 && tp.to_string() == name).then_some(tp)
 }
 
-/// Describes the journals or logs on the disk, for an error message. `None` if there are none: the process that created
-/// the directories ended before it created a journal.
+/// Describes the journals or logs on the disk, for an error message. Returns `None` if there are none. Empty top-level
+/// directories do not count: an earlier process may have ended before it created a journal.
 pub(super) fn held(disk: &dyn Disk) -> Result<Option<&'static str>, DiskError> {
     let holds = |dir: &str, suffix: &str| match disk.list(Path::new(dir)) {
         Err(error) if error.is_not_found() => Ok(false),

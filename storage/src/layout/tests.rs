@@ -19,7 +19,7 @@ fn open(disk: &SimDisk, number: u128) -> Result<DataDir, DataDirError> {
     DataDir::open_on(Arc::new(disk.clone()), new(number), "boot".into())
 }
 
-/// A disk with one file of these bytes.
+/// Returns a disk whose only file is `file`, containing `bytes`.
 fn disk_with(file: &str, bytes: &[u8]) -> SimDisk {
     let disk = SimDisk::new(1, FaultPlan::default());
     let handle = disk.create(Path::new(file), bytes.len() as u64, 0).unwrap();

@@ -1,9 +1,8 @@
 //! Allocation of space ahead of appends, and early write-back of appended bytes.
 //!
-//! An allocation reads the filesystem's free-space data from the disk, and locks the file meanwhile, so an append has
-//! to wait. On a disk that is busy with a gigabyte of dirty pages that takes a second. So a fast-growing log creates
-//! the file of its next segment ahead, with all its space, and starts write-back early. The active segment grows only
-//! in small steps.
+//! An allocation locks the file while the filesystem reads its free-space data, which blocks appends. This can take a
+//! second on a disk that is busy with a gigabyte of dirty pages. A fast-growing log therefore preallocates the whole
+//! file of its next segment, and starts write-back early. The active segment grows only in small steps.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,8 +17,8 @@ use crate::segment::{Home, SPARE, Segment, remove_if_there};
 /// A log that fills its active segment within this time counts as fast-growing, and its next segment file is
 /// preallocated.
 pub(super) const SOON: Duration = Duration::from_secs(60);
-/// Early write-back starts once this many bytes were appended since the previous one. It is used only for logs that do
-/// not flush after every append.
+/// Number of appended bytes between two early write-backs. Only logs that do not flush after every append use early
+/// write-back.
 pub(super) const WRITE_BACK: u64 = 4 << 20;
 /// The time over which a log's growth is measured.
 const WINDOW: Duration = Duration::from_millis(100);

@@ -27,8 +27,8 @@ pub struct Appended {
 }
 
 impl Log {
-    /// Appends the batch of a producer as the leader of `epoch`. Assigns offsets and the epoch, sets the timestamp
-    /// where the topic asks for LogAppendTime, and writes the batch into the page cache, completely or not at all.
+    /// Appends a producer's batch as the leader of `epoch`. Assigns the offsets and the epoch, and sets the timestamp
+    /// if the topic uses LogAppendTime. The batch is written to the page cache, completely or not at all.
     ///
     /// # Errors
     /// See [`AppendError`]. After [`AppendError::Full`] the log is as before.
@@ -59,9 +59,9 @@ impl Log {
         Ok(Appended { base_offset, last_offset: header.last_offset(), log_append_time, duplicate: false })
     }
 
-    /// Appends batches of the leader as they are, with their offsets and epochs. If a batch fails, the earlier batches
-    /// stay in the log. The first batch of an empty log may begin below the log start offset and reach beyond it; its
-    /// records below are not read.
+    /// Appends batches fetched from the leader, keeping their offsets and epochs. If a batch fails, the earlier batches
+    /// stay in the log. In an empty log, the first batch may straddle the log start offset; its records below that
+    /// offset are not read.
     ///
     /// # Errors
     /// See [`AppendError`].
@@ -94,7 +94,8 @@ impl Log {
         Ok(Appended { base_offset, last_offset, log_append_time: -1, duplicate: false })
     }
 
-    /// Checks that each batch is complete, and that they continue the log without a gap and without a falling epoch.
+    /// Splits `batches` into single batches and validates them. Each must be intact and continue the log without a gap,
+    /// and leader epochs must not decrease.
     fn check_replicated(&self, batches: &Bytes) -> Result<Vec<(BatchHeader, Bytes)>, AppendError> {
         let (mut rest, mut checked) = (batches.clone(), Vec::new());
         let (mut due, mut epoch): (Offset, LeaderEpoch) = (self.log_end(), self.latest_epoch);

@@ -1,4 +1,4 @@
-//! The leader epochs of a log: those that this replica leads, and those of other leaders.
+//! Adds leader epochs to a log, whether this replica or another one is the leader.
 
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -13,16 +13,16 @@ impl Log {
         self.published.epochs.read().clone()
     }
 
-    /// Begins `epoch`, in which this replica leads, at the log end offset (consensus rule 1.4). The returned record has
-    /// to be durable before the epoch counts.
+    /// Starts this replica's own leader epoch `epoch` at the log end offset (consensus rule 1.4). The caller must make
+    /// the returned WAL record durable before relying on the epoch.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) -> wal::Record {
         let start = self.log_end();
         self.add_epoch(epoch, start);
         wal::Record::Epoch { tp: self.partition, epoch, start }
     }
 
-    /// Adds `epoch` of another leader, which begins at `start`, at or below the log end offset. An epoch that is not
-    /// above the latest changes nothing.
+    /// Adds another leader's `epoch` with its start offset `start`, which must not exceed the log end offset. Does
+    /// nothing unless `epoch` is newer than the latest known epoch.
     pub fn push_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
         debug_assert!(start <= self.log_end(), "epoch {epoch} begins at {start}, above {}", self.log_end());
         self.add_epoch(epoch, start);

@@ -12,8 +12,8 @@ use crate::disk::DiskError;
 use crate::flusher::FlushWork;
 use crate::segment::{DurableName, Home, Segment};
 
-/// Invariant: `flushed <= taken <= log end`. Records below `flushed` are durable, a flush of those below `taken` is
-/// under way.
+/// A log's flush progress. Records below `flushed` are durable, and records in `flushed..taken` are being flushed.
+/// Invariant: `flushed <= taken <= log end`.
 #[derive(Debug)]
 pub(super) struct FlushState {
     flushed: Offset,
@@ -67,8 +67,8 @@ impl FlushState {
         self.oldest.get_or_insert(now);
     }
 
-    /// Returns the flush that makes all records below `end` durable. `end` is the end of the log or the start of its
-    /// active segment. `None` when they are durable, or their flush is under way.
+    /// Returns the work that flushes all records below `end`, or `None` if they are already durable or being flushed.
+    /// `end` is the log end offset or the base offset of the active segment.
     pub(super) fn take(
         &mut self,
         end: Offset,
@@ -153,15 +153,15 @@ impl FlushState {
 }
 
 impl Log {
-    /// Returns the flush that makes the log durable up to its end: the files written to since the previous call. `None`
-    /// when there are none. The caller reports the result by [`Log::flushed`] or [`Log::poison`].
+    /// Returns the work that flushes the files written since the previous call. Returns `None` if there are no such
+    /// files, or if the log is poisoned or corrupt. The caller reports the result with [`Log::flushed`] or
+    /// [`Log::poison`].
     pub fn take_flush(&mut self) -> Option<FlushWork> {
         self.take_flush_below(self.log_end())
     }
 
-    /// Returns the flush that makes all segments except for the active one durable. `None` when they are durable, or
-    /// their flush is under way. A segment with unflushed bytes stays open and mapped. So, as in Kafka, a rolled
-    /// segment is flushed even when nothing waits for it.
+    /// Returns the work that flushes all sealed segments, or `None` if they are already durable or being flushed. As in
+    /// Kafka, a rolled segment is flushed even if no request waits for it: until then, it has to stay open and mapped.
     pub fn take_rolled_flush(&mut self) -> Option<FlushWork> {
         self.take_flush_below(self.active.base())
     }

@@ -85,7 +85,7 @@ impl Log {
         self.published.end()
     }
 
-    /// Bytes of record batches, without allocated space.
+    /// Total size of the record batches in bytes, excluding unused preallocated space.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.published.size()
@@ -103,7 +103,7 @@ impl Log {
         &self.config
     }
 
-    /// Changes the settings, except for those that all logs share.
+    /// Replaces the settings, but keeps `open_segments` and `upkeep`, which all logs share.
     pub fn set_config(&mut self, config: LogConfig) {
         self.published.set_max_message_bytes(config.max_message_bytes);
         let (open_segments, upkeep) = (self.config.open_segments.clone(), self.config.upkeep.clone());

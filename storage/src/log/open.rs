@@ -20,8 +20,8 @@ use crate::segment::Home;
 use crate::view::PublishedLog;
 
 impl Log {
-    /// Opens the log in `dir`, a directory of its own below the root of the disk, after any kind of stop. A directory
-    /// that does not exist is created by the first append. This may block on the device.
+    /// Opens and recovers the log in `dir`, after a clean stop or a crash. `dir` is relative to the disk's root and
+    /// holds only this log; if it is missing, the first append creates it. This may block on disk I/O.
     ///
     /// The caller makes `Recovery::records` durable before anything is appended or acknowledged, and runs
     /// `Recovery::flush` before it calls [`Log::flushed`] with the log end offset.

@@ -1,4 +1,4 @@
-//! Work for a storage thread that appends do not wait for: growing the active segment ahead of need, finishing sealed
+//! Work that a storage thread does off the append path: growing the active segment in advance, and finishing sealed
 //! segments.
 
 use std::fmt;
@@ -62,7 +62,7 @@ pub(super) struct Ahead {
 }
 
 impl Ahead {
-    /// `unfinished` are sealed segments that recovery has found without a sidecar.
+    /// Creates the state and queues `unfinished`, the sealed segments that recovery found without a usable sidecar.
     pub(super) fn new(unfinished: Vec<Arc<Segment>>) -> Self {
         let seals = unfinished.into_iter().map(|segment| Seal { generation: 0, segment, snapshot: None }).collect();
         let backlog = Arc::new(Backlog { seals: Mutex::new(seals), ..Backlog::default() });
@@ -139,9 +139,9 @@ impl fmt::Debug for PrepareJob {
 }
 
 impl PrepareJob {
-    /// Splits the job into parts for different threads. An append may soon wait for the growth of the active segment,
-    /// which is the first part, and later for the file of the next segment. Nothing waits for sealed segments;
-    /// finishing them may take seconds on a busy disk.
+    /// Splits the job so that its parts can run on different threads. The first value grows the active segment, which
+    /// an append may need soon. The iterator yields the less urgent parts: preallocating the next segment's file, and
+    /// finishing sealed segments, which can take seconds on a busy disk.
     pub fn split(mut self) -> (Option<Self>, impl Iterator<Item = Self>) {
         let part = |spare: Option<_>, seals: Option<_>| {
             let is_some = spare.is_some() || seals.is_some();
@@ -193,7 +193,8 @@ fn finish(home: &Home, seal: &Seal) -> Result<(), DiskError> {
     }
 }
 
-/// Writes a snapshot durably: the segments before it may be deleted later, and older snapshots with them.
+/// Writes a producer snapshot. It must be durable, because the earlier segments and their snapshots may be deleted
+/// later.
 fn write_snapshot(home: &Home, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
     write_whole(&home.disk, &home.dir, &file_name(offset, FileKind::Snapshot), bytes)?;
     home.disk.sync_dir(&home.dir)
@@ -224,13 +225,15 @@ impl Log {
         is_some.then_some(PrepareJob { home, backlog, allocation, spare, seals })
     }
 
-    /// Takes the result of a job, so that the next one can run.
+    /// Applies the result of a prepare job. This drops the job's tokens, so that another job of the same kind can
+    /// start.
     pub fn prepared(&mut self, prepared: Prepared) {
         self.ahead.spare = prepared.spare.or(self.ahead.spare);
     }
 
-    /// A job that makes the next startup fast: it writes the producer snapshot at the end of the log, so that the start
-    /// does not replay the active segment. The job is for a storage thread. Nothing may be appended after this call.
+    /// Returns the storage job for a clean stop, or `None` if there is nothing to do. The job removes the spare segment
+    /// file and writes a producer snapshot at the log end offset, so that the next startup need not replay the active
+    /// segment. Do not append after this call.
     pub fn clean_stop(&mut self) -> Option<StorageJob> {
         let is_whole = !self.is_poisoned() && self.published.corruption.load().is_none();
         let snapshot = (is_whole && !self.producers.is_empty())

@@ -1,6 +1,6 @@
 //! Removing the files of deleted segments: they stay for `file.delete.delay.ms`, then one job removes all that are due.
 //!
-//! The job knows the names of the files. So its cost depends on their number alone, not on the size of the directory.
+//! The job removes files by name without listing the directory, so its cost does not depend on the directory's size.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ struct Due {
 pub(super) struct Removal {
     /// Deleted segments in order of deletion, each with the time at which its files can be removed.
     waiting: VecDeque<(Instant, Arc<Segment>)>,
-    /// Locked by a job while it removes the files of one segment. The job stops when the log is dropped. The next
-    /// startup removes the rest, unless the whole directory is removed.
+    /// Files that are ready for removal. The removal job locks this for one segment at a time, and stops when the log
+    /// is dropped. Leftover files are removed at the next startup, or along with the directory.
     due: Arc<Mutex<Due>>,
 }
 
@@ -43,8 +43,8 @@ impl Removal {
         self.waiting.front().map(|(due, _)| *due)
     }
 
-    /// Cancels the remaining removals, and waits for a job that is removing files. The log is being reset, and removes
-    /// every file itself before it uses a name again.
+    /// Cancels pending removals and waits for the one in progress. Called for a log reset, which may reuse file names
+    /// and therefore removes all old files itself.
     pub(super) fn void(&mut self) {
         let waiting = self.waiting.drain(..).map(|(_, segment)| segment);
         waiting.chain(self.due.lock().segments.drain(..)).for_each(|segment| segment.end_life());
@@ -66,7 +66,7 @@ impl Removal {
 }
 
 impl Due {
-    /// Removes the files of one segment. Returns whether there are more.
+    /// Removes the files of the next segment in the queue. Returns whether more segments are queued.
     fn remove_next(&mut self, home: &Home) -> bool {
         let Some(segment) = self.segments.pop_front() else { return false };
         // Also remove the producer snapshots at this segment's offsets: they are below the log start offset, so
@@ -84,8 +84,8 @@ impl Due {
 }
 
 impl Log {
-    /// Drops the segments below the log start offset, including one that was the active segment when that offset was
-    /// raised. Their files are removed `file.delete.delay.ms` later.
+    /// Drops the sealed segments that lie entirely below the log start offset, including a segment that was still
+    /// active when that offset was raised. Their files are removed `file.delete.delay.ms` later.
     pub(super) fn drop_below_start(&mut self, now: Instant) {
         let start = self.log_start();
         let segments = self.published.segments.load_full();
@@ -98,7 +98,7 @@ impl Log {
         self.published.set_segments(segments.get(below..).unwrap_or_default().to_vec());
     }
 
-    /// Jobs that remove the files that are due, and give unused space back.
+    /// Returns jobs that remove the files whose deletion delay has passed, and that free unused preallocated space.
     pub(super) fn due_removals(&mut self, now: Instant) -> Vec<StorageJob> {
         self.removal.job(&self.home, now).into_iter().chain(self.give_back(now)).collect()
     }

@@ -21,7 +21,8 @@ const CHECK_MIN: Duration = Duration::from_secs(1);
 pub struct Maintenance {
     /// Jobs for a storage thread, such as the removal of files.
     pub jobs: Vec<StorageJob>,
-    /// When to call [`Log::tidy`] again; `None` while nothing can become due. Retention has an interval of its own.
+    /// When to call [`Log::tidy`] again; `None` if no file removal or producer expiry is pending. Retention is
+    /// scheduled separately.
     pub next: Option<Instant>,
     /// The new log start offset after retention, and its WAL record. Make the record durable at once, then call
     /// [`Log::raise_start`].
@@ -39,8 +40,8 @@ impl Log {
         maintenance
     }
 
-    /// As [`Log::tidy`], and deletes the segments that are due by retention. Records at or above `high_watermark` are
-    /// never deleted.
+    /// Runs [`Log::tidy`], then applies retention by time and size. Records at or above `high_watermark` are never
+    /// deleted.
     pub fn maintain(&mut self, now: Now, high_watermark: Offset) -> Maintenance {
         let mut maintenance = self.tidy(now);
         if !self.is_readable() {
@@ -70,12 +71,12 @@ impl Log {
         !self.is_poisoned() && self.published.corruption.load().is_none()
     }
 
-    /// The log start offset after the deletion of all records below `before`; -1 stands for the high watermark. Make
-    /// the returned WAL record durable, call [`Log::raise_start`], and only then acknowledge the deletion. The record
-    /// is `None` when the log starts there already.
+    /// Plans the deletion of all records below `before`, where -1 means the high watermark. Returns the new log start
+    /// offset and its WAL record, which is `None` if the offset does not change. Make the record durable, call
+    /// [`Log::raise_start`], and only then acknowledge the deletion.
     ///
     /// # Errors
-    /// [`LogError::OutOfRange`] above the high watermark or below -1.
+    /// [`LogError::OutOfRange`] if `before` is above the high watermark or below -1.
     pub fn delete_records(&self, before: Offset) -> Result<(Offset, Option<wal::Record>), LogError> {
         let (start, end) = (self.log_start(), self.published.high_watermark());
         let before = if before == -1 { end } else { before };
@@ -131,8 +132,8 @@ impl Log {
     }
 }
 
-/// The time from which the age of a segment counts: its greatest timestamp. Without any, the time at which it was
-/// created or opened.
+/// Returns the time from which retention measures a segment's age: its greatest record timestamp or, if it has no
+/// timestamps, the time at which it was created or opened.
 fn newest(segment: &Arc<Segment>) -> Timestamp {
     let timestamp = segment.content().read().max_timestamp();
     if timestamp < 0 { segment.opened_at() } else { timestamp }

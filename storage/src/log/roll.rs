@@ -12,14 +12,14 @@ use crate::disk::{DiskError, FileRef};
 use crate::error::AppendError;
 use crate::segment::{Content, Segment};
 
-/// Bytes a segment grows by at most in one step.
+/// Maximum number of bytes by which a segment file grows in one step.
 pub(super) const GROWTH_MAX: u64 = 64 << 20;
 /// Allocations are rounded up to pages.
 const PAGE: u64 = 4096;
 
 impl Log {
-    /// Ensures that `size` bytes of a batch with this header can be written after the last batch of the active segment.
-    /// Thanks to allocation ahead, this only compares lengths most of the time.
+    /// Makes room for an append of `size` bytes that begins with `header`, by creating, growing or rolling the active
+    /// segment. Usually the space is already preallocated, and this only compares lengths.
     ///
     /// # Errors
     /// [`AppendError::Full`], with nothing changed, or [`AppendError::Storage`].
@@ -56,8 +56,9 @@ impl Log {
         Ok(())
     }
 
-    /// The rules of `LogSegment.shouldRoll` in Kafka: size, age by the timestamps of the records (without any, by the
-    /// clock), the range of relative offsets, and the size of the index.
+    /// Whether the active segment must roll before this batch is appended. Like Kafka's `LogSegment.shouldRoll`, this
+    /// checks the segment's size, age, relative offset range and index size. Age is measured by record timestamps, or
+    /// by the wall clock if there are none.
     fn must_roll(&self, header: &BatchHeader, size: u64, now: Timestamp) -> bool {
         let content = self.active.content().read();
         if content.used() == 0 {
@@ -99,7 +100,8 @@ impl Log {
         self.published.segments.store(Arc::new(segments));
     }
 
-    /// Creates the file of an empty segment, and the directory before the first one.
+    /// Creates the file of an empty segment with room for `size` bytes, using the spare file if possible. For the log's
+    /// first file, also creates the directory.
     fn create(&mut self, segment: &Arc<Segment>, size: u64) -> Result<(), DiskError> {
         segment.raise_limit(size);
         if let Some(len) = self.ahead.spare.take() {
@@ -128,14 +130,14 @@ impl Log {
     }
 }
 
-/// The length to which a segment of `len` bytes grows so that `need` bytes fit: twice as much, but no more than 64 MiB
-/// at once.
+/// Returns the new length for a segment file of `len` bytes. The file doubles, by at most 64 MiB and up to `limit`, but
+/// the result is never less than `need`.
 pub(super) fn grown(len: u64, need: u64, limit: u64) -> u64 {
     let doubled = len.saturating_mul(2).min(len.saturating_add(GROWTH_MAX));
     doubled.max(need.next_multiple_of(PAGE)).min(limit).max(need)
 }
 
-/// Grows the file by the length that [`grown`] computes, or by no more than `need` when the disk is nearly full.
+/// Grows the file to the length that [`grown`] computes, or only to `need` bytes if the disk is too full for that.
 fn grow(file: &FileRef, need: u64, limit: u64) -> Result<(), DiskError> {
     let wanted = grown(file.len(), need, limit);
     match file.allocate(wanted) {

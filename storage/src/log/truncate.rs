@@ -1,4 +1,4 @@
-//! Truncating the end of the log, so that it stays truncated after a second crash (consensus rules, 1.7).
+//! Truncates the end of a log durably, so that removed records cannot reappear after a crash (consensus rules, 1.7).
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::recovery::{remove_segment, remove_segments_but, remove_snapshots_abov
 use crate::segment::{Content, FileKind, Home, Segment, file_name, remove_if_there};
 use crate::wal;
 
-/// A truncation that was decided and not applied yet.
+/// A truncation that has been planned but not yet applied.
 #[derive(Debug)]
 #[must_use = "the records must be durable before the truncation is applied"]
 pub struct Truncation {
@@ -33,8 +33,8 @@ pub struct Truncation {
 }
 
 impl Log {
-    /// Plans a truncation to `to`, or to the start of the batch that holds it. Epochs above that of the last remaining
-    /// record are dropped. Make the returned WAL records durable, then call [`Log::apply_truncation`].
+    /// Plans a truncation to offset `to`, rounded down to the start of a batch. Epochs newer than the last remaining
+    /// record's epoch are dropped. Make the returned WAL records durable, then call [`Log::apply_truncation`].
     ///
     /// # Errors
     /// When `to` is outside of the log, or the log is corrupt or cannot be read.
@@ -43,8 +43,8 @@ impl Log {
         self.truncate_to_epoch(to, epoch)
     }
 
-    /// As [`Log::truncate_to`], but keeps the epochs up to `epoch`: the response to a diverging epoch (consensus rule
-    /// 1.4).
+    /// Like [`Log::truncate_to`], but keeps the epochs up to `epoch`. A follower uses this when the leader reports a
+    /// diverging epoch (consensus rule 1.4).
     ///
     /// # Errors
     /// As [`Log::truncate_to`].
@@ -60,8 +60,9 @@ impl Log {
         Ok(Truncation { records: vec![record], to, epoch, reset: None, to_corruption: false })
     }
 
-    /// Plans a reset: all records are dropped, and the log begins again at `start`, above or below its current end.
-    /// `below` is the epoch before `start` (rule R6). As with [`Log::truncate_to`], [`Log::apply_truncation`] follows.
+    /// Plans a reset, which drops all records and restarts the log at `start`, above or below its current end. `below`
+    /// is the epoch that precedes `start`, with its start offset (rule R6). As after [`Log::truncate_to`], make the WAL
+    /// records durable and then call [`Log::apply_truncation`].
     ///
     /// # Errors
     /// When the log is corrupt or poisoned.
@@ -78,8 +79,8 @@ impl Log {
     /// Plans the truncation of a corrupt log at its first corrupt offset; the records above are fetched again from
     /// other replicas. `None` when the log is not corrupt.
     ///
-    /// Before [`Log::apply_truncation`], a `Recovering` record has to be durable beside those of the truncation.
-    /// Otherwise a crash leaves a log that looks as if it had never held the missing records.
+    /// Before calling [`Log::apply_truncation`], make a `Recovering` record durable along with the truncation's WAL
+    /// records. Otherwise, after a crash, the log would look as if it had never held the missing records.
     pub fn truncate_to_corruption(&mut self) -> Option<Truncation> {
         self.published.corruption.load().as_ref()?;
         let (tp, to, epoch) = (self.partition, self.log_end(), self.latest_epoch);
@@ -113,8 +114,8 @@ impl Log {
         Ok(offset)
     }
 
-    /// Truncates the log, durably, by [`Log::begin_truncation`], [`TruncationJob::run`] and [`Log::finish_truncation`].
-    /// It blocks on the device.
+    /// Truncates the log durably, blocking on disk I/O. Runs [`Log::begin_truncation`], [`TruncationJob::run`] and
+    /// [`Log::finish_truncation`] in sequence.
     ///
     /// # Errors
     /// When the disk fails.
@@ -186,9 +187,9 @@ impl Log {
         }
     }
 
-    /// Takes the result of a truncation, and returns the WAL record that marks it as complete. That record has to be
-    /// durable before the next append. A failure poisons the log: its end on the disk is unknown then, and the next
-    /// startup truncates it again.
+    /// Applies the result of a truncation job and returns the `Truncated` WAL record, which must be durable before the
+    /// next append. If the job failed, the log's end on disk is unknown: the log is poisoned, and the next startup
+    /// repeats the truncation.
     ///
     /// # Errors
     /// When the disk has failed.
@@ -207,7 +208,7 @@ impl Log {
     }
 }
 
-/// The part of a truncation that waits for the disk, to be run on any thread.
+/// The blocking disk I/O of a truncation. It can run on any thread.
 #[derive(Debug)]
 #[must_use = "the log is truncated when the job has run"]
 pub struct TruncationJob {
@@ -239,8 +240,8 @@ pub struct TruncationDone {
 }
 
 impl TruncationJob {
-    /// Removes later segments, zeroes the rest of the last one and flushes it, and rolls the state of the producers
-    /// back.
+    /// Removes the segments after the truncation point, zeroes and flushes the tail of the last remaining segment, and
+    /// rebuilds the producer state.
     pub fn run(self) -> TruncationDone {
         let producers = self.truncate();
         TruncationDone { to: self.truncation.to, epoch: self.truncation.epoch, sealed: self.sealed, producers }

@@ -27,8 +27,8 @@ impl Log {
         &self.config.upkeep
     }
 
-    /// The next step of the scrub, which checks all flushed records and then begins again. `None` when no record is
-    /// flushed.
+    /// Returns the job for the next scrub step, or `None` if no record is flushed. After the last flushed record, the
+    /// scrub starts over from the first segment.
     pub fn scrub(&mut self) -> Option<UpkeepJob> {
         let (segments, cursor) = (self.published.segments.load(), self.scrub_at);
         let at = cursor.map_or(0, |cursor| segments.partition_point(|segment| segment.base() < cursor.segment));
@@ -47,9 +47,9 @@ impl Log {
         Some(self.check(segment, Some(at), segment.base()..upto))
     }
 
-    /// Checks the segment that holds `offset`, where a corrupt record was found: from that offset on, or from `next`,
-    /// the end of an earlier check. Only sealed and durable segments can be repaired, so the active segment is sealed
-    /// for this.
+    /// Prepares a check of the segment in which a corrupt record was found at `offset`. The check starts at `offset`,
+    /// or resumes at `next`, where an earlier check ended. If the segment is active, it is sealed first, because only
+    /// sealed and flushed segments can be repaired.
     pub fn check_from(&mut self, offset: Offset, next: Option<&ScrubPosition>, now: Now) -> SegmentCheck {
         let segments = self.segments();
         let holds = |segment: &&Arc<Segment>| (segment.base()..segment.next()).contains(&offset);
@@ -84,9 +84,9 @@ impl Log {
         if has_flushed { u32::try_from(steps).unwrap_or(1) } else { 0 }
     }
 
-    /// Whether records at `offset` may have been read from the disk since their checksums were last verified. That
-    /// holds in a sealed segment, for records from before the log was opened or truncated, and for those that may have
-    /// left the page cache.
+    /// Whether the records at `offset` may have been read back from disk since their checksums were last verified. This
+    /// is the case if they are in a sealed segment, predate the last open or truncation of the log, or may have left
+    /// the page cache.
     #[must_use]
     pub fn may_come_from_disk(&self, offset: Offset) -> bool {
         offset < self.active.base().max(self.grown_from) || self.active.may_be_cold(self.active.position_of(offset))
@@ -106,8 +106,8 @@ impl Log {
         (!rest.is_empty()).then_some(rest)
     }
 
-    /// Begins the repair of a corrupt range. Reads of it are refused from here on. `None` when the log does not hold it
-    /// any more.
+    /// Quarantines the range `corrupt` and begins its repair. Returns `None` if the range is no longer in a sealed,
+    /// flushed segment of this log.
     pub fn begin_repair(&self, corrupt: &CorruptRange) -> Option<SegmentRepair> {
         let segments = self.segments();
         let segment = segments.into_iter().find(|segment| segment.base() == corrupt.segment && segment.is_sealed())?;
@@ -144,7 +144,7 @@ impl Log {
     }
 }
 
-/// Maximum scrub steps per turn of one log, so that a new log does not wait for hours for a large one.
+/// Maximum scrub steps in one log's turn, so that a large log cannot keep a new log waiting for hours.
 const MAX_STEPS: u64 = 1024;
 
 /// The position of the scrub in a log.

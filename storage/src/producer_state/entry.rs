@@ -67,7 +67,7 @@ impl Entry {
         if epoch < self.epoch {
             return Err(AppendError::InvalidProducerEpoch { producer_id, epoch, current: self.epoch });
         }
-        // Batches of the broker itself have a producer but no sequence.
+        // Skip the sequence check for batches that the broker writes itself: they have a producer id but no sequence.
         if header.base_sequence >= 0 && !header.is_control() {
             let expected = if epoch == self.epoch { self.due() } else { 0 };
             if header.base_sequence != expected {
@@ -81,7 +81,7 @@ impl Entry {
         Ok(Sequence::Due)
     }
 
-    /// The next sequence of the current epoch; 0 follows `i32::MAX`.
+    /// Returns the next expected sequence number in the current epoch. It wraps to 0 after `i32::MAX`.
     fn due(&self) -> i32 {
         self.last_sequence().checked_add(1).unwrap_or(0)
     }

@@ -1,8 +1,8 @@
 //! The state of idempotent and transactional producers of a log (KIP-98). The rules are those of `ProducerStateManager`
 //! and `ProducerAppendInfo` in Apache Kafka.
 //!
-//! The state is a function of the batches of the log, so every replica and every start derives the same one. Only
-//! expiry and the bound on the number of producers also depend on the clock and on a setting.
+//! The state is derived from the log's batches, so it is the same on every replica and after every restart. The
+//! exceptions are expiry, which depends on the clock, and eviction, which depends on the configured producer limit.
 
 mod entry;
 mod rebuild;
@@ -63,7 +63,7 @@ impl ProducerState {
         }
     }
 
-    /// Adds a batch of the log; `payload` are the bytes after its header.
+    /// Updates the state with a batch that is in the log. `payload` holds the bytes after the batch header.
     pub(crate) fn update(&mut self, header: &BatchHeader, payload: &[u8], max_producers: usize) {
         if !header.has_producer() {
             return;

@@ -11,8 +11,8 @@ use crate::segment::{FileKind, Home, Segment, file_name, parse_file_name, read_w
 /// Rebuilds the producer state at offset `upto`, the end of `segments`. `snapshots` are the offsets of the existing
 /// snapshots, sorted. If a snapshot cannot be read, an older one is used.
 ///
-/// A snapshot below the first segment is not used: its producers may have written records that were deleted since. An
-/// outdated sequence is worse than an unknown producer.
+/// Snapshots below the first segment are ignored. The batches right after such a snapshot have been deleted, so its
+/// sequence numbers may be stale. A stale sequence would reject valid batches, whereas an unknown producer is accepted.
 ///
 /// # Errors
 /// When a segment cannot be read.

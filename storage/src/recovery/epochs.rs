@@ -1,4 +1,4 @@
-//! The leader epochs of a recovered log: those in the write-ahead log, corrected by those of the batches.
+//! Recovers a log's leader epochs from the write-ahead log, and corrects them with the epochs found in the batches.
 
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
@@ -6,8 +6,8 @@ use millrace_types::{LeaderEpoch, Offset};
 use super::Known;
 use crate::epoch_cache::EpochCache;
 
-/// Validates the leader epochs of batches against the write-ahead log. The checksum of a batch does not cover its
-/// epoch, and an epoch that grew by a flipped bit would win elections for a log that lacks committed records.
+/// Validates the leader epochs of batches against the write-ahead log. A batch's checksum does not cover its epoch. If
+/// a bit flip raised the epoch unnoticed, a replica that lacks committed records could win an election.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Epochs<'a> {
     known: Option<&'a Known>,
@@ -18,11 +18,12 @@ impl<'a> Epochs<'a> {
         Self { known: Some(known) }
     }
 
-    /// Whether the batch at `offset` may be of `epoch`. It must be the epoch that is known to hold that offset.
+    /// Whether `epoch` is a valid leader epoch for the batch at `offset`. Normally it must equal the epoch that the WAL
+    /// records for that offset.
     ///
-    /// An unflushed batch after the start of the last recorded epoch may also have a later epoch, up to the replica's
-    /// current one. This is because an epoch's start is recorded only after its first batch is appended. It is recorded
-    /// before any of its records is acknowledged, and before that batch's flushed offset.
+    /// An unflushed batch at or after the start of the last recorded epoch may have a newer epoch, up to the replica's
+    /// current one. The WAL records an epoch's start only after its first batch is appended, though before that batch
+    /// is acknowledged or recorded as flushed.
     #[mutation(AcceptAnyEpoch => true)]
     pub(crate) fn allow(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
         let Some((known, latest)) = self.known.and_then(|known| Some((known, known.epoch?))) else { return true };
@@ -37,9 +38,9 @@ impl<'a> Epochs<'a> {
     }
 }
 
-/// Merges the epochs of the write-ahead log with the first offsets of the epochs found in batches; both are sorted.
-/// Epochs that begin above `end` are dropped, and the flag is set if there were any (rule T2). Where the two contradict
-/// each other, the batches win: an epoch that begins above the first record of a later one is dropped too.
+/// Merges the epochs from the WAL (`known`) with the epochs found in `batches`; both lists are sorted. On a conflict,
+/// the batches win. A WAL epoch is dropped if it starts above `end`, or above the first record of a newer epoch. The
+/// returned flag tells whether any epoch was dropped (rule T2).
 pub(super) fn merge(
     known: &[(LeaderEpoch, Offset)],
     batches: &[(LeaderEpoch, Offset)],

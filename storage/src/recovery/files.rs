@@ -67,7 +67,7 @@ pub(crate) fn remove_segment(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> 
     remove_if_there(disk, &dir.join(file_name(base, FileKind::Log)))
 }
 
-/// Removes, durably, the files of all segments except for those with a base offset in `known`, which is sorted.
+/// Durably removes the files of every segment whose base offset is not in the sorted list `known`.
 pub(crate) fn remove_segments_but(home: &Home, known: &[Offset]) -> Result<(), DiskError> {
     let Some(files) = Files::list(home)? else { return Ok(()) };
     // Remove the last segment first, so that a crash midway leaves no new gap.

@@ -79,12 +79,12 @@ pub struct Recovery {
     /// Bad bytes below the flushed offset. Nothing was truncated, and the log refuses appends until it is truncated to
     /// the corruption ([`Log::truncate_to_corruption`](crate::Log::truncate_to_corruption)).
     pub corruption: Option<Corruption>,
-    /// Sealed segments with bad or missing bytes, whose extent and epochs are known all the same. The log takes
-    /// appends, and reads of these segments are refused. Each has to be checked and repaired
+    /// Sealed segments that have bad or missing bytes, but whose offsets and epochs are known from their sidecars. The
+    /// log accepts appends but rejects reads of these segments. Each must be checked and repaired
     /// ([`Log::check_from`](crate::Log::check_from)).
     pub corrupt_segments: Vec<Corruption>,
-    /// Whether acknowledged records may be missing at the end: they were in a page cache that is lost, or that could
-    /// not be flushed.
+    /// Whether acknowledged records may be missing from the end of the log, because the page cache was lost or a flush
+    /// failed.
     pub suffix_lost: bool,
 }
 

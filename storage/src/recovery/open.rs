@@ -1,5 +1,5 @@
-//! Opening a log: loads its segments one after the other, scans those that may hold unflushed records, truncates the
-//! rest.
+//! Opens a log: loads its segments in order, scans the segments that may hold unflushed records, and truncates whatever
+//! follows the last valid batch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -144,7 +144,7 @@ impl Opening<'_> {
         self.known.suspect
     }
 
-    /// The log end offset of a truncation that an earlier process has begun and not finished.
+    /// The target offset of a truncation that an earlier process began but did not finish, if any.
     #[mutation(ForgetTruncation => None)]
     pub(super) fn truncating(&self) -> Option<Offset> {
         self.known.truncating.map(|(to, _)| to)
@@ -158,7 +158,7 @@ impl Opening<'_> {
         truncating.into_iter().chain(unflushed).min().unwrap_or((Offset::MAX, ""))
     }
 
-    /// Whether acknowledged records may be missing, from a page cache that is lost or that could not be flushed.
+    /// Whether acknowledged records may be missing because the page cache was lost or a flush failed.
     fn lacks_acknowledged(&self) -> bool {
         self.lost_unflushed() || (self.known.volatile && (!self.known.clean || self.known.suspect))
     }

@@ -1,4 +1,4 @@
-//! The recovery scan: finds the longest prefix of a segment that is certainly as it was appended.
+//! The recovery scan: finds the longest prefix of a segment that consists of valid, consecutive batches.
 
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN};
@@ -18,7 +18,7 @@ pub(crate) struct Expected<'a> {
     pub(crate) epochs: Epochs<'a>,
     /// Batches up to this offset are known to be flushed to this disk, so their checksums are skipped.
     pub(crate) trusted_below: Offset,
-    /// Whether all bytes after the last batch are checked: after a power loss any page may have survived.
+    /// Whether to check that all bytes after the last batch are zero. A power loss can leave data after a gap of zeros.
     pub(crate) whole_tail: bool,
     /// No batch that ends above this offset is accepted; `Offset::MAX` for no such bound.
     pub(crate) upto: Offset,

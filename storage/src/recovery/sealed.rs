@@ -1,8 +1,8 @@
 //! Loads a sealed segment from its sidecar, without scanning the segment.
 //!
-//! Two pages are read all the same, at both ends of the file. Disks and filesystems lose whole pages: a file gets
-//! shorter, a first or last page is zero, a file holds bytes of another one. Such corruption shows there. A flipped bit
-//! in between is found by the scrub.
+//! Only the two ends of the segment file are checked. This catches the typical ways in which disks and filesystems lose
+//! whole pages: a shortened file, a zeroed first or last page, or data from another file. The scrub finds flipped bits
+//! in between.
 
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN};
@@ -20,8 +20,8 @@ use crate::segment::{Content, FileKind, Home, Segment, Walk, file_name, sidecar_
 const COPY_MAX: u64 = 4 << 20;
 
 impl Opening<'_> {
-    /// Loads a segment from its sidecar alone, if its file is missing. `following` is the base offset of the next
-    /// existing segment.
+    /// Loads the next segment from its sidecar if the segment's own file is missing, and returns whether it did.
+    /// `following` is the base offset of the next segment file that exists.
     pub(super) fn accept_missing(&mut self, following: Offset, files: &Files) -> bool {
         let base = if self.segments.is_empty() {
             // Find the sidecar of the segment that holds the log start offset, unless that segment is `following`.
@@ -34,8 +34,8 @@ impl Opening<'_> {
         next > self.next && next <= self.flushed() && self.accept_sealed(base, next)
     }
 
-    /// Loads a fully flushed, sealed segment from its sidecar. A corrupt segment is accepted too if the log can be
-    /// opened without its records; it is repaired later.
+    /// Loads a sealed, fully flushed segment with the offsets `base..next` from its sidecar, and returns whether it
+    /// succeeded. A corrupt segment is accepted too, for later repair, if the log can be opened without its records.
     pub(super) fn accept_sealed(&mut self, base: Offset, next: Offset) -> bool {
         let len = self.lens.get(&base).copied().unwrap_or(0);
         let Some(sidecar) = sidecar_head(&self.home.disk, &self.home.dir, base) else { return false };
@@ -83,8 +83,8 @@ struct Ends {
     uncounted: Option<Timestamp>,
 }
 
-/// Checks both ends of a segment against its summary: the first batch, and the batches from the last index entry on.
-/// Returns `None` on a mismatch or a disk error; the caller then scans the whole file to find the reason.
+/// Checks both ends of a segment against its summary: the first batch header, and the batches from the last index entry
+/// on. Returns `None` on a mismatch or a disk error.
 fn both_ends(home: &Home, summary: &Summary, last: Option<Entry>) -> Option<Ends> {
     check(home, summary, last).unwrap_or(None)
 }

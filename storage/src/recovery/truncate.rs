@@ -28,8 +28,9 @@ pub(crate) fn sync_removed(home: &Home) -> Result<(), DiskError> {
 }
 
 impl Opening<'_> {
-    /// Truncates everything that does not continue the log, durably, and removes all files about offsets above its end.
-    /// `rest` are the base offsets of the segments that were not loaded; `listed` is whether the directory exists.
+    /// Durably truncates everything after the last valid batch, including later segments, sidecars and producer
+    /// snapshots. `rest` holds the base offsets of the segments that were not loaded. `listed` tells whether the
+    /// directory exists.
     pub(super) fn truncate(&mut self, files: &Files, rest: &[Offset], listed: bool) -> Result<(), DiskError> {
         let Home { disk, dir, .. } = self.home;
         let later: Vec<Offset> = rest.iter().copied().filter(|base| !self.has(*base)).collect();
@@ -71,8 +72,8 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Removes the producer snapshots above the end of the log, and those below that recovery will not need. Returns
-    /// whether there were any above.
+    /// Removes the producer snapshots that are above the log end offset or no longer needed. Returns whether any
+    /// snapshot was above the log end offset.
     fn remove_snapshots(&self, files: &Files) -> Result<bool, DiskError> {
         let useful = self.useful_snapshots(files);
         let mut useless = files.snapshots.range(..=self.next).filter(|offset| useful.binary_search(offset).is_err());
@@ -80,8 +81,8 @@ impl Opening<'_> {
         files.remove_snapshots_above(self.home, self.next)
     }
 
-    /// The producer snapshots up to the end of the log that recovery may need: the newest one, and those at which
-    /// segments begin.
+    /// Returns the offsets of the producer snapshots worth keeping: the newest one at or below the log end offset, and
+    /// each one at a segment's base offset.
     pub(super) fn useful_snapshots(&self, files: &Files) -> Vec<Offset> {
         let below = files.snapshots.range(..=self.next);
         let newest = below.clone().next_back();

@@ -35,7 +35,7 @@ impl Content {
         Self { summary, index: None, interval, first_timestamp: None, uncounted }
     }
 
-    /// Adds the next batch. Its position is `used`, and its base offset is `next`.
+    /// Updates the summary and the index for a batch that is appended at the end of the segment.
     pub(crate) fn add(&mut self, header: &BatchHeader) {
         let (relative, position) = (header.base_offset - self.summary.base, self.summary.used);
         if let (Some(index), Ok(relative), Ok(position)) =
@@ -59,8 +59,8 @@ impl Content {
         epochs.iter().rev().find(|(_, start)| *start <= offset).map_or(0, |(epoch, _)| *epoch)
     }
 
-    /// Replaces all batches in a range of positions and offsets by a single one. Returns the greatest timestamp that
-    /// they may have had.
+    /// Updates the epochs and the index after the batches at `positions`, which cover `offsets`, were replaced by a
+    /// single batch. Returns an upper bound for the timestamps of the replaced batches.
     pub(crate) fn join(&mut self, positions: &Range<u64>, offsets: &Range<Offset>) -> Timestamp {
         // Epochs that began inside the range lose their batches. Only the last of them is kept, and it now starts at
         // the end of the range.
@@ -76,7 +76,7 @@ impl Content {
         self.index.as_mut().map_or(newest, |index| index.join(positions, relative, newest))
     }
 
-    /// Number of entries in the index after the next batch.
+    /// The number of entries that the index will have once another batch is appended.
     pub(crate) fn entries_after_next(&self) -> u64 {
         let position = u32::try_from(self.summary.used).unwrap_or(u32::MAX);
         self.index

@@ -8,7 +8,8 @@ use bytes::Bytes;
 
 use crate::disk::{Disk, DiskError, File, FileRef};
 
-/// Forwards all calls to a file. A flush also syncs its directory and all directories above.
+/// A wrapper for a new file. Its `flush` also syncs the file's directory and all ancestors; other calls are just
+/// forwarded.
 #[derive(Debug)]
 pub(crate) struct DurableName {
     file: FileRef,

@@ -54,11 +54,11 @@ pub(crate) struct Segment {
     warm_failure: Mutex<Option<DiskError>>,
     /// Locked while the index is read from a file or written to one.
     indexing: Mutex<()>,
-    /// Counts truncations and removals of the file, to detect outdated repairs. Locked while a repaired file replaces
-    /// it.
+    /// Counts truncations and removals of the file, to detect outdated repairs. A repair holds the lock while it swaps
+    /// in the repaired file.
     life: Mutex<u64>,
-    /// When the segment was created or opened, by the wall clock. The age of a segment without timestamps counts from
-    /// there.
+    /// The wall-clock time at which the segment was created or opened. It determines the segment's age if the records
+    /// have no timestamps.
     opened_at: AtomicI64,
 }
 

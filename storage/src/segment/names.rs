@@ -31,7 +31,7 @@ pub(crate) fn file_name(offset: Offset, kind: FileKind) -> String {
     format!("{offset:020}.{}", kind.extension())
 }
 
-/// The offset and the kind in a name; `None` for any other name.
+/// Parses a file name into its offset and kind. Returns `None` unless it names a segment, sidecar or producer snapshot.
 pub(crate) fn parse_file_name(name: &str) -> Option<(Offset, FileKind)> {
     let (digits, extension) = name.split_once('.')?;
     if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -86,9 +86,9 @@ impl Segment {
     /// Closes the file, unless it was used recently, has unflushed bytes, is being opened, or is referenced elsewhere.
     /// Returns whether it is closed.
     ///
-    /// A file must never have two handles. Each of them knows its own length, and a failed attempt to grow the file
-    /// truncates it to that length, although the other handle may have grown it and written there. References are only
-    /// cloned from the slot, so a count of 1 cannot grow while the slot is locked.
+    /// A referenced file stays open because reopening it would create a second handle. Each handle caches the file's
+    /// length and truncates to that length after a failed allocation, which could destroy the other handle's writes.
+    /// References are only cloned from the slot, so a count of 1 cannot grow while the slot is locked.
     fn close_if_idle(&self) -> bool {
         if self.touched.swap(false, Ordering::Relaxed) || self.pinned.load(Ordering::Acquire) {
             return false;

@@ -63,13 +63,13 @@ impl Segment {
         self.is_sealed() || self.used().saturating_sub(position) > WARM_TAIL
     }
 
-    /// Returns the error of the latest attempt to load pages into memory. A read of cold pages reports it.
+    /// Returns and clears the error of the latest attempt to load pages, so that a read of cold pages can report it.
     pub(super) fn warm_failed(&self) -> Result<(), DiskError> {
         self.warm_failure.lock().take().map_or(Ok(()), Err)
     }
 
-    /// Reads the pages into memory that [`Segment::read`] needs for the range; call it on a storage thread. A failure
-    /// is reported by the next read that finds its pages missing.
+    /// Loads the pages that [`Segment::read`] needs for `range` into memory. Call this on a storage thread. If loading
+    /// fails, the next read of cold pages reports the error.
     pub(crate) fn warm(self: &Arc<Self>, range: Range) {
         self.warmed(self.try_warm(range).err());
     }
@@ -128,8 +128,8 @@ impl Segment {
         (end, next)
     }
 
-    /// The last indexed batch that begins within `room` bytes and at or below `upto`: its position relative to `start`,
-    /// and its offset.
+    /// Finds the last indexed batch that begins at most `room` bytes after position `start`, and at or below offset
+    /// `upto`. Returns its position relative to `start`, and its base offset.
     fn leap(&self, start: u64, room: usize, upto: Offset) -> Option<(usize, Offset)> {
         let content = self.content().read();
         let index = content.index()?;
@@ -143,7 +143,7 @@ impl Segment {
     /// A walk over all batches of the segment, up to the end of the file.
     ///
     /// # Errors
-    /// When the file cannot be opened or mapped. A missing file is an empty walk.
+    /// The file cannot be opened or mapped. A missing file is not an error and yields no batches.
     pub(crate) fn walk(self: &Arc<Self>) -> Result<FileWalk, DiskError> {
         match self.file() {
             Ok(file) => {
@@ -155,7 +155,7 @@ impl Segment {
         }
     }
 
-    /// A position at or before the batch that holds `offset`; the start while the index is not in memory.
+    /// Returns a file position at or before the batch that holds `offset`, or 0 if the index is not in memory.
     pub(crate) fn position_of(&self, offset: Offset) -> u64 {
         let content = self.content().read();
         content.index().map_or(0, |index| u64::from(index.floor_offset(self.relative(offset)).position))

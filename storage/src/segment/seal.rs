@@ -1,5 +1,5 @@
-//! Finishing a sealed segment: truncates its file to the used length and writes its index to a sidecar, from which a
-//! read loads it.
+//! Finishes a sealed segment by shrinking its file to the used length and writing its index to a sidecar. Also reloads
+//! the index when a read needs it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,11 +16,11 @@ impl Segment {
         self.raise_limit(limit);
     }
 
-    /// Truncates the file to its used length, unless a reader may hold bytes beyond it, and writes the sidecar; call it
-    /// on a storage thread. A segment that takes appends again is left alone.
+    /// Writes the sidecar and shrinks the file to its used length, unless a reader may still hold bytes past that
+    /// length. Does nothing if the segment has become active again. Call this on a storage thread.
     ///
     /// # Errors
-    /// When the disk fails. The segment can be used all the same.
+    /// The disk fails. The segment remains usable after the error.
     pub(crate) fn finish_seal(self: &Arc<Self>) -> Result<(), DiskError> {
         loop {
             if self.is_sealed() {

@@ -55,8 +55,8 @@ impl Segment {
     /// Searches the segment for a record by timestamp.
     ///
     /// # Errors
-    /// When the file cannot be opened, mapped or read. A search on a storage thread keeps its failure for the next
-    /// search that finds its pages missing.
+    /// The file cannot be opened, mapped or read. With `Pages::ReadIn` the error is also stored, and the next search
+    /// that hits cold pages reports it.
     pub(crate) fn find_timestamp(
         self: &Arc<Self>,
         sought: Sought,
@@ -168,7 +168,8 @@ impl Segment {
         Ok(there)
     }
 
-    /// The bytes of the batches in `range`; `None` when they are not in memory and must not be read.
+    /// Returns the bytes at the file positions `range`, or `None` if they are cold and `pages` does not allow disk
+    /// reads.
     fn batches(self: &Arc<Self>, range: Range<u64>, pages: Pages) -> Result<Option<Bytes>, DiskError> {
         let file = self.file()?;
         match pages {

@@ -21,17 +21,17 @@ impl Segment {
         *self.life.lock() += 1;
     }
 
-    /// Replaces the file of this segment by the file `by`, which is durable. The replacement is durable too. Returns
-    /// `false` when the segment was truncated or removed in the meantime. Readers that hold bytes of the old file keep
-    /// them; later reads open the new one.
+    /// Durably replaces this segment's file with the already flushed file at `by`. Returns `false` if the segment was
+    /// truncated or removed since the caller read `life`. Bytes already read from the old file stay valid; later reads
+    /// open the new file.
     ///
     /// `content` is the new file's summary and index, if they differ. The new sidecar becomes durable first. That
     /// sidecar is also correct for those parts of the old file that can still be read.
     ///
     /// # Errors
-    /// The outer error means that the rename failed and nothing has changed. The inner error means that the directory
-    /// sync failed: then it is unknown which of the two files has the name, and whether other names in the directory
-    /// are durable.
+    /// An outer error means that writing the sidecar or renaming failed, and the old file is still in place. An inner
+    /// error means that a directory sync failed: a crash may then leave either file, and other entries in the directory
+    /// may not be durable.
     pub(crate) fn replace_file(
         &self,
         by: &Path,

@@ -1,4 +1,4 @@
-//! Small files that are written and read at once.
+//! Helpers for small files that are written or read as a whole.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -49,7 +49,8 @@ pub(crate) fn remove_if_there(disk: &Arc<dyn Disk>, path: &Path) -> Result<(), D
 /// Bytes at both ends of a sidecar that recovery reads.
 const END: u64 = 64 << 10;
 
-/// The parts of the sidecar of segment `base` that recovery needs; `None` without a good sidecar.
+/// Reads the summary and the last index entry from the sidecar of segment `base`. Returns `None` if the sidecar is
+/// missing, unreadable or invalid.
 pub(crate) fn sidecar_head(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> Option<SidecarHead> {
     let file = disk.open(&dir.join(file_name(base, FileKind::Index)), 0).ok()?;
     let len = file.len();

@@ -9,7 +9,7 @@ use crate::disk::{DiskError, ReadAhead};
 use crate::epoch_cache::EpochCache;
 use crate::segment::{Segment, Walk};
 
-/// Bytes checked in one step; one batch may be larger.
+/// Number of bytes to check in one step. A step always finishes its last batch, so it may check more.
 pub(crate) const STEP: u64 = 1 << 20;
 
 /// Batches of a segment that do not read back as written.
@@ -42,9 +42,9 @@ pub(crate) struct Checked {
     pub(crate) corrupt: Option<CorruptRange>,
 }
 
-/// Checks that the batch at the front of `bytes` is the one at offset `due`: complete, with that base offset, of the
-/// known epoch, and with a matching checksum. The checksum covers neither base offset nor epoch, so these are compared
-/// separately.
+/// Validates the first batch in `bytes` and returns its header. The batch must be complete, start at offset `due`, lie
+/// below `end`, and match `epochs` and its checksum. Base offset and epoch need their own checks because the checksum
+/// does not cover them.
 pub(crate) fn verify(bytes: &[u8], due: Offset, end: Offset, epochs: &EpochCache) -> Result<BatchHeader, String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     let Some(batch) = bytes.get(..header.size()) else {
@@ -68,12 +68,12 @@ pub(crate) fn verify(bytes: &[u8], due: Offset, end: Offset, epochs: &EpochCache
     Ok(header)
 }
 
-/// Checks the batches of a segment from `position` on, where the batch with base offset `due` begins, up to offset
-/// `upto`.
+/// Checks a segment's batches, starting with the batch at `position`, whose base offset must be `due`. Stops at offset
+/// `upto`, after about `STEP` bytes, or at the first corruption.
 ///
 /// # Errors
-/// When the file cannot be opened or mapped. A missing file, a short one, or a page that the device cannot read is
-/// corruption.
+/// The file cannot be opened or mapped. A missing or short file, or an unreadable page, is reported as corruption
+/// rather than as an error.
 pub(crate) fn check(
     segment: &Arc<Segment>,
     (position, due): (u64, Offset),

@@ -93,7 +93,8 @@ pub struct ScrubTurn {
 }
 
 impl ScrubTurn {
-    /// The time of the next step. Steps that a slow disk has delayed are not made up for.
+    /// Uses up one step and returns when to run it, or `None` if the turn is over. The scrub does not catch up on time
+    /// lost to a slow disk.
     pub fn next(&mut self, now: Instant) -> Option<Instant> {
         self.left = self.left.checked_sub(1)?;
         self.last = self.last.max(now).after(self.pause);

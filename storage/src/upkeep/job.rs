@@ -14,7 +14,7 @@ use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
 use crate::view::{LogView, Slice};
 
-/// Bytes read at once for another replica; one batch may be larger.
+/// Maximum bytes per read for another replica's repair. A single larger batch is still returned whole.
 const LEND: usize = 1 << 20;
 /// Maximum attempts to load a range into memory. Its pages may be evicted again before they are read.
 const MAX_WARM_ROUNDS: usize = 2;
@@ -62,9 +62,10 @@ pub enum UpkeepResult {
     Lent {
         /// The request id that the caller chose.
         id: u64,
-        /// Complete batches with matching checksums, the first one with the requested offset. Empty if there are none.
+        /// Complete batches with valid checksums, starting with the batch that holds the requested offset. May be
+        /// empty.
         records: Bytes,
-        /// Offset of the next batch, if that is corrupt.
+        /// The offset of the batch that follows `records`, if that batch is corrupt.
         corrupt_at: Option<Offset>,
     },
     /// The segment is repaired.
@@ -98,8 +99,8 @@ impl ScrubPosition {
 }
 
 impl UpkeepJob {
-    /// Checks a segment up to the end of `range`. It begins at `at`, or else at the last indexed batch before the
-    /// range.
+    /// Creates a job that checks `segment` towards the end of `range`. `at` is the position and offset to resume from;
+    /// if `None`, the check starts at the last indexed batch at or below `range.start`.
     pub(crate) fn check(
         segment: Arc<Segment>,
         at: Option<(u64, Offset)>,
@@ -110,13 +111,13 @@ impl UpkeepJob {
         Self(Task::Check { segment, at, range, epochs, upkeep })
     }
 
-    /// Writes the next records of a repair.
+    /// Creates a job that writes the next `records` of `repair`. `at` is their file position and offset.
     #[must_use]
     pub fn fill(repair: &SegmentRepair, at: (u64, Offset), records: Bytes) -> Self {
         Self(Task::Fill { repair: repair.clone(), at, records })
     }
 
-    /// Reads complete batches between `from` and `upto` for the repair of another replica.
+    /// Creates a job that reads complete batches between the offsets `from` and `upto` for another replica's repair.
     #[must_use]
     pub fn lend(id: u64, view: LogView, from: Offset, upto: Offset) -> Self {
         Self(Task::Lend { id, view, from, upto })

@@ -1,10 +1,9 @@
-//! Scrubbing and repair of flushed records. The scrub reads them again and again at a bounded rate, and corrupt ones
-//! are replaced by those of another replica.
+//! Scrubbing and repair of flushed records. The scrub rereads them continuously at a bounded rate, and a repair
+//! replaces corrupt records with copies from another replica.
 //!
-//! A sealed segment never changes, and its contents are known apart from its bytes: extent and index from the sidecar,
-//! epochs of the records from the epoch cache. So a corrupt batch can be distinguished from a good one, and the next
-//! good batch after it is found although nothing in between can be read. The active segment is sealed when corruption
-//! is found in it.
+//! A sealed segment never changes, and its metadata is stored separately: its size, offsets and index in the sidecar,
+//! its epochs in the epoch cache. With this metadata, a check can recognise a corrupt batch and find the next good
+//! batch without parsing the bytes in between. If the active segment is corrupt, it is sealed first.
 
 mod check;
 mod handle;

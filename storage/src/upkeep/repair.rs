@@ -1,11 +1,12 @@
 //! Repairs a corrupt segment. A new file is built from the segment's good records and records from another replica. It
 //! is flushed, and then replaces the old file.
 //!
-//! A crash in between leaves one of the two files. An unfinished one is removed by the next startup.
+//! A crash during a repair leaves either the old or the repaired file in place. The next startup removes an unfinished
+//! replacement file.
 //!
-//! The log may begin inside the corrupt range. Other replicas need not have the records below: their segments may begin
-//! at other offsets, and a later replica never had them. So only the records from the log start on are requested, and
-//! one batch without records stands for the deleted ones.
+//! The log start offset may lie inside the corrupt range. Other replicas may lack the records below it, because their
+//! segment boundaries differ or they joined later. The repair therefore requests records only from the log start offset
+//! on, and writes one empty batch as a placeholder for the deleted records.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -59,7 +60,8 @@ struct Inner {
     life: u64,
     corrupt: CorruptRange,
     epochs: EpochCache,
-    /// The first offset that is needed: that of the corrupt range, or the log start offset when the repair began.
+    /// The first offset to fetch: the start of the corrupt range, or the log start offset if it was higher when the
+    /// repair began.
     needed: Offset,
     /// Base offset of the first batch that another replica has sent.
     first: AtomicI64,
@@ -92,8 +94,8 @@ impl SegmentRepair {
         self.0.segment.life() != self.0.life()
     }
 
-    /// Writes `records`, complete batches as another replica stores them, at position and offset `at`. The call that
-    /// fills the rest of the range completes the repair.
+    /// Verifies `records`, which are complete batches from another replica, and writes them to the replacement file.
+    /// `at` is their file position and offset. Completes the repair once the corrupt range is filled.
     pub(crate) fn fill(&self, at: (u64, Offset), records: &Bytes) -> UpkeepResult {
         let repair = &*self.0;
         if self.is_late() {
@@ -131,11 +133,11 @@ impl Inner {
         self.home.dir.join(format!("{}.tmp", file_name(self.corrupt.segment, FileKind::Log)))
     }
 
-    /// Checks that the records are the missing ones: batches of the known epochs, without a gap, with matching
-    /// checksums, and not beyond the corrupt range. Returns the position and the offset after them.
+    /// Checks that `records` can fill the corrupt range from `at` on. The batches must be consecutive, match the known
+    /// epochs and their checksums, and stay within the range. Returns the position and offset after the last batch.
     ///
-    /// Logs that hold a record of the same offset and epoch hold the same bytes for it. So the last batch ends exactly
-    /// where the corrupt one did.
+    /// All replicas store identical bytes for a given offset and epoch. The last batch must therefore end exactly where
+    /// the corrupt range ends, unless deleted records were skipped.
     #[mutation(TakeAnyRepair => Ok(self.unverified_end(at, records)))]
     fn verify(&self, at: (u64, Offset), records: &Bytes) -> Result<(u64, Offset), String> {
         let (mut position, mut offset) = at;
@@ -215,8 +217,8 @@ impl Inner {
         Ok(file)
     }
 
-    /// Moves the records, which end at `position`, to the end of the corrupt range, and writes a batch without records
-    /// before them. Returns the new content of the segment.
+    /// Moves the fetched records, which end at `position`, to the end of the corrupt range. Fills the gap before them
+    /// with an empty placeholder batch. Returns the segment's updated summary and index.
     fn skip(&self, file: &FileRef, position: u64) -> Result<Content, DiskError> {
         let (start, skipped) = (self.corrupt.position, self.end() - position);
         let mut end = position;

@@ -1,5 +1,5 @@
-//! Corruption of a sealed segment: every flipped bit is found, and a repair restores the bytes, wherever it is
-//! interrupted.
+//! Tests with a corrupt sealed segment: every flipped bit is detected, and a repair restores the bytes and can safely
+//! be interrupted at any point.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,7 +42,8 @@ fn config() -> LogConfig {
     }
 }
 
-/// A log of 20 batches of two records in several segments, all durable; batches from the tenth on are of epoch 2.
+/// Returns a durable log of 20 two-record batches in several segments. The first ten batches have epoch 1, and the last
+/// ten have epoch 2.
 fn written() -> (SimDisk, Log) {
     let disk = SimDisk::new(3, FaultPlan::default());
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -106,7 +107,8 @@ fn scrub(log: &mut Log) -> Option<CorruptRange> {
     None
 }
 
-/// The records that another replica would send for a corrupt range, in two pieces if there are two batches.
+/// Returns the records that another replica would send for `corrupt`, in up to two pieces: the first batch and the
+/// rest.
 fn lent(good: &Bytes, corrupt: &CorruptRange) -> Vec<Bytes> {
     let start = usize::try_from(corrupt.position).unwrap();
     let range = good.slice(start..start + usize::try_from(corrupt.len).unwrap());
@@ -369,7 +371,8 @@ fn records_that_are_not_the_missing_ones_are_refused() {
     wrong_records();
 }
 
-/// A crash after any change of the disk leaves the old file or the repaired one, and recovery finds the same log.
+/// Crashes a repair after each disk operation in turn. Either the old or the repaired file must remain, and recovery
+/// must find the same log.
 fn interrupted() {
     for kind in [CrashKind::Power, CrashKind::Process] {
         for changes in 0.. {

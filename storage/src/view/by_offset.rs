@@ -10,9 +10,9 @@ use crate::corruption::Corruption;
 use crate::segment::{Found, ReadRange, Segment};
 
 impl LogView {
-    /// Complete batches of one segment. The first one contains `from`, and the last one ends at or below `upto`.
-    /// Together they have at most `max_bytes` bytes, but with `at_least_one` the first one may be larger. Empty when
-    /// `from == upto`.
+    /// Reads complete batches from one segment, starting with the batch that contains `from` and ending at or below
+    /// `upto`. Returns at most `max_bytes`, except that `at_least_one` allows an oversized first batch. The result is
+    /// empty if `from == upto`.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -29,7 +29,7 @@ impl LogView {
         self.read_since(self.first_kept(), range, max_bytes, at_least_one)
     }
 
-    /// The first offset whose record still exists, deleted or not.
+    /// The lowest offset still stored in the log's segments. It may be below the log start offset.
     #[must_use]
     pub fn first_kept(&self) -> Offset {
         let start = self.log_start();

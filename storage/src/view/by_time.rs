@@ -11,7 +11,7 @@ use crate::segment::{Content, Pages, Searched, Sought, Stamped};
 /// The result of a search by timestamp.
 #[derive(Debug)]
 pub enum ByTime {
-    /// The record: its timestamp, its offset and its leader epoch.
+    /// The timestamp, offset and leader epoch of the record, or `None` if no record matches.
     Found(Option<(Timestamp, Offset, LeaderEpoch)>),
     /// The search needs pages that are not in memory: run the job on a storage thread, then search again.
     Cold(WarmJob),
@@ -36,7 +36,7 @@ impl LogView {
         self.by_time(Wanted::From(timestamp), upto)
     }
 
-    /// The first record with the greatest timestamp below `upto`.
+    /// Finds the record with the greatest timestamp among the offsets below `upto`. On a tie, the first record wins.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -92,7 +92,7 @@ impl LogView {
         Ok(Searched::Done(None))
     }
 
-    /// The greatest timestamp below `upto`, [`NO_MAX`] if there is none.
+    /// The greatest timestamp of the records below offset `upto`, or [`NO_MAX`] if there is none.
     fn greatest(&self, upto: Offset, pages: Pages) -> Result<Searched<Timestamp>, DiskError> {
         let (start, upto) = (self.log_start(), upto.min(self.log_end()));
         let mut max = NO_MAX;

@@ -50,7 +50,7 @@ impl LogView {
         self.published.high_watermark()
     }
 
-    /// Publishes the high watermark; called by the replica's core alone.
+    /// Publishes the high watermark. Only the replica's core calls this.
     pub fn set_high_watermark(&self, to: Offset) {
         debug_assert!(to <= self.log_end(), "the high watermark {to} is above the log's end");
         self.published.set_high_watermark(to);
@@ -78,7 +78,7 @@ impl LogView {
         self.published.max_message_bytes()
     }
 
-    /// Bytes of record batches, without allocated space.
+    /// Total size of the record batches in bytes, excluding unused preallocated space.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.published.size()

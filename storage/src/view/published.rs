@@ -94,7 +94,8 @@ impl PublishedLog {
         self.high_watermark.store(start, Ordering::Release);
     }
 
-    /// Publishes the log end offset. All records below it are written, and their segments are in the list.
+    /// Publishes the log end offset. All records below `end` must already be written, and their segments be in
+    /// `segments`.
     pub(crate) fn set_end(&self, end: Offset) {
         self.end.store(end, Ordering::Release);
     }

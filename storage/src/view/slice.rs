@@ -27,7 +27,7 @@ pub struct Slice {
     pub cold: Option<WarmJob>,
 }
 
-/// Reads the pages into memory that a read or a search needs. It may block on the device.
+/// A job that loads the pages needed by a read or a search into memory. It may block on disk I/O.
 #[derive(Debug)]
 pub struct WarmJob(Warm);
 

@@ -126,8 +126,8 @@ fn a_search_by_time_returns_the_first_record_and_its_timestamp() {
     assert_eq!(found(view.max_timestamp(0)), None);
 }
 
-/// The log of [`log`], but the headers of the batches in `offsets` have `left_out` as their greatest timestamp. Leaders
-/// refuse such batches; logs of earlier versions contain them.
+/// Copies the log built by [`log`], setting the max timestamp in the headers of the batches in `offsets` to `left_out`.
+/// Leaders no longer store such headers, but logs written by earlier versions contain them.
 fn log_without_greatest(disk: &SimDisk, left_out: Timestamp, offsets: &Range<Offset>) -> Log {
     let (original, mut copy) = (log(), open(disk, &Known::default(), Now::default()));
     let mut from = 0;

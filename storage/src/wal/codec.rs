@@ -36,7 +36,7 @@ const HEAD: usize = 4;
 /// A reader may skip unknown record kinds with this number or a higher one.
 const OPTIONAL: u8 = 128;
 
-/// Names of the kinds in the file format and in errors, from 1.
+/// Names of the record kinds, as used in the file format and in errors. Kind `n` is at index `n - 1`.
 const NAMES: [&str; 15] = [
     "Vote",
     "Epoch",
@@ -73,7 +73,7 @@ pub enum DecodeError {
     /// The body of a known kind is too short, too long, or holds an impossible value.
     #[error("malformed {0} record")]
     Malformed(&'static str),
-    /// The body reaches beyond the bytes.
+    /// The input ends in the middle of a record.
     #[error("truncated record")]
     Truncated,
 }
@@ -252,7 +252,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Decodes the records that follow each other in `bytes`. Unknown ones that may be skipped are left out.
+/// Decodes all records in `bytes`. An unknown kind is skipped if it is at least `OPTIONAL`, and is an error otherwise.
 pub(super) fn decode_all(bytes: &[u8]) -> Result<Vec<Record>, DecodeError> {
     let mut reader = Reader(bytes);
     let mut records = Vec::new();

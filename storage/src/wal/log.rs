@@ -202,7 +202,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Makes everything written so far durable, and replaces the journal by a snapshot when it has outgrown the state.
+    /// Makes everything written so far durable, then compacts the journal into a snapshot if one is due.
     ///
     /// # Errors
     /// A failed flush; the log is then closed for writing.
@@ -217,10 +217,11 @@ impl Wal {
         self.journal.flush_work()
     }
 
-    /// Marks in the journal how far it is flushed, and writes a snapshot when the journal has outgrown the state.
+    /// Records the flushed position in the journal, then compacts the journal into a snapshot if one is due.
     ///
     /// # Errors
-    /// The log is closed for writing. A snapshot that could not be written, but did no harm, is tried again later.
+    /// The position cannot be recorded, or a failed snapshot has closed the WAL for writing. Other snapshot failures
+    /// are only logged, and the snapshot is retried later.
     pub fn after_flush(&mut self) -> Result<(), DiskError> {
         self.journal.mark().map_err(|error| self.disk_error(error))?;
         if !self.journal.needs_snapshot() {

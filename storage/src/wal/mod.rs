@@ -1,8 +1,8 @@
 //! The write-ahead log (WAL) of a broker: the hard state of all its partitions, in one journal (consensus rules, 2.1).
 //!
-//! Hard state is the state that a broker has to find again after a crash: votes, leader epochs, truncations, flushed
-//! offsets. One journal instead of one per partition makes the votes of thousands of partitions one flush. A write of
-//! up to 1 MiB is one record of the journal, so it survives a crash whole or not at all.
+//! Hard state is the state that must survive a crash: votes, leader epochs, truncations, flushed offsets. Because all
+//! partitions share one journal, a single flush can persist the votes of thousands of partitions. A write of up to 1
+//! MiB becomes one journal record, so it survives a crash whole or not at all.
 
 mod codec;
 mod log;

@@ -45,8 +45,8 @@ pub struct ProcessStart {
     pub directory: DirectoryId,
     /// Sequence number of this process start, from 1.
     pub incarnation: Incarnation,
-    /// Identity of the operating system's boot. Two starts with the same one share the page cache: it survived between
-    /// them.
+    /// Identifies the boot of the operating system. If two process starts have the same boot id, the page cache
+    /// survived between them.
     pub boot_id: String,
     /// A random number that distinguishes two copies of one data directory (consensus rules, 2.5).
     pub nonce: u64,
@@ -66,7 +66,8 @@ pub struct SeenStart {
     pub nonce: u64,
 }
 
-/// The latest process start of this broker that a peer has recorded. The hello frame sent to that peer must include it.
+/// The latest process start of this broker that a peer has recorded. Every hello frame to the peer must list this
+/// start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReportedStart {
     /// The other broker.
@@ -98,8 +99,8 @@ pub enum Record {
         /// The epoch's first offset.
         start: Offset,
     },
-    /// The log was truncated. Every earlier `Epoch` above `epoch`, or with a start above `to`, is void (consensus
-    /// rules, 1.7).
+    /// The log was truncated. This cancels the earlier `Epoch` records that are newer than `epoch` or start above `to`
+    /// (consensus rules, 1.7).
     Truncated {
         /// The partition.
         tp: TopicPartition,
@@ -149,8 +150,9 @@ pub enum Record {
         /// The partition.
         tp: TopicPartition,
     },
-    /// Whether acknowledged records may be lost and have not been fetched again (consensus rules, 2.4). Until they are,
-    /// the replica's votes and acknowledgements do not count. A later start could not detect the loss by itself.
+    /// Whether the replica may have lost acknowledged records (consensus rules, 2.4). Its votes and acknowledgements do
+    /// not count until it has fetched the records again. The flag is persisted because a later startup could not detect
+    /// the loss.
     Recovering {
         /// The partition.
         tp: TopicPartition,
@@ -180,8 +182,8 @@ pub enum Record {
     ProcessStart(ProcessStart),
     /// A peer's process has started. This record must be durable before any message from that process is accepted.
     Seen(SeenStart),
-    /// A peer has recorded a process start of this broker. Nothing waits for this record to be durable. If it is lost,
-    /// the peer must reconnect before 32 more restarts push the start that it knows out of the history.
+    /// A peer has recorded a process start of this broker. Nothing waits for this record to be durable. If the record
+    /// is lost, the peer must reconnect within 32 restarts of this broker, while that start is still in the history.
     Reported(ReportedStart),
 }
 

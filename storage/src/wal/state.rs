@@ -20,19 +20,20 @@ pub struct HardState {
     pub voted_for: Option<(BrokerId, DirectoryId)>,
     /// Leader epochs and their first offsets. Invariant: both grow, the epochs strictly.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The latest truncation: log end offset and last epoch after it. `None` once records above it were flushed, since
-    /// the truncation was durable before they were appended (consensus rules, 1.7).
+    /// The log end offset and last epoch after the latest truncation. Cleared once records above that offset are
+    /// flushed, because the truncation was durable before they were appended (consensus rules, 1.7).
     pub truncated: Option<(Offset, LeaderEpoch)>,
-    /// A truncation that was begun and may not be finished: log end offset and last epoch after it.
+    /// The target log end offset and last epoch of a truncation that was begun but may not have finished.
     pub truncating: Option<(Offset, LeaderEpoch)>,
-    /// Every record below this offset was flushed, possibly more. `None`: no flush is known.
+    /// All records below this offset are flushed; the true flushed offset may be higher. `None` if no flush is
+    /// recorded.
     pub flushed: Option<Offset>,
     /// Whether records may have been acknowledged that were never flushed.
     pub volatile: bool,
     /// Whether acknowledged records may be lost and have not been fetched again.
     pub recovering: bool,
-    /// Whether a flush failed in this boot of the operating system. Records above `flushed` may read back and be in the
-    /// page cache alone, so they have to be truncated.
+    /// Whether a flush failed in this boot of the operating system. Records above `flushed` may then be readable from
+    /// the page cache but missing on disk, so they must be truncated.
     pub suspect: bool,
     /// Whether the machine has rebooted, losing the page cache, since the log was last opened. An `Epoch` or
     /// `Recovering` record clears the flag, since it shows that the log was opened.
@@ -40,7 +41,7 @@ pub struct HardState {
     /// Whether an earlier process started after a page cache loss, and no process has opened the log since. An
     /// unchanged boot id then does not prove that the log is complete.
     pub missed_loss: bool,
-    /// The log start offset; `None`: the first offset of the segments.
+    /// The log start offset, or `None` if none is recorded and the log starts with its first segment.
     pub log_start: Option<Offset>,
     /// The log end offset that a witness uses in elections; `None` for a replica with a log.
     pub witness_end: Option<Offset>,
@@ -58,8 +59,8 @@ pub struct ProcessStarts {
 }
 
 impl ProcessStarts {
-    /// Whether the operating system has run without a break since the previous start, so that everything written then
-    /// is still in the page cache or on the disk.
+    /// Whether the machine has not rebooted since the previous process start. If so, everything that the previous
+    /// process wrote is still in the page cache or on disk.
     #[must_use]
     pub fn same_boot(&self) -> bool {
         self.earlier.last().is_some_and(|earlier| earlier.boot_id == self.current.boot_id)
@@ -182,7 +183,8 @@ impl HardState {
         }
     }
 
-    /// The later record about an epoch wins over earlier ones that it contradicts, as in Kafka's epoch cache (KIP-101).
+    /// Records that `epoch` begins at `start`. Conflicting earlier entries are dropped, as in Kafka's epoch cache
+    /// (KIP-101).
     fn begin_epoch(&mut self, epoch: LeaderEpoch, start: Offset) {
         // A new epoch proves that the log was opened, so recovery has handled any page cache loss.
         (self.lost_cache, self.missed_loss) = (false, false);
@@ -205,8 +207,8 @@ impl HardState {
         self.drop_ended_epochs();
     }
 
-    /// Drops epochs that ended below the log start. The latest one that began below it is still the epoch of the log
-    /// start.
+    /// Drops the epochs that ended below the log start offset. The last epoch that began below that offset stays, since
+    /// the first record may belong to it.
     fn drop_ended_epochs(&mut self) {
         let Some(start) = self.log_start else { return };
         let last_below = self.epochs.iter().rposition(|known| known.1 < start).unwrap_or(0);
@@ -233,7 +235,8 @@ impl HardState {
     }
 }
 
-/// A truncation voids the epochs above its own, and those that began above the new log end (rule T2).
+/// Whether the entry `known` (epoch, start offset) survives a truncation. It is dropped if it is newer than `epoch` or
+/// starts above the new log end offset `to` (rule T2).
 #[mutation(TruncVoidsNothing => true)]
 fn survives_truncation(known: (LeaderEpoch, Offset), to: Offset, epoch: LeaderEpoch) -> bool {
     known.0 <= epoch && known.1 <= to

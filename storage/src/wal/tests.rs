@@ -291,8 +291,8 @@ fn each_start_has_the_next_number_and_keeps_earlier_ones() {
     }
 }
 
-/// Starts again and again with power losses. Returns the number of completed starts; `None` if an incarnation was used
-/// twice.
+/// Opens the WAL repeatedly, losing power at a different point each time. Returns the number of successful opens, or
+/// `None` if an incarnation number was reused.
 fn starts_with_power_losses() -> Option<u64> {
     let mut disk = disk(7);
     let (mut used, mut starts) = (0, 0);
@@ -424,8 +424,8 @@ fn a_record_without_an_encoding_is_refused() {
     wal.write(&[flushed(1)]).unwrap();
 }
 
-/// Writes, with a flush after some of them, until the power goes off. The recovered state must match a prefix of the
-/// writes that includes every flushed write.
+/// Applies `writes` until the power fails, flushing after each write whose flag is set. The recovered state must match
+/// a prefix of the writes that includes every flushed write.
 fn survives(seed: u64, writes: &[(Vec<Record>, bool)], power_off_after: u64) -> Result<(), TestCaseError> {
     let disk = disk(seed);
     drop(open(&disk, 1).map_err(|error| TestCaseError::fail(error.to_string()))?);

@@ -103,8 +103,8 @@ impl Model {
         }
     }
 
-    /// Checks that the producer state is that of a replay. The state of a producer may be missing if all its batches
-    /// are deleted.
+    /// Checks the log's producer state against a replay of the model's batches. A producer may be missing if all of its
+    /// batches are deleted.
     fn check_producers(&self, log: &Log) -> Result<(), String> {
         let mut replayed: BTreeMap<i64, (i32, Offset)> = BTreeMap::new();
         for batch in &self.batches {

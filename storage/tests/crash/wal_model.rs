@@ -1,4 +1,4 @@
-//! A model of the write-ahead log: a list of records. A power loss keeps the durable ones, and possibly some more.
+//! Models the write-ahead log as a list of records. A power loss keeps the flushed records and some prefix of the rest.
 
 use millrace_storage::Known;
 use millrace_storage::wal;
@@ -21,7 +21,7 @@ impl WalModel {
         self.durable = self.records.len();
     }
 
-    /// Loses all but the durable records and `more` of the others.
+    /// Simulates a power loss that keeps the durable records and the first `more` unflushed records.
     pub(crate) fn lose_power(&mut self, more: usize) {
         self.records.truncate(self.durable + more);
         // A reboot voids `Suspect` records: the page cache is empty, so all data that reads back is on the disk. The

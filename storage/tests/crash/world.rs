@@ -18,7 +18,7 @@ use crate::wal_model::WalModel;
 /// Rules outside of the log that a test breaks.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Break {
-    /// `Truncated` records of the write-ahead log void no earlier epochs.
+    /// Makes the WAL model keep the epochs that a `Truncated` record should drop.
     pub(crate) ignore_truncations: bool,
 }
 
@@ -60,7 +60,8 @@ struct World {
     retention: bool,
 }
 
-/// Why a step was not completed: the disk failed, and a crash follows; or a rule is broken.
+/// Why a step ended early: a simulated disk failure, which is followed by a crash (`Disk`), or a failed check
+/// (`Wrong`).
 enum Stop {
     Disk,
     Wrong(String),

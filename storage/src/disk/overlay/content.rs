@@ -25,7 +25,7 @@ struct Patch {
 }
 
 impl Patch {
-    /// The part of the patch at `start` that lies in `range`.
+    /// Clips this patch, which begins at position `start`, to `range`. Returns the new start and the clipped patch.
     fn part(&self, start: u64, range: &Range<u64>) -> (u64, Self) {
         let (from, to) = (start.max(range.start), (start + self.len).min(range.end));
         let (skip, len) = (from - start, to - from);
@@ -61,7 +61,7 @@ impl Content {
         }
     }
 
-    /// Sets the bytes of `range`, which is inside the length; `None` for zeros.
+    /// Overwrites `range` with `bytes`, or with zeros if `bytes` is `None`. The range must lie within the file.
     pub(super) fn write(&mut self, range: Range<u64>, bytes: Option<Bytes>) {
         if range.is_empty() {
             return;

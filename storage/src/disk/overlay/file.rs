@@ -22,7 +22,7 @@ impl OverlayFile {
         Self { path: path.to_owned(), base, content }
     }
 
-    /// The `len` bytes from `pos`, inside the length of `content`.
+    /// Reads `len` bytes at `pos` with the patches of `content` applied. Fails if the range exceeds the file.
     fn contents(&self, content: &Content, pos: u64, len: u64) -> Result<Bytes, DiskError> {
         let file_len = content.len();
         let end = pos.checked_add(len).filter(|end| *end <= file_len);

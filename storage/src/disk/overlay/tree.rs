@@ -11,7 +11,7 @@ use super::content::Content;
 use super::file::OverlayFile;
 use crate::disk::{DirEntry, Disk, DiskError, FileRef, Space};
 
-/// A disk whose changes stay in memory. The base disk must not change in the meantime.
+/// A disk that reads from a base disk and keeps all changes in memory. The base disk must not change while in use.
 #[derive(Debug)]
 pub struct OverlayDisk {
     base: Arc<dyn Disk>,

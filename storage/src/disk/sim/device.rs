@@ -38,8 +38,8 @@ impl SimDisk {
         Self(Arc::new(Mutex::new(State::new(seed, plan))))
     }
 
-    /// The disk as the next process finds it after a crash at this moment, without injected faults. This disk is
-    /// unchanged, except for its random sequence, so that the next image differs.
+    /// Returns a copy of the disk as the next process would find it after a crash now. Pending injected faults are not
+    /// copied. Only the random generator of `self` advances, so another call can give a different result.
     #[must_use]
     pub fn crash(&self, kind: CrashKind) -> Self {
         Self(Arc::new(Mutex::new(self.0.lock().crash(kind))))

@@ -72,8 +72,8 @@ impl Operation {
 /// An injected fault: fails the `nth` call of one operation on a path that contains a given substring. Calls are
 /// counted from the injection.
 ///
-/// A failed flush writes some of the dirty pages, marks all of them clean, and leaves the lengths to the next flush. A
-/// failed write writes a prefix of its bytes. Any other failed call has no effect.
+/// A failed flush writes only some dirty pages but marks all of them clean; length changes that it misses wait for the
+/// next flush. A failed write writes a prefix of its bytes. Any other failed call has no effect.
 #[derive(Debug, Clone)]
 pub struct Fault {
     operation: Operation,
@@ -83,7 +83,7 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// The `nth` call (1 is the next one) fails with an I/O error, on any path.
+    /// Creates a fault that fails the `nth` call of `operation` with an I/O error, on any path. 1 means the next call.
     #[must_use]
     pub fn new(operation: Operation, nth: u64) -> Self {
         Self { operation, nth, path: String::new(), full: false }
@@ -96,14 +96,14 @@ impl Fault {
         self
     }
 
-    /// Lets the call fail as if the disk were full.
+    /// Makes the call fail as if the disk were full.
     #[must_use]
     pub fn full(mut self) -> Self {
         self.full = true;
         self
     }
 
-    /// Counts the call. Returns the error if it is the one that fails.
+    /// Counts the call if its operation and path match this fault. Returns the injected error on the `nth` match.
     pub(super) fn count(&mut self, operation: Operation, path: &Path) -> Option<DiskError> {
         if self.nth == 0 || self.operation != operation || !path.to_string_lossy().contains(&self.path) {
             return None;
@@ -128,7 +128,8 @@ pub(super) fn failure(operation: Operation, path: &Path, why: &'static str) -> D
     DiskError::Io { path: path.to_owned(), operation: operation.name(), source: Arc::new(io::Error::other(why)) }
 }
 
-/// The faults and limits of a simulated disk. The default has none, and writes some pages back early.
+/// The faults and limits of a simulated disk. By default nothing fails, space is unlimited, and some dirty pages are
+/// written back before they are flushed.
 #[derive(Debug, Clone)]
 pub struct FaultPlan {
     /// Total number of bytes that can be allocated; `None` for no limit.

@@ -49,7 +49,7 @@ fn blank() -> Page {
 }
 
 impl Inode {
-    /// A named, open file of `len` zero bytes.
+    /// Creates an inode of `len` zero bytes, with one link and one open handle.
     pub(super) fn new(len: u64) -> Self {
         Self { len, lengths: vec![len], links: 1, open: 1, ..Self::default() }
     }
@@ -58,7 +58,7 @@ impl Inode {
         self.len
     }
 
-    /// Bytes of the disk that the file takes, in whole pages.
+    /// Disk space used by the file, in bytes: its length rounded up to whole pages.
     pub(super) fn allocated(&self) -> u64 {
         self.len.next_multiple_of(PAGE)
     }
@@ -78,7 +78,7 @@ impl Inode {
         self.lengths.push(len);
     }
 
-    /// Writes `bytes` at `pos`, which is inside the length.
+    /// Writes `bytes` to the page cache at `pos`. The range must lie within the file.
     pub(super) fn write(&mut self, mut pos: u64, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             let within = (pos % PAGE) as usize;
@@ -91,7 +91,8 @@ impl Inode {
         }
     }
 
-    /// Zeroes `range`. Pages that are zero in the cache and on the disk stay clean.
+    /// Zeroes `range`. Pages that are absent from both the cache and the disk are already zero and are not marked
+    /// dirty.
     pub(super) fn zero(&mut self, range: Range<u64>) {
         let pages = range.start / PAGE..range.end.div_ceil(PAGE);
         let mut touched: BTreeSet<u64> = self.disk.range(pages.clone()).map(|(number, _)| *number).collect();
@@ -161,7 +162,7 @@ impl Inode {
         self.unreported = true;
     }
 
-    /// Returns whether the current flush has to report an earlier failure.
+    /// Clears the pending write-back error and returns whether there was one.
     pub(super) fn take_error(&mut self) -> bool {
         std::mem::take(&mut self.unreported)
     }
@@ -190,8 +191,8 @@ impl Inode {
         }
     }
 
-    /// Simulates a power loss. A prefix of the length changes survives, and `keep` percent of the dirty pages or of
-    /// their sectors.
+    /// Simulates a power loss. A prefix of the pending length changes survives. Each dirty page, or each sector of a
+    /// torn page, survives with a probability of `keep` percent.
     pub(super) fn lose_power(&mut self, keep: u8, random: &mut Random) {
         let lengths = std::mem::take(&mut self.lengths);
         let kept = if keep == 100 { lengths.len() } else { random.below(lengths.len() + 1) };

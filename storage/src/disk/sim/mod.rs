@@ -1,12 +1,13 @@
-//! A disk in memory that can lose power, fail, run full and corrupt data. Its behaviour is determined by its seed.
+//! An in-memory disk that simulates power loss, I/O errors, lack of space and corruption. It is deterministic for a
+//! given seed.
 //!
-//! It distinguishes the contents of the page cache from those of the disk, in pages of 4 KiB, and knows which changes
-//! of names are durable. A crash image is another disk, so the original can be crashed again with another result.
+//! It tracks the page cache and the disk contents separately, in 4 KiB pages, and tracks which directory changes are
+//! durable. A crash returns a new disk, so a test can crash the original repeatedly and get different outcomes.
 //!
 //! A power loss may do everything that POSIX and Linux allow, not just what one filesystem does:
 //! - any subset of the dirty pages is written, torn at 512 bytes;
-//! - of the lengths that a file was given, some prefix is applied;
-//! - of the unsynced changes of names, any subset is applied in which each change finds its precondition.
+//! - any prefix of a file's unflushed length changes is applied;
+//! - any subset of the unsynced directory changes is applied, but no change without the changes it depends on.
 
 mod device;
 mod fault;

@@ -100,7 +100,7 @@ impl Namespace {
         self.change(vec![(from.clone(), node)], vec![(from, None), (to, node)]);
     }
 
-    /// Makes the changes of `dir` durable, and the earlier ones on which they depend.
+    /// Makes the pending changes in `dir` durable, along with the earlier changes that they depend on.
     pub(super) fn sync(&mut self, dir: DirId) {
         let mut keys: BTreeSet<Key> = BTreeSet::new();
         let mut chosen = vec![false; self.pending.len()];
@@ -164,7 +164,7 @@ impl Namespace {
         entries.chain(pending).filter_map(|node| if let Node::File(id) = node { Some(*id) } else { None }).collect()
     }
 
-    /// The files that have a name as processes see it. There are no hard links.
+    /// Returns the files that have a directory entry visible to processes. Hard links are not simulated.
     pub(super) fn named(&self) -> BTreeSet<FileId> {
         self.seen.values().filter_map(|node| if let Node::File(id) = node { Some(*id) } else { None }).collect()
     }

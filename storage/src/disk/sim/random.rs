@@ -1,4 +1,4 @@
-//! The random choices of the simulated disk. They depend on the seed alone, so that it repeats a run exactly.
+//! The random choices of the simulated disk. They depend only on the seed, so the same seed reproduces a run exactly.
 
 use millrace_types::Random as Numbers;
 
@@ -22,7 +22,7 @@ impl Random {
         (self.next() % bound as u64) as usize
     }
 
-    /// Returns `true` in `percent` of 100 cases.
+    /// Returns `true` with a probability of `percent` percent.
     pub(super) fn chance(&mut self, percent: u8) -> bool {
         self.below(100) < usize::from(percent)
     }

@@ -21,7 +21,7 @@ pub(super) struct State {
     names: Namespace,
     /// The id for the next file or directory.
     next_id: u64,
-    /// Bytes allocated by files that are named or open.
+    /// Bytes allocated by files that have a directory entry or an open handle.
     used: u64,
     /// Whether any deleted and closed files are still kept, because a power loss could bring them back.
     unnamed: bool,
@@ -254,7 +254,7 @@ impl State {
         }
     }
 
-    /// Drops the contents of files that cannot come back at a power loss.
+    /// Drops the inodes of deleted and closed files once a power loss can no longer undo the deletion.
     fn collect(&mut self) {
         if !std::mem::take(&mut self.unnamed) {
             return;

@@ -18,7 +18,7 @@ fn disk(seed: u64) -> SimDisk {
     SimDisk::new(seed, FaultPlan::default())
 }
 
-/// A durable file of `len` bytes, each `byte`.
+/// Creates a durable file of length `len`, filled with `byte`.
 fn durable_file(disk: &SimDisk, name: &str, len: u64, byte: u8) -> FileRef {
     let file = disk.create(path(name), len, len).unwrap();
     file.write_at(0, &[&vec![byte; len as usize]]).unwrap();
@@ -259,7 +259,7 @@ fn a_slow_disk_counts_its_time() {
     assert_eq!(disk.busy_micros(), 500);
 }
 
-/// A write of one byte value over some sectors, or a flush.
+/// One step of a random test: filling or zeroing some sectors, or a flush.
 #[derive(Debug, Clone)]
 enum Step {
     Write { sector: usize, sectors: usize },

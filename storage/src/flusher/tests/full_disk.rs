@@ -33,7 +33,7 @@ impl Stage {
         assert!((1000..50_000).any(is_refused), "the disk never gets full");
     }
 
-    /// Gives the disk room again and ends the threads.
+    /// Removes the disk's capacity limit and stops the storage threads.
     fn end_with_room(&self) -> Result<(), DiskError> {
         self.disk.set_capacity(None);
         self.handle.clone().stop()

@@ -3,8 +3,8 @@
 use super::*;
 use crate::check::{Severity, check_log};
 
-/// The log begins inside a segment that is all zeros, and no other replica has the deleted records. Either recovery or
-/// the scrub detects the corruption.
+/// Repairs a zeroed segment whose first `deleted` records are below the log start offset, so no other replica has them.
+/// If `by_start` is set, recovery detects the corruption; otherwise the scrub does.
 fn repaired_from(deleted: Offset, by_start: bool, in_pieces: bool) {
     let (disk, mut log) = written();
     let (base, good, offsets) = second(&disk, &log);
