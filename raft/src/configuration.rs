@@ -65,8 +65,8 @@ pub enum Change {
 }
 
 impl Configuration {
-    /// The configuration of a new partition. Without voters it stands for "not known yet": it is older than any other,
-    /// and a replica that has it never asks for votes.
+    /// Creates the configuration of a new partition. Empty `voters` means "not known yet": such a configuration is
+    /// older than any other, and a replica that holds it never asks for votes.
     #[must_use]
     pub const fn first(voters: Vec<Voter>) -> Self {
         let version = if voters.is_empty() { 0 } else { 1 };

@@ -1,4 +1,4 @@
-//! Event counters of a replica's consensus, for metrics and for the log of its host.
+//! Counts the Raft events of a replica, for the host's metrics and log messages.
 
 use millrace_types::Offset;
 
@@ -32,7 +32,7 @@ impl Begin {
 pub enum End {
     /// Too few voters are reachable.
     NoMajority,
-    /// Too many voters may have lost records. The remaining ones are no majority, so they cannot commit (rule R13).
+    /// Too many voters may have lost records. The other voters do not form a majority, so nothing commits (rule R13).
     TooManyRecover,
     /// The disk hangs or has failed.
     Disk,
@@ -68,9 +68,9 @@ pub struct Counters {
     pub elections_won: u64,
     /// The number of unanimous elections won, which are held when too many voters may have lost records (rule R13).
     pub unclean_recoveries: u64,
-    /// How often replicas left the in-sync replicas while this one led.
+    /// How often the in-sync set shrank while this replica was the leader.
     pub in_sync_shrinks: u64,
-    /// How often replicas joined the in-sync replicas.
+    /// How often the in-sync set grew while this replica was the leader.
     pub in_sync_expansions: u64,
     /// The number of times that this replica has stopped being the leader.
     pub leaderships_ended: u64,
@@ -92,7 +92,8 @@ impl Counters {
         self.elections_begun += 1;
     }
 
-    /// Counts a won election. `recovered` is set if the election was unanimous.
+    /// Counts a won election. `recovered` is the winner's `(high watermark, log end offset)` if the election was
+    /// unanimous, and `None` otherwise.
     pub(crate) fn elected(&mut self, recovered: Option<(Offset, Offset)>) {
         self.elections_won += 1;
         self.unclean_recoveries += u64::from(recovered.is_some());

@@ -19,7 +19,7 @@ pub enum Record {
     },
     /// An epoch begins at an offset.
     Epoch(EpochStart),
-    /// The log is truncated. Every earlier `Epoch` record above `epoch`, or that begins above `to`, is void.
+    /// The log is truncated. This cancels earlier `Epoch` records with an epoch above `epoch` or a start above `to`.
     Truncated {
         /// The log end offset.
         to: Offset,
@@ -93,8 +93,8 @@ pub enum Effect {
         /// The epoch of the last deleted record.
         below: Option<EpochStart>,
     },
-    /// Delete records below this offset, as the leader has. [`crate::Event::LogStart`] reports that this is durable; a
-    /// follower does not fetch until then.
+    /// Delete the records below `start`, because another replica has deleted them. [`crate::Event::LogStart`] reports
+    /// that the deletion is durable; a follower does not fetch until then.
     RaiseLogStart {
         /// The new log start offset.
         start: Offset,

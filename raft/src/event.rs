@@ -19,7 +19,7 @@ pub enum Event {
         /// The token of the `Write` effect.
         token: u64,
     },
-    /// The log ends at `end`: the leader's host has appended, or an [`crate::Effect::Append`] is carried out.
+    /// The host has appended records, either from producers (on a leader) or for an [`crate::Effect::Append`].
     Appended {
         /// The log end offset.
         end: Offset,
@@ -74,8 +74,8 @@ pub enum Event {
     Force(Configuration),
     /// The topic's settings changed.
     Configure(Settings),
-    /// Whether another replica should lead: the disk hangs or is full, the log is corrupt, or the broker is about to
-    /// stop.
+    /// Sets whether this replica is unfit to lead: its disk hangs or is full, its log is corrupt, or its broker is
+    /// about to stop.
     Unfit(bool),
     /// A write or flush failed. The replica drops out of the consensus until the process restarts.
     Poisoned,

@@ -56,8 +56,8 @@ impl Raft {
         }
     }
 
-    /// A follower leaves its leader as soon as the leader answers "not leader". The session between their brokers stays
-    /// up, so otherwise the partition could stay without a leader for ever (rules R5, R17).
+    /// Stops following `refusing`, which has answered "not leader", and follows the `leader` that it named, if any. The
+    /// session between the brokers stays up, so without this the partition could stay leaderless (rules R5, R17).
     #[mutation(DoubtRefusal)]
     fn leave_refusing_leader(&mut self, refusing: ReplicaKey, leader: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         let leader = leader.filter(|leader| *leader != refusing);
@@ -76,7 +76,7 @@ impl Raft {
         self.state.log.extend(end, &[]);
     }
 
-    /// The host could not append, since its disk is full. The host triggers the next fetch.
+    /// Handles an append that failed on a full disk. The follower stops fetching until the host asks it to resume.
     pub(crate) fn append_refused(&mut self) {
         if self.state.log.end_append().is_some()
             && let Role::Follower(follower) = &mut self.role
@@ -117,8 +117,8 @@ impl State {
         self.is_witness() && !known.is_witness(self.key())
     }
 
-    /// Advances the log end offset to `end`. `markers` are the leader's epochs that begin there. New markers are
-    /// written to the write-ahead log. A witness has no log, so it writes its end offset there too.
+    /// Advances the log end offset to `end`, and writes the new epoch starts among `markers` to the write-ahead log. A
+    /// witness stores no records, so it also writes its end offset to the write-ahead log.
     fn extend_log(&mut self, end: Offset, markers: &[EpochStart], out: &mut Vec<Effect>) {
         let witness_end = Some(end).filter(|end| self.is_witness() && *end > self.log.end());
         let begun = self.log.extend(end, markers);

@@ -11,8 +11,8 @@ use crate::role::{Leader, Role};
 use crate::state::Fence;
 
 impl Raft {
-    /// Returns whether messages of the incarnation are accepted. A newer incarnation invalidates the acknowledgements
-    /// of the earlier one (rule R12).
+    /// Records the sender's incarnation. Returns `false` if it is stale, in which case the message must be dropped. A
+    /// newer incarnation invalidates the acknowledgements that the sender made before its restart (rule R12).
     #[mutation(CountOldIncarnation => true)]
     pub(crate) fn observe_incarnation(&mut self, from: ReplicaInstance) -> bool {
         match self.state.sessions.observe(from) {

@@ -1,4 +1,4 @@
-//! Configurations come from the leader, from other replicas, or from an operator, and are in force when they are
+//! Adopts new configurations from the leader, another replica or an operator. A configuration takes effect once it is
 //! durable (rules R3, R15).
 
 use millrace_mutation::mutation;
@@ -26,14 +26,14 @@ impl Raft {
         }
     }
 
-    /// Adopts a configuration if it is newer than those known here.
+    /// Adopts `configuration` if it is newer than every configuration that this replica has adopted so far.
     pub(crate) fn adopt(&mut self, configuration: Configuration, out: &mut Vec<Effect>) {
         if self.state.members.adopt(configuration.id) {
             self.write_configuration(configuration, out);
         }
     }
 
-    /// A configuration takes effect only once it is durable (rule R3).
+    /// Writes `configuration` to the write-ahead log. It takes effect only once the write is durable (rule R3).
     #[mutation(ConfigureBeforeWrite => {
         self.state.writes.write(vec![Record::Configuration(configuration.clone())], out);
         self.configured(configuration, out);

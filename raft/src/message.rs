@@ -79,7 +79,7 @@ pub struct VoteRequest {
     pub transfer: Option<ReplicaKey>,
     /// End of the candidate's log.
     pub position: Position,
-    /// The candidate's configuration. The receiver adopts it if it is newer, and may so learn that it is a voter.
+    /// The candidate's configuration. The receiver adopts a newer configuration, which may make the receiver a voter.
     pub configuration: Configuration,
 }
 
@@ -154,8 +154,8 @@ pub struct FetchRequest {
     pub acknowledged: Acknowledged,
     /// Whether the follower may have lost records that it had acknowledged. Its acknowledgements do not count then.
     pub recovering: bool,
-    /// Whether another replica should lead, since the follower's disk hangs or its log is corrupt. Leaders do not hand
-    /// over to it (rule R18).
+    /// Whether the follower is unfit to lead, for example because its disk hangs or its log is corrupt. The leader does
+    /// not transfer leadership to an unfit follower (rule R18).
     pub unfit: bool,
     /// The follower's configuration, which is durable.
     pub configuration: ConfigurationId,
@@ -210,8 +210,8 @@ pub enum FetchBody {
     NotLeader,
     /// The records after the follower's position.
     Records {
-        /// The records end at or below this offset; how many are sent is the leader's choice. A witness takes it as its
-        /// log end.
+        /// The records end at or below this offset; the leader chooses how many to send. A witness gets no records and
+        /// uses this offset as its log end offset.
         upto: Offset,
         /// Epochs that begin within the response, those without records included.
         markers: Vec<EpochStart>,
@@ -237,8 +237,8 @@ pub enum FetchBody {
 }
 
 impl FetchResponse {
-    /// The "not leader" response of a replica that does not exist here or is inactive. Without it, a misinformed
-    /// follower would wait for ever, and report this replica to others as the leader.
+    /// Builds the "not leader" response on behalf of a replica that is missing or inactive on this broker. Without a
+    /// response, the follower `from` would wait for ever, and tell others that this replica is the leader.
     #[must_use]
     pub const fn refusing(request: &FetchRequest, from: ReplicaInstance) -> Self {
         Self {

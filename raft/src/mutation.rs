@@ -1,6 +1,7 @@
 //! Mutations: deliberate violations of the replication rules, used to prove that the tests catch them.
 //!
-//! `#[mutation(NAME => value)]` above a function marks the function as a rule, and gives the result that breaks it.
+//! `#[mutation(NAME => value)]` marks a function that enforces a rule. While the mutation `NAME` is enabled, the
+//! function returns `value` instead, which breaks the rule.
 
 /// A deliberately broken rule. The rule numbers refer to `docs/internals/replication.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +49,7 @@ pub enum Mutation {
     PassInSync,
     /// R10: a leader accepts records with acks=all while too few replicas are in sync.
     AdmitBelowMinimum,
-    /// R10: a new leader counts itself alone as in sync.
+    /// R10: a new leader starts as the only in-sync replica, without provisional members.
     NoProvisional,
     /// R10: a replica stays in sync although it has not acknowledged the new leader's epoch in time.
     KeepProvisional,
@@ -74,7 +75,7 @@ pub enum Mutation {
     UncleanMajority,
     /// R13: a unanimous election does not clear the recovering flag of the replicas that voted in it.
     UnanimousRecoversNone,
-    /// R13: a unanimous election needs the witness, too.
+    /// R13: a unanimous election requires the vote of the witness as well as those of all data voters.
     UnanimousAsksWitness,
     /// R13: a unanimous election takes place although the topic requires a manual unclean recovery.
     AskNoOperator,
@@ -116,11 +117,11 @@ pub enum Mutation {
     PromoteBehind,
     /// R15: a replica is in sync before it knows that it is a voter.
     JoinUnaware,
-    /// R15: a witness that a data replica will replace is mistaken for that replica.
+    /// R15: a witness applies fetch responses meant for the data replica that will replace it.
     LearnAsWitness,
     /// R16: a replica grants pre-votes although its leader is alive.
     PreVoteAgainstLeader,
-    /// R16: election timeouts do not grow with elections that nobody wins.
+    /// R16: the election timeout does not grow after elections without a winner.
     NoPatience,
     /// R16: all voters wait for the same time before they ask for votes themselves.
     WaitAlike,
@@ -262,8 +263,8 @@ mod broken_rules {
     use crate::state::State;
 
     impl Raft {
-        /// `AdoptEpochBeforeLog`: the follower adds the leader's epoch to its log before it has fetched up to its
-        /// start.
+        /// `AdoptEpochBeforeLog`: the follower adds the leader's epoch to its log before it has fetched the records
+        /// that precede that epoch.
         pub(crate) fn follow_in_epoch_of(&mut self, leader: ReplicaKey, out: &mut Vec<Effect>) {
             let epoch = self.state.epoch();
             self.state.log.begin_epoch(epoch);

@@ -7,8 +7,8 @@ pub(crate) const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// The `nth` largest of `acknowledged`, counted from 1: the offset that at least `nth` of them have reached. `None` is
-/// below every offset.
+/// Returns the `nth` largest offset in `acknowledged`, counting from 1: at least `nth` replicas have reached it.
+/// Returns `None` if fewer than `nth` entries hold an offset.
 pub(crate) fn nth_largest(mut acknowledged: Vec<Option<Offset>>, nth: usize) -> Option<Offset> {
     acknowledged.sort_unstable_by(|a, b| b.cmp(a));
     acknowledged.get(nth.checked_sub(1)?).copied().flatten()

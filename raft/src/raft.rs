@@ -72,7 +72,7 @@ impl Raft {
         self.assert_invariants();
     }
 
-    /// All writes up to `token` are durable: runs the steps that have waited for them.
+    /// Runs the continuations of all writes up to `token`, which have just become durable.
     fn writes_durable(&mut self, now: Instant, token: u64, out: &mut Vec<Effect>) {
         for next in self.state.writes.done(token) {
             match next {

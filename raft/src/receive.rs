@@ -1,5 +1,4 @@
-//! Every message passes here: receiver, incarnation and epoch are checked before its handler is called (rules R12, R17,
-//! R20).
+//! Checks the receiver, incarnation and epoch of every incoming message, then calls its handler (rules R12, R17, R20).
 
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch};
@@ -43,7 +42,7 @@ impl Raft {
         }
     }
 
-    /// A later epoch ends the replica's current role, even that of the leader (rule R17).
+    /// Whether seeing `epoch` ends this replica's current role. Any later epoch does, even for a leader (rule R17).
     #[mutation(IgnoreLaterEpoch => epoch > self.state.epoch() && self.role.as_leader().is_none())]
     pub(crate) fn is_ended_by(&self, epoch: LeaderEpoch) -> bool {
         epoch > self.state.epoch()
@@ -87,8 +86,8 @@ impl Raft {
         }
     }
 
-    /// A replica that does not lead answers "not leader". Otherwise its followers would wait for ever, and deny others
-    /// their votes (rule R17).
+    /// Answers a fetch with "not leader". Without an answer the follower would wait for ever, and keep refusing to vote
+    /// for a new leader (rule R17).
     #[mutation(IgnoreFetch)]
     fn refuse_fetch(&self, from: ReplicaInstance, request: &FetchRequest, out: &mut Vec<Effect>) {
         let response = match &self.role {

@@ -24,10 +24,10 @@ pub enum FlushMode {
 /// KIP-966).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UncleanRecovery {
-    /// All voters that hold data must answer; the one with the greatest position leads.
+    /// All data voters must vote, and the voter with the most up-to-date log becomes the leader.
     Unanimous,
-    /// As `Unanimous`, but a majority that has waited this long for the others elects without them. Records that only
-    /// the others hold are given up.
+    /// Like `Unanimous`, but after this long without a leader, the votes of a majority are enough. Records that only
+    /// the missing voters hold are then lost.
     After(Duration),
     /// No leader is elected until an operator intervenes.
     Manual,
@@ -44,8 +44,8 @@ pub struct Settings {
     pub flush: FlushMode,
     /// How a leader is elected when too many voters may have lost acknowledged records ([`UncleanRecovery`]).
     pub unclean_recovery: UncleanRecovery,
-    /// How long a peer may be silent before the host reports its session as down. Also the interval of the leader's
-    /// quorum check and announcements.
+    /// How long a peer may be silent before the host reports its session as down. The leader repeats `BeginEpoch` at
+    /// this interval, and resigns after 1.5 times this duration without contact with a majority.
     pub session_timeout: Duration,
     /// How long a candidate waits for votes. Also the base of the backoff after a lost election.
     pub election_timeout: Duration,
@@ -57,7 +57,7 @@ pub struct Settings {
     pub provisional: Duration,
     /// `replica.lag.time.max.ms`: how long an in-sync replica may be behind.
     pub lag_max: Duration,
-    /// How long a leader that hands over refuses appends before it gives up the transfer.
+    /// How long a leadership transfer may take before the leader abandons it. Appends are refused in the meantime.
     pub transfer_timeout: Duration,
 }
 

@@ -38,7 +38,7 @@ pub struct Status {
     pub high_watermark: Offset,
     /// The log start offset.
     pub log_start: Offset,
-    /// For a leader: the offset that a majority holds in its epoch.
+    /// For a leader: the offset that a majority of the voters has acknowledged in the current epoch.
     pub commit: Option<Offset>,
     /// For a leader: the offset at which its epoch begins.
     pub epoch_start: Option<Offset>,
@@ -136,9 +136,9 @@ impl Raft {
         self.state.configuration()
     }
 
-    /// Whether the newest configuration known here does not name this replica in its present role: a data voter or
-    /// learner, or a witness. Its acknowledgements no longer count then. Returns false while a newer configuration is
-    /// becoming durable.
+    /// Whether the configuration omits this replica, or lists it as the other kind of member (witness or data replica).
+    /// In both cases the replica's acknowledgements no longer count. Returns `false` while a newer configuration is
+    /// being persisted.
     #[must_use]
     pub fn is_outside(&self) -> bool {
         let (key, configuration) = (self.state.key(), self.state.configuration());
@@ -206,8 +206,9 @@ impl Raft {
         Ok(self.state.epoch())
     }
 
-    /// The latest offset that may be reported to clients: a leader's high watermark, once the start of its epoch is
-    /// committed (rule R19). Until then clients ask again, coordinators do not load, and no client can delete.
+    /// Returns the high watermark to report to clients as the latest offset. Returns `None` unless this replica leads
+    /// and the high watermark has reached the start of its epoch (rule R19). In the meantime clients retry,
+    /// coordinators delay loading, and no client can delete records.
     #[must_use]
     pub fn latest(&self) -> Option<Offset> {
         let leader = self.role.as_leader()?;
@@ -221,8 +222,8 @@ impl Raft {
         Some(self.role.as_leader()?.deleted_everywhere(&self.state))
     }
 
-    /// For a leader: all records below this offset are durable at all other data voters that have reported in this
-    /// epoch; `None` if none has.
+    /// Returns the lowest offset that the other data voters have acknowledged in this epoch, skipping voters that have
+    /// acknowledged nothing. Returns `None` if that leaves no voter, or if this replica does not lead.
     #[must_use]
     pub fn held_by_all(&self) -> Option<Offset> {
         self.role.as_leader()?.held_by_others(&self.state)
@@ -244,8 +245,8 @@ impl Raft {
         self.role.as_leader().is_some_and(|leader| leader.has_caught_up(voter, &self.state))
     }
 
-    /// For a follower that may fetch now: its leader and its current fetch request. The host sends this request in full
-    /// when it opens a new session with the leader.
+    /// Returns the leader and the current fetch request, or `None` unless this replica is a follower that may fetch
+    /// now. The host sends this request in full when it opens a new session with the leader.
     #[must_use]
     pub fn fetch(&self) -> Option<(ReplicaKey, FetchRequest)> {
         let may_fetch = self.state.takes_part() && !self.state.is_busy() && self.state.log.is_start_durable();
@@ -255,7 +256,7 @@ impl Raft {
         }
     }
 
-    /// When the core needs [`crate::Event::Timer`]: never, while the partition is healthy and idle.
+    /// Returns when the host must deliver the next [`crate::Event::Timer`]. A healthy, idle partition returns `NEVER`.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         match &self.role {

@@ -25,7 +25,7 @@ impl Raft {
         self.transition(Role::Unattached(Unattached::waiting_until(campaign_at, leader)));
     }
 
-    /// Follows the leader of the present epoch, or waits for it until it is reachable.
+    /// Starts following `leader` in the current epoch. If `leader` is unreachable, waits for its session to come up.
     pub(crate) fn follow(&mut self, leader: ReplicaKey, out: &mut Vec<Effect>) {
         if leader == self.state.key() {
             return;
@@ -45,7 +45,8 @@ impl Raft {
         }
     }
 
-    /// Begins to fetch. The log keeps its own last epoch until it reaches the leader's marker (rule R1).
+    /// Becomes a follower of `leader` and starts fetching. The leader's epoch is added to the log only once the
+    /// follower has fetched up to that epoch's start (rule R1).
     #[mutation(AdoptEpochBeforeLog => self.follow_in_epoch_of(leader, out))]
     fn become_follower(&mut self, leader: ReplicaKey, out: &mut Vec<Effect>) {
         let mut follower = Follower::new(leader);
@@ -53,7 +54,7 @@ impl Raft {
         self.transition(Role::Follower(follower));
     }
 
-    /// Asks for pre-votes. `transfer` is the leader that has named this replica its successor.
+    /// Starts an election with a pre-vote round. `transfer` is the leader that named this replica as successor, if any.
     pub(crate) fn campaign(&mut self, now: Instant, transfer: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         self.state.counters.asked_for_votes(match transfer {
             Some(_) => Begin::HandedOver,
@@ -84,8 +85,9 @@ impl Raft {
         self.state.writes.then(Continuation::SelfVote(epoch));
     }
 
-    /// Becomes the leader. The epoch begins where the log ends, without a record (rule R2), and the configuration is
-    /// reissued in it (rule R15). `electors` are the voters of a unanimous election.
+    /// Becomes the leader. The new epoch starts at the log end offset without appending a record (rule R2), and the
+    /// configuration is reissued with that epoch (rule R15). `electors` lists the voters if the election was unanimous,
+    /// and is empty otherwise.
     pub(crate) fn become_leader(
         &mut self,
         now: Instant,

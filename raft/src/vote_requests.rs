@@ -16,7 +16,7 @@ impl Raft {
         }
     }
 
-    /// Sends a vote request to a voter that was not reachable when the others were asked.
+    /// Resends the vote or pre-vote request to voter `key`, which may have missed the first request.
     pub(crate) fn ask_voter(&self, key: ReplicaKey, out: &mut Vec<Effect>) {
         let Some(votes) = self.role.votes() else { return };
         // A candidate sends no vote requests until its own vote is durable.
@@ -82,9 +82,9 @@ impl Raft {
         }
     }
 
-    /// The leader has resigned. Its first reachable successor asks for votes at once (KIP-595). The other successors
-    /// wait for an election timeout: a thousand partitions may be handed over together, so the first one's vote may be
-    /// slow to become durable.
+    /// Handles the leader's resignation. The first reachable successor starts an election at once (KIP-595). The other
+    /// successors wait at least an election timeout, because persisting votes can be slow when a thousand partitions
+    /// are handed over together.
     pub(crate) fn on_end_epoch(&mut self, now: Instant, from: ReplicaInstance, end: &EndEpoch, out: &mut Vec<Effect>) {
         let is_concerned = match &self.role {
             Role::Follower(follower) => follower.leader() == from.key,

@@ -52,7 +52,8 @@ impl Raft {
         if self.has_more_recent_log(request) { Err(Denial::Position) } else { Ok(()) }
     }
 
-    /// A candidate with an older configuration may have been removed (rule R15).
+    /// Whether this replica's configuration is newer than the candidate's. If so, the vote is denied, since the
+    /// candidate may have been removed from the voters (rule R15).
     #[mutation(VoteForOldConfiguration => false)]
     fn has_newer_configuration(&self, request: &VoteRequest) -> bool {
         self.state.configuration().id > request.configuration.id
@@ -65,7 +66,7 @@ impl Raft {
         self.state.log.vote_position() > request.position
     }
 
-    /// A replica that has a live leader grants no pre-vote, unless that leader has named the candidate its successor
+    /// Denies a pre-vote while this replica has a live leader, unless that leader named the candidate as its successor
     /// (KIP-996).
     #[mutation(PreVoteAgainstLeader => Ok(()))]
     fn check_leader_is_gone(&self, request: &VoteRequest) -> Result<(), Denial> {
@@ -73,7 +74,7 @@ impl Raft {
         if self.has_live_leader() && !is_successor { Err(Denial::Leader) } else { Ok(()) }
     }
 
-    /// A replica votes once in an epoch, and not after it has found the epoch's leader (rule R3).
+    /// Denies the vote if this replica has a live leader, or has voted for another candidate in this epoch (rule R3).
     #[mutation(VoteTwice => Ok(()))]
     fn check_vote_is_free(&self, candidate: ReplicaKey) -> Result<(), Denial> {
         if self.has_live_leader() {
@@ -135,8 +136,8 @@ impl Raft {
         }
     }
 
-    /// A vote states whether the voter may have lost records that it had acknowledged. The candidate then needs more
-    /// votes from other voters (rule R11).
+    /// Returns the `recovering` flag of a vote response: whether this voter may have lost acknowledged records. Such a
+    /// vote does not count towards an ordinary majority, so the candidate needs more votes (rule R11).
     #[mutation(CleanVoteWhileRecovering => false)]
     fn votes_with_losses(&self) -> bool {
         self.state.is_recovering()

@@ -4,7 +4,7 @@ use millrace_protocol::ValidBatches;
 use millrace_storage::AppendError;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 
-/// Number of a connection, unique in a broker's process; the broker's own local clients have one too.
+/// Identifies a connection within the broker process. The broker's internal clients also get an id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
@@ -19,7 +19,7 @@ pub enum Caller {
     Metadata,
 }
 
-/// The receiver of an answer. The caller has chosen `token`, and finds its waiting request by it.
+/// The address for an answer: the caller, and the token that the caller uses to look up its pending request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplyTo {
     /// The calling core.
@@ -51,8 +51,8 @@ pub enum PartitionOp {
         /// The time at which the produce fails with `REQUEST_TIMED_OUT`.
         deadline: Instant,
     },
-    /// Answer once, with [`PartitionAnswer::Advanced`], when the high watermark is above `beyond`, or the leader
-    /// changes. The registration stays until then, or until it is cancelled.
+    /// Answer once with [`PartitionAnswer::Advanced`], when the high watermark exceeds `beyond` or the leader changes.
+    /// The watch stays registered until it is answered or cancelled.
     Watch {
         /// The high watermark that the caller has seen.
         beyond: Offset,
@@ -75,7 +75,7 @@ pub enum PartitionAnswer {
     Produced {
         /// Offset of the first record.
         base_offset: Offset,
-        /// The time the broker stamped, `-1` with CreateTime.
+        /// The append timestamp assigned by the broker, or `-1` if the topic uses `CreateTime`.
         log_append_time: Timestamp,
         /// The partition's log start offset.
         log_start: Offset,
@@ -103,7 +103,7 @@ pub enum PartitionAnswer {
 /// Statistics about one replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaDescription {
-    /// Bytes of record batches in the log, not what is preallocated.
+    /// The total size of the record batches in the log, excluding preallocated space.
     pub size_bytes: u64,
     /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,

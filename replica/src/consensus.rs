@@ -21,8 +21,8 @@ fn flush_mode(log: &LogConfig) -> FlushMode {
     if log.flush_messages <= 1 { FlushMode::Durable } else { FlushMode::PageCache }
 }
 
-/// The seed for a replica's random delays. The delays must be independent of those of its peers and of other
-/// partitions. Two candidates that draw from the same sequence could fall into lockstep and split the vote forever.
+/// Derives the seed for a replica's random delays. Every replica of every partition needs an independent sequence,
+/// since two candidates with the same delays could split the vote forever.
 #[mutation(DrawAlike => u64::from(me.key.broker.0.cast_unsigned()).wrapping_mul(0x9e37_79b9_7f4a_7c15))]
 pub(crate) fn seed(partition: TopicPartition, me: ReplicaInstance) -> u64 {
     let (high, low) = partition.topic.0.as_u64_pair();

@@ -105,8 +105,8 @@ pub enum ReplicaEvent {
     },
     /// The intended voters changed.
     Target(TargetVoters),
-    /// Whether the partition has been reassigned away from this broker. If so, the replica stops for good as soon as
-    /// the newest configuration that it knows does not name it, and [`super::Replica::is_retired`] returns true.
+    /// Sets whether the partition has been reassigned away from this broker. If so, the replica stops for good as soon
+    /// as its newest configuration excludes it. [`super::Replica::is_retired`] then returns true.
     Retire(bool),
     /// Apply a single membership change.
     Change(Change),
@@ -118,11 +118,11 @@ pub enum ReplicaEvent {
         /// The next voters. The broker of this replica must be among them.
         voters: Vec<BrokerId>,
     },
-    /// Whether a part of this broker's process hangs, which makes it unreachable for other brokers. While it does, the
-    /// replica leaves leadership to other replicas.
+    /// Sets whether part of this broker's process hangs, making the broker unreachable for its peers. During the hang,
+    /// the replica leaves leadership to other replicas.
     ProcessHangs(bool),
-    /// The broker is about to stop: the replica goes on as a follower, and lets other replicas lead.
-    /// [`super::Replica::has_handed_over`] returns true when that is done.
+    /// The broker is about to stop, so the replica hands leadership over and continues as a follower.
+    /// [`super::Replica::has_handed_over`] returns true once the handover is finished.
     Leave,
     /// Shut down cleanly: hand leadership over, answer the waiting requests, flush, write the files that make the next
     /// start quick, then push [`ReplicaEffect::Stopped`].
@@ -132,8 +132,8 @@ pub enum ReplicaEvent {
 /// Everything that a replica asks of its host.
 #[derive(Debug)]
 pub enum ReplicaEffect {
-    /// Make the records durable in the write-ahead log, in the order of the effects; completes as
-    /// [`ReplicaEvent::WriteDone`]. A host whose queue is full keeps them until there is room: a reported failure would
+    /// Write the records durably to the write-ahead log, in effect order; completes as [`ReplicaEvent::WriteDone`]. If
+    /// the host's queue is full, the host must hold the write until there is room, since reporting a failure would
     /// poison the log.
     WriteWal {
         /// Identifies the write in its `WriteDone` event.
@@ -145,7 +145,7 @@ pub enum ReplicaEffect {
     /// host whose queue is full holds the flush until there is room, as it does for a `WriteWal`.
     Flush(FlushWork),
     /// Run a job on a storage thread; completes as [`ReplicaEvent::JobDone`]. A replica has only a few jobs in
-    /// progress. A host whose queue is full keeps them until there is room.
+    /// progress. If the host's queue is full, the host holds the job until there is room.
     Job(DiskJob),
     /// Do a job on a storage thread, such as the removal of files. No event reports its end.
     DetachedJob(StorageJob),
@@ -168,15 +168,16 @@ pub enum ReplicaEffect {
         /// producer waits for this follower.
         catch_up: bool,
     },
-    /// The voters now match the reassignment target, and a majority of them knows it: the host informs the metadata
-    /// store. The replica repeats this until it gets another target.
+    /// Tell the metadata store that the voters match the reassignment target, and that a majority has this
+    /// configuration. The replica repeats this effect until it gets another target.
     TargetReached {
         /// The metadata epoch that has set the target.
         epoch: u64,
         /// The voters.
         voters: Vec<(BrokerId, DirectoryId)>,
     },
-    /// The outcome of [`ReplicaEvent::Force`]: the configuration is durable and in force here, or nothing was done.
+    /// The outcome of [`ReplicaEvent::Force`]. On success, the configuration is durable and in effect on this replica.
+    /// A refused request changes nothing.
     Forced {
         /// The token of the `Force` event.
         token: u64,
@@ -189,8 +190,8 @@ pub enum ReplicaEffect {
     Stopped,
 }
 
-/// How long a partition must be without a leader before a configuration may be forced. Elections that can succeed are
-/// over by then.
+/// How long a partition must be without a leader before a configuration may be forced. This leaves enough time for an
+/// ordinary election to succeed.
 pub const FORCE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The result of forcing a configuration, with the log offsets of the replica that handled the request.
@@ -204,8 +205,8 @@ pub struct Forced {
     pub log_start: Offset,
     /// The high watermark as this replica knows it.
     pub high_watermark: Offset,
-    /// The end of this replica's log. Records acknowledged from there on are lost, unless another of the voters has
-    /// them.
+    /// This replica's log end offset. Acknowledged records at or above it are lost, unless another of the new voters
+    /// holds them.
     pub log_end: Offset,
     /// The leader epoch at `log_end`.
     pub log_epoch: LeaderEpoch,
@@ -224,7 +225,7 @@ pub enum ForceRefusal {
     /// The partition has been without a leader for less than `FORCE_PATIENCE`.
     #[error("the partition has had no leader for {} ms only: an election may still help; ask again after {} s", .0.as_millis(), FORCE_PATIENCE.as_secs())]
     Recent(Duration),
-    /// A broker listed in the request is not a voter.
+    /// A broker listed in the request is not a data voter.
     #[error("broker {0} has no replica with a vote and records")]
     Unknown(BrokerId),
     /// The broker that got the request is not among the named voters.

@@ -58,8 +58,7 @@ impl Fetching {
         self.records = None;
     }
 
-    /// Appends the records of the response, up to `upto`. Returns the event for the consensus, and whether the log has
-    /// failed.
+    /// Appends the fetched records below `upto`. Returns the event for Raft, along with `Err` if the log has failed.
     pub(crate) fn append(
         &mut self,
         now: Now,

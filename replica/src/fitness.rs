@@ -1,5 +1,5 @@
-//! Whether this replica should lead. It lets another replica lead if its log is corrupt, its disk is full or hangs, or
-//! its broker is about to stop.
+//! Decides whether this replica is fit to lead. It is unfit if its log is corrupt, its disk is full or hangs, or its
+//! broker is about to stop.
 //!
 //! An unfit replica keeps the records that it has acknowledged, so it votes and acknowledges as before. The consensus
 //! knows that it is unfit, and a leader hands over to an in-sync replica.
@@ -31,8 +31,8 @@ pub(crate) struct Fitness {
     leaves: bool,
     /// Whether a part of the process hangs, as the host reports.
     process_hangs: bool,
-    /// Set while this replica has a corrupt log or a full disk, and no other replica leads. Holds whether this replica
-    /// is the leader, and since when it has been in that state.
+    /// `(is leader, since when)`, set while this replica has a corrupt log or a full disk and no other replica leads.
+    /// The time restarts whenever this replica gains or loses leadership.
     alone_since: Option<(bool, Instant)>,
     /// When this leader next tries to transfer leadership, if it should no longer lead.
     hand_over_at: Option<Instant>,
@@ -41,7 +41,7 @@ pub(crate) struct Fitness {
 /// The actions that the replica must take to leave leadership to another replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Yielding {
-    /// Whether the replica is unfit, if that has changed and the consensus has to be informed.
+    /// The new value of the unfit flag to report to Raft, or `None` if the flag is unchanged.
     pub(crate) unfit: Option<bool>,
     /// Whether leadership is to be handed over.
     pub(crate) hands_over: bool,
@@ -75,11 +75,11 @@ impl Fitness {
 
     /// Decides whether another replica should lead.
     ///
-    /// - An impaired leader hands over. An impaired follower requests no votes until it is healthy again, or until no
-    ///   other replica has led for a while.
-    /// - An impaired leader without a successor continues to lead and serves the records that it can, unless the other
-    ///   replicas may be waiting for the very records that it has lost.
-    /// - A replica whose disk or process hangs is of no use to anyone: it resigns at once.
+    /// - An impaired leader (corrupt log or full disk) hands over. An impaired follower starts no election until it is
+    ///   healthy again, or until the partition has had no leader for `LAST_RESORT`.
+    /// - An impaired leader without a successor keeps leading and serves its readable records. It resigns if the
+    ///   followers may be stuck waiting for its corrupt records.
+    /// - A leader whose disk or process hangs resigns at once.
     /// - A replica whose broker is about to stop hands over, and does not lead again.
     ///
     /// The only voter of a partition leads in all these cases.
@@ -120,8 +120,8 @@ impl Fitness {
         is_due
     }
 
-    /// Keeps a stopping replica from winning an election through late votes. It would become a leader that serves
-    /// nothing.
+    /// Returns the event that marks a stopping replica as unfit, so that late votes cannot make it a leader that serves
+    /// nothing. Returns `None` if the replica is already unfit, is the only voter, or leads.
     pub(crate) fn stand_back(&mut self, state: &State) -> Option<Event> {
         if self.is_unfit || state.is_alone() || state.is_elected() {
             return None;

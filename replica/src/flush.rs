@@ -55,8 +55,8 @@ impl Flushing {
     }
 }
 
-/// The moment `ms` milliseconds from `start`. [`Instant::NEVER`] for the values that mean "never" in Kafka's configs:
-/// `i64::MAX` and negative ones.
+/// Returns `start` plus `ms` milliseconds. Returns [`Instant::NEVER`] if `ms` is negative or `i64::MAX`, which mean
+/// "never" in Kafka's configs.
 fn after_long_ms(start: Instant, ms: i64) -> Instant {
     match u64::try_from(ms) {
         Ok(ms) if ms < i64::MAX.unsigned_abs() => start.after(Duration::from_millis(ms)),

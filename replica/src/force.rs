@@ -1,10 +1,10 @@
 //! Lets an operator force a new configuration after a majority of the voters is permanently lost (rule R15). The
 //! replica checks the request against its own state, and answers when the configuration is durable.
 //!
-//! No check can prove that the other replicas are lost: the operator states that. The replica checks two things. Enough
-//! time for an ordinary election must have passed, and every reachable replica with records must be among the voters.
-//! So two brokers that reach each other force the same configuration when both are asked, and the one with more of the
-//! remaining records leads (`docs/internals/membership.md`).
+//! The replica cannot verify that the other voters are lost, and trusts the operator on that. It checks that an
+//! ordinary election has had enough time, and that the request names every reachable data voter. Two brokers that reach
+//! each other therefore force the same configuration if both are asked. The broker with more of the remaining records
+//! then leads (`docs/internals/membership.md`).
 
 use std::collections::BTreeSet;
 
@@ -25,8 +25,8 @@ pub(crate) struct Force {
 }
 
 impl Force {
-    /// Validates an operator's request to make `voters` the only voters. Returns the Raft event for it, or refuses the
-    /// request.
+    /// Validates an operator's request to make `voters` the only voters, and returns the event to pass to Raft. If the
+    /// request is refused, pushes the refusal onto `out` and returns `None`.
     pub(crate) fn request(
         &mut self,
         now: Now,
@@ -85,8 +85,7 @@ impl Force {
         Ok(Configuration { id, voters, learners: Vec::new() })
     }
 
-    /// Called when a configuration takes effect. Answers the pending force request if this is the configuration it
-    /// asked for.
+    /// Called when `configuration` takes effect. Answers the pending force request once its generation is reached.
     pub(crate) fn configured(&mut self, configuration: &Configuration, state: &State, out: &mut Vec<ReplicaEffect>) {
         let generation = configuration.id.generation;
         let Some((token, _)) = self.asked.take_if(|(_, asked)| generation >= *asked) else { return };
@@ -102,8 +101,8 @@ impl Force {
         out.push(ReplicaEffect::Forced { token, result: Ok(forced) });
     }
 
-    /// Tracks since when the partition has no reachable leader. Refuses a request whose configuration cannot become
-    /// durable any more.
+    /// Tracks how long the partition has had no reachable leader. Refuses the pending request if the replica has failed
+    /// or is stopping, since the configuration can then no longer be persisted.
     pub(crate) fn settle(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
         self.note_leader(now, state);
         if state.lifecycle.phase() != Phase::Running

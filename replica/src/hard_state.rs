@@ -1,4 +1,4 @@
-//! The hard state of a replica: its durable state outside of the log, and how the records of the consensus are stored.
+//! The hard state of a replica (its durable state outside the log), and the conversion of Raft records to WAL records.
 
 use millrace_raft::{self as raft, EpochStart, ReplicaKey, Restored};
 use millrace_storage::wal;
@@ -23,7 +23,7 @@ pub struct HardState {
     pub voted_for: Option<ReplicaKey>,
     /// Whether there may be acknowledged records that were never flushed.
     pub volatile: bool,
-    /// Whether acknowledged records may be lost that have not been fetched again.
+    /// Whether the replica may have lost acknowledged records and has yet to refetch them.
     pub recovering: bool,
     /// The members of the partition; `None` while this broker does not know them.
     pub configuration: Option<raft::Configuration>,
@@ -51,8 +51,8 @@ impl From<&wal::HardState> for HardState {
 }
 
 impl HardState {
-    /// The state that is kept after a replica was removed from this broker: its vote and the last members that it knew.
-    /// Without it the replica could become a voter again, and vote a second time in the same epoch.
+    /// Returns the state to keep after a replica is removed from this broker: its vote and last known configuration.
+    /// Without this state, a replica that is added back could vote twice in the same epoch.
     #[must_use]
     pub fn of_retired(raft: &raft::Raft) -> Self {
         let known = raft.configuration();
@@ -71,8 +71,8 @@ impl HardState {
         Self { epoch, voted_for, configuration, ..Self::default() }
     }
 
-    /// Whether a data replica or a witness wrote this state. `None` if the state does not show that, as for a retired
-    /// replica.
+    /// Returns which kind of member wrote this state, a data replica or a witness. Returns `None` if that cannot be
+    /// determined, as for a retired replica.
     #[must_use]
     pub fn part(&self, me: ReplicaKey) -> Option<Part> {
         let is_witness = self.configuration.as_ref().is_some_and(|known| known.is_witness(me));
@@ -101,7 +101,8 @@ impl HardState {
         std::iter::once(wal::Record::Forget { tp }).chain(stays).collect()
     }
 
-    /// Builds the initial Raft state from this hard state and the result of log recovery.
+    /// Builds the initial Raft state from this hard state and the result of log recovery. `first` is the configuration
+    /// to use if none is stored.
     pub(super) fn restored(&self, log: &Log, recovery: &Recovery, first: raft::Configuration) -> Restored {
         let epochs = log.epoch_cache();
         let known = epochs.entries().iter().filter(|known| known.0 > 0);
@@ -155,8 +156,8 @@ fn stored(configuration: &raft::Configuration) -> wal::Configuration {
     wal::Configuration { generation, epoch, version, voters: voters.chain(learners).collect() }
 }
 
-/// Converts a record of the consensus to a record of the write-ahead log. `None` for a truncation, whose records the
-/// log itself makes.
+/// Converts a Raft record to a WAL record. Returns `None` for truncations, resets and a witness's end offset, which are
+/// written elsewhere.
 pub(crate) fn record(tp: TopicPartition, record: &raft::Record) -> Option<wal::Record> {
     Some(match record {
         raft::Record::Vote { epoch, voted_for } => {

@@ -28,7 +28,7 @@ pub enum JobResult {
 /// Work for a storage thread, whose result goes back to the replica.
 pub struct DiskJob {
     name: &'static str,
-    /// Whether it runs on a background thread, where it may take seconds without delaying a request.
+    /// Whether the job runs on a background thread, where it may take seconds without delaying a request.
     is_background: bool,
     work: Box<dyn FnOnce() -> JobResult + Send>,
 }

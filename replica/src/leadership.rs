@@ -1,4 +1,4 @@
-//! Leadership of this replica: when it is published, and to which replica it is handed over.
+//! Publishes the partition's leader to the read view, and picks the successor for a handover.
 
 use millrace_raft::{Event, Refusal, ReplicaKey};
 
@@ -16,8 +16,8 @@ pub(crate) struct Change {
     pub(crate) leads: bool,
 }
 
-/// Publishes the leader. This replica publishes its own leadership only when the epoch and all records before it are
-/// durable.
+/// Publishes the current leader to the read view, and returns what changed. This replica publishes itself as the leader
+/// only once its epoch's start marker and all earlier records are durable.
 pub(crate) fn publish(state: &State) -> Change {
     let (view, raft) = (&state.view, &state.raft);
     let epoch = raft.epoch();
@@ -36,8 +36,8 @@ pub(crate) fn publish(state: &State) -> Change {
     Change { has_changed: view.changes() != changes, led, leads }
 }
 
-/// The event by which a stopping leader transfers leadership, or resigns if it has no successor. A sole voter gets
-/// `None` and keeps leading. The caller asks again throughout the shutdown, since a second voter may join meanwhile.
+/// Returns the event that makes a stopping leader transfer leadership, or resign if it has no successor. A sole voter
+/// gets `None` and keeps leading. Called repeatedly during shutdown, since a second voter may still join.
 pub(crate) fn hand_over(state: &State) -> Option<Event> {
     let leads = state.is_elected() && !state.is_alone() && state.log.is_intact();
     let may = leads && state.raft.admission() != Err(Refusal::Transferring);

@@ -14,7 +14,7 @@ pub(crate) enum Phase {
     Failed,
     /// Calls are refused. The log is being flushed.
     Stopping,
-    /// As `Stopping`, and the volatile flag is being cleared in the write-ahead log.
+    /// Like `Stopping`, but the log is flushed and the volatile flag is being cleared in the write-ahead log.
     Closing,
     /// The replica has stopped.
     Stopped,
@@ -60,7 +60,8 @@ impl Lifecycle {
         self.retires = retires;
     }
 
-    /// Retires the replica if that is allowed. Returns whether it retires now.
+    /// Marks the replica as retired if it has been reassigned away and the configuration excludes it. Returns `true` in
+    /// that case.
     pub(crate) fn retire(&mut self, raft: &Raft) -> bool {
         let lives = matches!(self.phase, Phase::Running | Phase::Failed);
         let is_over = self.retires && lives && may_go(raft);
@@ -85,8 +86,8 @@ impl Lifecycle {
         self.phase = Phase::Stopping;
     }
 
-    /// Called during shutdown once the log is flushed. Returns whether the volatile flag still has to be cleared in the
-    /// write-ahead log.
+    /// Enters the `Closing` phase, once a stopping replica's log is flushed. Returns `true` on the first call only,
+    /// when the volatile flag has yet to be cleared in the write-ahead log.
     pub(crate) fn close(&mut self) -> bool {
         std::mem::replace(&mut self.phase, Phase::Closing) == Phase::Stopping
     }

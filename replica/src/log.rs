@@ -1,5 +1,5 @@
 //! The log of a replica and everything that writes to it. This file has the appends and their flushes. Other parts of
-//! the replica read the log through [`LogWriter::log`], and change it only by methods of [`LogWriter`].
+//! the replica read the log through [`LogWriter::stored`], and change it only by methods of [`LogWriter`].
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -123,7 +123,7 @@ impl LogWriter {
         appended
     }
 
-    /// Appends a batch of the leader. After a failure the follower waits for the returned time before it fetches again.
+    /// Appends a batch fetched from the leader. On failure, returns the error and the backoff before the next fetch.
     pub(crate) fn append_replicated(&mut self, batch: &Bytes, now: Now) -> Result<(), (Duration, AppendError)> {
         let Err(error) = self.log.append_replicated(batch, now) else {
             self.health.appended();
@@ -137,8 +137,8 @@ impl LogWriter {
         Err((self.health.pause(), error))
     }
 
-    /// Poisons the log if the append failed during the write. A failure before the write, such as too many open files,
-    /// leaves the log unchanged.
+    /// Returns `LogFailed` if the append failed during the write, which poisons the log. Returns `Ok` for a failure
+    /// before the write, such as too many open files, which leaves the log unchanged.
     pub(crate) fn append_failed(&mut self, error: &AppendError) -> Result<(), LogFailed> {
         match error {
             AppendError::Storage(disk) if self.log.is_poisoned() => Err(self.fail(disk)),
@@ -178,8 +178,8 @@ impl LogWriter {
         out.push(ReplicaEffect::Flush(work));
     }
 
-    /// A flush is done. Returns the offset below which everything is durable, or `None` if the log has failed
-    /// meanwhile. After reporting the flush to Raft, call [`LogWriter::release_writes`].
+    /// Handles a completed flush. Returns the new flushed offset, or `None` if the log was poisoned in the meantime.
+    /// After reporting the flush to Raft, call [`LogWriter::release_writes`].
     pub(crate) fn flushed(&mut self, upto: Offset, result: Result<(), DiskError>) -> Result<Option<Offset>, LogFailed> {
         self.flushing.end();
         if let Some(error) = failure(result) {
@@ -197,7 +197,7 @@ impl LogWriter {
         !self.flushing.is_running() && !self.truncating.is_running() && self.writes.is_empty()
     }
 
-    /// Fails if the log is poisoned. That can also be caused by a failed write that was shared with another log.
+    /// Fails if the log is poisoned, whether by a failed write of its own or by one that it shared with another log.
     pub(crate) fn check_writable(&self) -> Result<(), LogFailed> {
         if self.log.is_poisoned() { Err(LogFailed) } else { Ok(()) }
     }
@@ -227,8 +227,8 @@ impl LogWriter {
     }
 }
 
-/// Returns the error of a failed flush. The disk reports it only once and the records may be lost, so none of them
-/// counts as durable.
+/// Returns the error of a failed flush. The kernel reports such an error only once, so the records of that flush may be
+/// lost and must never count as durable.
 #[mutation(TrustFailedFlush => None)]
 fn failure(flush: Result<(), DiskError>) -> Option<DiskError> {
     flush.err()

@@ -1,9 +1,9 @@
 //! The leader moves its partition's membership towards the target assignment, one change at a time.
 //!
-//! The metadata log names the target: brokers with the directories that they have registered. A broker whose disk was
-//! wiped has another directory, and the replica there is no member. It becomes a learner and catches up. Then the lost
-//! replica loses its vote, and the new one gets one. No step is stored: each leader finds the next one by comparing the
-//! members with the target (rule R15).
+//! The target comes from the metadata log, and lists brokers with their registered directory ids. A broker whose disk
+//! was wiped has a new directory id, so its replica is not a member. That replica joins as a learner and catches up.
+//! Then the lost replica is removed from the voters, and the learner is promoted. No progress is stored: each leader
+//! derives the next step by comparing the members with the target (rule R15).
 
 use std::time::Duration;
 
@@ -69,8 +69,8 @@ impl Members {
         self.retry_at
     }
 
-    /// Takes the next step to the target, if this replica leads and the consensus allows it now. Reports to the host
-    /// when the target is reached. Returns the event for the consensus.
+    /// Returns the Raft event for the next step towards the target, or `None` if this replica does not lead or no step
+    /// is possible now. Pushes `TargetReached` once the members match the target of a reassignment.
     pub(crate) fn settle(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) -> Option<Event> {
         if !state.leads() || state.lifecycle.phase() != Phase::Running {
             self.retry_at = Instant::NEVER;
@@ -188,17 +188,17 @@ impl Members {
         witness.filter(|witness| members.voter(witness.key).is_none())
     }
 
-    /// Whether the broker of a voter has registered another directory. Such a voter never comes back; an unreachable
-    /// one may.
+    /// Whether the target still has a data replica on the broker of the departing `voter`, meaning that the broker's
+    /// data directory was replaced. Such a voter never comes back, unlike a voter that is merely unreachable.
     #[mutation(UnreachableFirst => true)]
     fn is_replaced(&self, voter: &Voter) -> bool {
         self.data().any(|next| next.key.broker == voter.key.broker)
     }
 
-    /// The step by which a learner that has caught up becomes a voter. A replaced directory is removed before that: it
-    /// never votes again, and would only count towards the size of the majority. A voter that is only unreachable may
-    /// come back with all records. It stays until its replacement is a voter, since two remaining voters could not
-    /// survive the loss of a disk.
+    /// Returns the next change towards promoting the caught-up learner `key`. `leaving` lists the voters that are not
+    /// in the target. A voter whose directory was replaced is removed first, since it never votes again and only
+    /// enlarges the majority. A voter that is merely unreachable may return with all its records. It stays until the
+    /// promotion is done, since two remaining voters could not survive the loss of a disk.
     fn promote(&self, key: ReplicaKey, leaving: &[Voter], known: &Known<'_>) -> Change {
         match self.goes_before(key, leaving, known) {
             Some(voter) => Change::RemoveVoter(voter.key),
@@ -217,8 +217,8 @@ impl Members {
         own.or_else(|| leaving.iter().find(is_lost).filter(|_| is_whole)).copied()
     }
 
-    /// The step that removes one of these voters: an unreachable one first, the leader last. The leader hands over to a
-    /// voter that stays.
+    /// Returns the step that removes one of the `leaving` voters, preferring an unreachable voter. If only the leader
+    /// is left to remove, the step is a handover to a voter in the target.
     fn remove_one(&self, leaving: Vec<Voter>, known: &Known<'_>) -> Step {
         let (unreachable, reachable): (Vec<Voter>, Vec<Voter>) =
             leaving.into_iter().partition(|voter| !(known.is_reachable)(voter.key));
@@ -237,7 +237,7 @@ fn ready_learner(known: &Known<'_>) -> Option<ReplicaKey> {
     known.members.learners.iter().copied().find(|key| (known.has_caught_up)(*key))
 }
 
-/// The leader cannot remove itself as a voter, so it must transfer leadership first.
+/// Whether `voter` is the leader, which cannot remove itself and must transfer leadership first.
 #[mutation(LeaveWithoutHandingOver => false)]
 fn must_hand_over(voter: &Voter, known: &Known<'_>) -> bool {
     voter.key == known.me
@@ -304,7 +304,7 @@ mod tests {
         steps
     }
 
-    /// Formats the steps as text: the broker ids of the learners and voters that are added and removed.
+    /// Formats the steps by broker id: `+l4` and `-l4` add and remove a learner, `+4` and `-4` a voter.
     fn shown(steps: &[(Change, usize)]) -> String {
         let one = |(step, _): &(Change, usize)| match step {
             Change::AddLearner(key) => format!("+l{}", key.broker),

@@ -16,9 +16,9 @@ pub enum Mutation {
     AcknowledgeDuplicateAtOnce,
     /// A log is truncated at the corruption before the write-ahead log records that the replica is recovering.
     TruncateBeforeRecovering,
-    /// Sealed records are sent to a follower as they are read, whatever their checksums.
+    /// Records from sealed segments are sent to a follower without verifying their checksums.
     ServeUnchecked,
-    /// A leader with a corrupt log continues to lead, and a follower with one requests votes.
+    /// A replica with a corrupt log keeps leading, or still runs for leader.
     LeadCorrupt,
     /// A replica with a corrupt log never requests votes, even if no other replica leads.
     NeverLeadCorrupt,
@@ -54,9 +54,9 @@ pub enum Mutation {
     WitnessStopsAtOnce,
     /// All replicas of a partition draw their random delays from the same sequence, at different starting points.
     DrawAlike,
-    /// The data of a replica is removed although the newest configuration names it.
+    /// A replica's data is removed although the replica is still a member in the newest configuration.
     RetireInside,
-    /// A leader that is not in the target does not hand over to a replica that is.
+    /// A leader that is not in the target assignment tries to remove itself without first transferring leadership.
     LeaveWithoutHandingOver,
 }
 

@@ -50,7 +50,8 @@ pub struct ReplicaParts {
     pub first: Configuration,
     /// The settings of its replication.
     pub replication: Replication,
-    /// Bytes of records in one response to a follower (`replica.fetch.max.bytes`); one batch may be larger.
+    /// The maximum bytes of records per response to a follower (`replica.fetch.max.bytes`). A single batch may exceed
+    /// this limit.
     pub fetch_max_bytes: usize,
     /// Time between two checks of retention (`log.retention.check.interval.ms`).
     pub check_interval: Duration,
@@ -126,8 +127,8 @@ impl Replica {
         &self.state.raft
     }
 
-    /// Whether the replica is stopping or has stopped because it was reassigned away and is no longer a member. Its
-    /// data may be removed, and [`HardState::of_retired`] is kept.
+    /// Whether the replica is stopping or has stopped because it was reassigned away and is no longer a member. The
+    /// host may then remove its data, but must keep the state returned by [`HardState::of_retired`].
     #[must_use]
     pub const fn is_retired(&self) -> bool {
         self.state.lifecycle.is_retired()

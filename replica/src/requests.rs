@@ -1,4 +1,5 @@
-//! Requests of clients and coordinators at a replica. Each is answered at once, or waits for an event of the partition.
+//! Handles the requests that clients and coordinators send to a replica. A request is either answered at once, or waits
+//! as follows.
 //!
 //! | request | waits for | file |
 //! | --- | --- | --- |
@@ -104,8 +105,8 @@ impl Requests {
         Next::Nothing
     }
 
-    /// Appends a batch. For acks=all the answer waits for the high watermark, for acks=1 for this replica itself, as
-    /// durable as the topic requires.
+    /// Appends a producer's batches. With acks=all, the answer waits for the high watermark to pass them. With acks=1,
+    /// it waits until they are as durable on this replica as the topic requires.
     fn produce(
         &mut self,
         now: Now,
@@ -164,8 +165,8 @@ impl Requests {
         self.watchers.cancel(from);
     }
 
-    /// Holds a write until the leader is known. An earlier refusal could not name the leader, and the client would
-    /// retry at once.
+    /// Queues a write until the election or leadership transfer ends. An immediate refusal could not name the new
+    /// leader, and the client would retry at once.
     fn keep_early(&mut self, now: Now, from: ReplyTo, op: PartitionOp, out: &mut Vec<ReplicaEffect>) {
         if let Err(from) = self.early.push(from, op, now.instant.after(FLUSH_PATIENCE)) {
             refuse(out, from, ErrorCode::NotLeaderOrFollower);
@@ -204,7 +205,7 @@ impl Requests {
         }
     }
 
-    /// Gives up on requests that have waited too long. Their records stay and may still be committed.
+    /// Fails the requests whose deadline has passed. Records already appended stay in the log and may still commit.
     pub(crate) fn expire(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         for requests in [&mut self.awaiting_commit, &mut self.awaiting_flush] {
             while let Some(request) = requests.expire(now.instant) {
@@ -302,7 +303,7 @@ fn acknowledged_at(appended: &Appended) -> Offset {
     appended.last_offset + 1
 }
 
-/// Answers a produce whose acks are met.
+/// Sends the success answer for a produce that has met its `acks` requirement.
 fn produced(request: &Waiting, state: &State, out: &mut Vec<ReplicaEffect>) {
     let produced = PartitionAnswer::Produced {
         base_offset: request.base_offset,

@@ -3,10 +3,10 @@
 //! A response waits in two cases:
 //!
 //! - Its records are not in memory. A storage thread reads them in first, as for consumers.
-//! - Too much data is queued for the follower's broker, see [`Room`]. Followers that are not in sync wait first.
+//! - Too much data is queued for the follower's broker, see [`Room`]. The limit is lower for out-of-sync followers.
 //!
-//! Meanwhile the response stays valid, unless the leader enters another epoch. Its records may differ in that epoch, so
-//! the response is dropped as if it was lost.
+//! A delayed response is dropped if the epoch changes in the meantime, since the log may then hold different records.
+//! To the follower this looks like a lost message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,14 +25,14 @@ use crate::upkeep::Upkeep;
 
 /// How long to wait before checking a full send queue again.
 const ROOM_PAUSE: Duration = Duration::from_millis(50);
-/// The maximum number of times that one response's records are read into the page cache. They may be evicted again each
-/// time.
+/// How often a response's records are read into the page cache at most. More than one attempt may be needed, since the
+/// pages can be evicted before they are sent.
 const MAX_WARM_ROUNDS: usize = 2;
 
 /// The delayed fetch responses: at most one per follower, since a follower sends one fetch at a time.
 #[derive(Debug)]
 pub(crate) struct Serving {
-    /// Bytes of records in one response (`replica.fetch.max.bytes`); one batch may be larger.
+    /// The maximum bytes of records per response (`replica.fetch.max.bytes`). A single batch may exceed this limit.
     max_bytes: usize,
     room: Arc<Room>,
     /// Responses that wait for records that are being read into memory, by token.
@@ -72,7 +72,7 @@ impl Serving {
         self.crowded.values().map(|(until, _)| *until).min().unwrap_or(Instant::NEVER)
     }
 
-    /// Sends a response with as many records as fit.
+    /// Sends a fetch response with up to `max_bytes` of records, or delays it if the follower's send queue is full.
     pub(crate) fn serve(
         &mut self,
         now: Now,

@@ -11,8 +11,8 @@ use millrace_storage::LogConfig;
 /// The largest record batch that any topic accepts, regardless of its settings. A larger one could not be replicated.
 pub const MAX_BATCH: usize = 100 << 20;
 
-/// Builds a topic's log settings for the broker that holds `image`. The limit on open segments is per broker, not per
-/// topic, so the host fills in its own handle for it.
+/// Builds a log's settings from the topic's settings and the local broker's config in `image`. The broker-wide limit on
+/// open segments is left at its default, for the host to fill in.
 #[must_use]
 pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
     let config = &image.local().config;
@@ -47,7 +47,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
 /// The replication settings of a partition, from its topic and its broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replication {
-    /// Replicas that must hold a record that is acknowledged to acks=all (`min.insync.replicas`), at least 1.
+    /// How many replicas must hold a record before acks=all acknowledges it (`min.insync.replicas`), at least 1.
     pub min_in_sync: usize,
     /// Selects the replicas that an acknowledgement waits for, beyond a majority (`ack.policy`).
     pub ack_policy: AckPolicy,
@@ -67,7 +67,7 @@ impl Default for Replication {
 }
 
 impl Replication {
-    /// The settings of a topic's partitions on the broker that holds `image`.
+    /// Builds the replication settings from the topic's settings and the broker defaults in `image`.
     #[must_use]
     pub fn of(topic: &TopicSettings, image: &Image) -> Self {
         Self {

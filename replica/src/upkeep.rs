@@ -1,5 +1,5 @@
-//! Upkeep of flushed records: the scrub looks for corruption, each suspicious place is checked, and corrupt records are
-//! replaced by those of another replica.
+//! Finds and repairs corruption in flushed records. A background scrub looks for corruption, suspect ranges are
+//! checked, and corrupt records are replaced with copies from another replica.
 //!
 //! A replica with corrupt records keeps its offsets and epochs, so it votes and acknowledges as before, and no
 //! committed record is forgotten. It does not lead while another replica can serve the records (`fitness.rs`).
@@ -30,7 +30,7 @@ const MAX_REPAIRS: usize = 64;
 /// The scrub, corruption checks and repairs of one replica.
 #[derive(Debug)]
 pub(crate) struct Upkeep {
-    /// When the scrub takes its next step; never while there is nothing to scrub.
+    /// When the next scrub step is due, or `NEVER` if none is scheduled.
     scrub_due: Instant,
     /// The scrub steps that this log may still take before the next log has its turn.
     scrub_turn: Option<ScrubTurn>,
@@ -73,9 +73,8 @@ impl Upkeep {
         !self.repairs.is_empty()
     }
 
-    /// Whether corrupt records have stayed uncommitted for too long since this replica became the leader at `led`. This
-    /// replica may be the only one that has them: then the other replicas cannot fetch past them, and no record can be
-    /// committed.
+    /// Whether corrupt records have stayed uncommitted for too long. `led` is when this replica became the leader. If
+    /// it had the only copy of those records, the followers cannot fetch past them and nothing more can commit.
     pub(crate) fn blocks_commit(&self, now: Instant, led: Instant, high_watermark: Offset) -> bool {
         self.repairs.iter().any(|repair| repair.stays_uncommitted(now, led, high_watermark))
     }
@@ -158,8 +157,8 @@ impl Upkeep {
         }
     }
 
-    /// Returns the prefix with valid checksums of the records read for a follower, and the offset after it. Recently
-    /// appended records are not checked again, since the append verified them.
+    /// Verifies the checksums of `records`, read for a follower at offsets `from..end`. Returns the intact prefix and
+    /// its end offset. Recently appended records are returned unchecked, since the append has verified them.
     #[mutation(ServeUnchecked => (records, end))]
     pub(crate) fn intact_part(&mut self, from: Offset, (records, end): (Bytes, Offset), log: &Log) -> (Bytes, Offset) {
         if records.is_empty() || !log.may_come_from_disk(from) {

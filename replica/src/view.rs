@@ -7,8 +7,8 @@ use arc_swap::ArcSwap;
 use millrace_storage::LogView;
 use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
-/// A counter that increases after each change to the broker's directory of topics, brokers and leaders. A response
-/// built from the directory stays valid while the counter has the value that was read before building it.
+/// A counter that increases after each change to the broker's directory of topics, brokers and leaders. To cache a
+/// response, read the counter before building it; the response stays valid until the counter changes.
 #[derive(Debug, Clone, Default)]
 pub struct Generation(Arc<AtomicU64>);
 
@@ -32,10 +32,10 @@ pub struct PartitionView {
     pub partition: TopicPartition,
     /// Segments, offsets and high watermark.
     pub log: LogView,
-    /// The leader this replica knows, see [`Leadership`]. Its own leadership is published after its epoch is durable.
+    /// The packed [`Leadership`]. This replica appears as the leader only once the start of its epoch is durable.
     leadership: AtomicU64,
-    /// Whether a leader reports its latest offset: every offset that an earlier leader may have reported is committed
-    /// here (KIP-207).
+    /// Whether this leader may report its latest offset to clients. That requires its high watermark to cover every
+    /// offset that an earlier leader may have reported (KIP-207).
     reports_latest: AtomicBool,
     /// For a leader: how many replicas are in sync, itself included.
     in_sync: AtomicUsize,
@@ -44,8 +44,7 @@ pub struct PartitionView {
     in_sync_brokers: ArcSwap<Arc<[BrokerId]>>,
     /// The last epoch that the replica led; 0 for none.
     led_epoch: AtomicI32,
-    /// For a leader: every other replica is known to hold the records below this offset; `i64::MAX` if none has
-    /// reported.
+    /// For a leader: the lowest offset acknowledged by its followers, or `i64::MAX` if no follower has reported yet.
     held_by_all: AtomicI64,
     /// Grows with each change of the leader or of the in-sync replicas.
     changes: AtomicU64,
@@ -112,8 +111,8 @@ impl PartitionView {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Whether this leader may report its latest offset. Until then clients ask again, since another leader may have
-    /// reported a later one.
+    /// Whether this leader may report its latest offset. A new leader's high watermark may be below an offset that the
+    /// previous leader reported, so clients must retry until it has caught up.
     #[must_use]
     pub fn reports_latest(&self) -> bool {
         self.reports_latest.load(Ordering::Acquire)
@@ -125,8 +124,8 @@ impl PartitionView {
         self.in_sync.load(Ordering::Relaxed)
     }
 
-    /// The brokers whose replicas are in sync with this leader, itself included. A replica that does not lead returns
-    /// those that were in sync when it last led, if it has.
+    /// Returns the brokers of the in-sync replicas, including the leader. A former leader returns its last in-sync set,
+    /// and a replica that has never led returns an empty list.
     #[must_use]
     pub fn in_sync_brokers(&self) -> Arc<[BrokerId]> {
         Arc::clone(&self.in_sync_brokers.load())
@@ -143,15 +142,15 @@ impl PartitionView {
         Leadership::unpacked(self.leadership.load(Ordering::Acquire))
     }
 
-    /// The first offset that is not served although it may be below the high watermark. After a failed flush only
-    /// durable records are read. `i64::MAX` while all is well.
+    /// Returns the offset at which reads must stop, even if the high watermark is higher. After a failed flush this is
+    /// the end of the durable records. A healthy log returns `i64::MAX`.
     #[must_use]
     pub fn readable_end(&self) -> Offset {
         self.readable_end.load(Ordering::Acquire)
     }
 
-    /// Whether records from `end` on were lost and cannot be served. Then no answer may name `end` as the end of the
-    /// log: a consumer would take the gap for a truncation, and go back.
+    /// Whether `end` lies beyond the readable part of the log, or exactly where corrupt records begin. If so, `end`
+    /// must not be reported as the end of the log: a consumer would mistake the gap for a truncation, and rewind.
     #[must_use]
     pub fn hides(&self, end: Offset) -> bool {
         let readable = self.readable_end();
@@ -176,8 +175,8 @@ impl PartitionView {
         self.led_epoch.load(Ordering::Acquire)
     }
 
-    /// Makes each later change of the leader or the in-sync replicas advance `generation`, the change counter of the
-    /// directory that publishes this view. Only the first call has an effect, and only tests publish a view twice.
+    /// Links this view to `generation`, the change counter of the directory that publishes it. Every later change of
+    /// leader or in-sync set increments that counter. Repeated calls, which only tests make, are ignored.
     pub fn count_changes_in(&self, generation: &Generation) {
         let _published_before = self.generation.set(generation.clone());
     }
@@ -227,7 +226,7 @@ impl PartitionView {
         self.held_by_all.store(upto.unwrap_or(Offset::MAX), Ordering::Relaxed);
     }
 
-    /// Publishes which replicas are in sync; none when the replica leads no longer.
+    /// Publishes the in-sync set. `brokers` is empty when this replica stops leading; the previous list is then kept.
     pub fn set_in_sync(&self, brokers: Arc<[BrokerId]>) {
         self.in_sync.store(brokers.len().max(1), Ordering::Relaxed);
         if !brokers.is_empty() && **self.in_sync_brokers.load() != brokers {

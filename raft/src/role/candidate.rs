@@ -44,14 +44,16 @@ impl Candidate {
     }
 }
 
-/// The start of the epoch range reserved for `generation`. This is 0 for generation 0, whose first election uses 1.
+/// Returns the start of the epoch range reserved for `generation`. Generation 0 starts at epoch 0, although its first
+/// leader has epoch 1.
 fn first_epoch(generation: u32) -> LeaderEpoch {
     LeaderEpoch::try_from(generation).unwrap_or(LeaderEpoch::MAX).saturating_mul(EPOCHS_PER_GENERATION)
 }
 
 impl State {
-    /// The epoch that a candidate begins: normally the next one. A forced generation skips all epochs that the lost
-    /// voters can have begun. Otherwise two logs could have different records in one epoch, undetected (rule R15).
+    /// Returns the epoch for a new election, normally the current epoch plus one. After a forced configuration, it
+    /// skips all epochs that the lost voters may have used. Otherwise two logs could hold different records in the same
+    /// epoch, undetected (rule R15).
     #[mutation(MeetLostEpochs => self.epoch().saturating_add(1))]
     pub(crate) fn next_epoch(&self) -> LeaderEpoch {
         self.epoch().saturating_add(1).max(first_epoch(self.configuration().id.generation))

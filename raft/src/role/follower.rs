@@ -36,7 +36,8 @@ impl Follower {
         self.leader
     }
 
-    /// The pending fetch is lost. The follower sends the next one, unless its disk is full: then the host triggers it.
+    /// Forgets the pending fetch, so that the follower sends a new one. If its disk is full, the follower instead waits
+    /// for the host to trigger the fetch.
     pub(crate) const fn fetch_lost(&mut self) {
         self.is_waiting = self.is_full;
     }

@@ -89,7 +89,7 @@ impl Role {
         }
     }
 
-    /// The votes that a candidate has, or the pre-votes of a prospective one.
+    /// Returns the votes of a candidate or the pre-votes of a prospective candidate, and `None` in any other role.
     pub(crate) const fn votes(&self) -> Option<&Votes> {
         match self {
             Self::Prospective(prospective) => Some(prospective.votes()),

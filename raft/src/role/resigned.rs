@@ -20,7 +20,8 @@ impl Resigned {
         self.until <= now && !state.is_unfit()
     }
 
-    /// The end of the pause after resigning. An unfit replica needs no timer: the host reports when it may lead again.
+    /// Returns the end of the pause after resigning, or `NEVER` while the replica is unfit to lead. No timer is needed
+    /// then, because the host delivers an event when the replica is fit again.
     pub(crate) fn deadline(&self, state: &State) -> Instant {
         if state.is_unfit() { Instant::NEVER } else { self.until }
     }

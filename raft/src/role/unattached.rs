@@ -70,8 +70,8 @@ impl Unattached {
     }
 }
 
-/// Sends a pre-vote request to the preferred leader of a new partition, which prompts it to ask this replica for its
-/// vote. Any vote request that it sent before this replica was created is lost.
+/// Sends a pre-vote request to the preferred leader of a new partition, prompting it to resend its own vote request.
+/// The original request was lost if it arrived before this replica was created.
 fn call_first_to_lead(state: &State, out: &mut Vec<Effect>) {
     if let Some(first) = state.first_to_lead().filter(|first| state.is_reachable(*first)) {
         state.send(first, Message::Vote(state.vote_request(true, None)), out);

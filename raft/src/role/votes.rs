@@ -27,7 +27,7 @@ pub(crate) struct Votes {
 pub(crate) enum Outcome {
     Open,
     Won {
-        /// After a unanimous election, the voters with their incarnations; else empty.
+        /// The voters that granted their vote, with their incarnations. Empty unless the election was unanimous.
         electors: BTreeMap<ReplicaKey, Incarnation>,
     },
     Lost,
@@ -69,8 +69,8 @@ impl Votes {
         if denied > voters - majority { Outcome::Lost } else { Outcome::Open }
     }
 
-    /// An ordinary election needs a majority of clean voters (those that have lost no records), the candidate among
-    /// them: so the leader can commit its epoch, and lacks nothing that was committed (rule R13).
+    /// Whether the candidate has lost no records and has the votes of a majority that has lost none either. An ordinary
+    /// election requires this, so that the leader holds all committed records and can commit its epoch (rule R13).
     #[mutation(UncleanMajority => true)]
     fn has_clean_majority(&self, state: &State) -> bool {
         let is_clean =
@@ -79,8 +79,8 @@ impl Votes {
         clean >= state.configuration().majority() && !state.is_recovering()
     }
 
-    /// If too many voters may have lost records, the candidate needs the votes of all data voters. The witness is not
-    /// needed: it holds no records, and remembers their offsets even when all replicas have lost them (rule R13).
+    /// Whether every data voter has granted its vote, as required when too many voters may have lost records. The
+    /// witness is left out: it stores no records, and may remember offsets that every data replica has lost (rule R13).
     #[mutation(UnanimousAsksWitness => false)]
     fn has_all_data_voters(&self, state: &State) -> bool {
         state.configuration().data_voters().all(|key| self.is_granted_by(key))

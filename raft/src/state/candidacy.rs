@@ -11,15 +11,14 @@ use crate::message::VoteRequest;
 use crate::settings::UncleanRecovery;
 
 impl State {
-    /// Whether the replica may start an election. A replica that cannot reach a majority may not, since it could not
-    /// win.
+    /// Whether the replica may start an election. Among other things it must reach a majority, or it could not win.
     pub(crate) fn may_campaign(&self) -> bool {
         let can_lead = self.takes_part() && !self.is_unfit && !self.is_busy();
         let may_have_lost = self.is_recovering() && !self.may_give_up_records();
         can_lead && !may_have_lost && self.is_data_voter() && self.has_epochs_left() && self.reaches_majority()
     }
 
-    /// A replica starts an election only if its own configuration lists it as a data voter (rule R15).
+    /// Whether this replica's own configuration lists it as a data voter. Only data voters start elections (rule R15).
     #[mutation(CampaignOutside => true)]
     fn is_data_voter(&self) -> bool {
         self.configuration().is_data_voter(self.me.key)
@@ -63,16 +62,16 @@ impl State {
         self.is_new_partition() && self.preferred_leader() == Some(self.me.key)
     }
 
-    /// The preferred leader of a new partition, if that is another replica. The preferred leader gets a head start in
-    /// the first election (rule R16).
+    /// Returns the preferred leader, which gets a head start in the first election (rule R16). Returns `None` if the
+    /// partition is not new, or if this replica is the preferred leader itself.
     #[mutation(HurryFirstElection => None)]
     pub(crate) fn first_to_lead(&self) -> Option<ReplicaKey> {
         self.preferred_leader().filter(|first| *first != self.me.key && self.is_new_partition())
     }
 
-    /// The wait before an election. The live voters ask one after the other, in the order of the configuration, so that
-    /// few votes are split and the preferred leader tends to win. In a new partition they give the preferred leader
-    /// more time, since the brokers create their replicas at different moments and connect one by one.
+    /// Returns how long to wait before starting an election. The delays of the reachable voters are staggered in
+    /// configuration order, so that votes rarely split and the preferred leader tends to win. In a new partition the
+    /// preferred leader gets an extra head start, since brokers create their replicas and connect at different times.
     pub(crate) fn election_delay(&mut self) -> Duration {
         if self.configuration().voters.len() == 1 {
             return Duration::ZERO;
@@ -93,7 +92,8 @@ impl State {
         self.settings.rank_delay * rank + self.random.delay_below(self.settings.jitter)
     }
 
-    /// The request for a vote, or a pre-vote. `transfer` is the leader that has named this replica its successor.
+    /// Builds a vote request, or a pre-vote request if `pre` is set. `transfer` is the leader that named this replica
+    /// as its successor, if any.
     pub(crate) fn vote_request(&self, pre: bool, transfer: Option<ReplicaKey>) -> VoteRequest {
         let (epoch, position, configuration) = (self.epoch(), self.log.vote_position(), self.configuration().clone());
         VoteRequest { epoch, pre, transfer, position, configuration }
@@ -104,8 +104,8 @@ impl State {
         self.election.timeout(self.settings.election_timeout)
     }
 
-    /// The pause of a candidate after a lost election. Its random part keeps two candidates from colliding again (Raft
-    /// 5.2), and grows with the elections that were lost (KIP-595, `quorum.election.backoff.max.ms`).
+    /// Returns the backoff after a lost election. Its random part keeps two candidates from colliding again (Raft 5.2),
+    /// and grows with the number of lost elections (KIP-595, `quorum.election.backoff.max.ms`).
     pub(crate) fn pause_after_defeat(&mut self) -> Duration {
         let timeout = self.election_timeout();
         self.settings.election_timeout / 2 + self.random.delay_below(timeout)
@@ -117,8 +117,9 @@ impl State {
         timeout + self.spread_after_vote(timeout)
     }
 
-    /// A random delay below `limit`, added to the pause after a vote. Without it, voters would become candidates
-    /// together and split the vote repeatedly, if all must agree (rule R13) or the number of voters is even.
+    /// Returns a random delay below `limit` to add to the pause after a vote. Without it, voters would become
+    /// candidates at the same time. That repeatedly splits a unanimous election (rule R13), or any election with an
+    /// even number of voters.
     #[mutation(WaitAlike => Duration::ZERO)]
     fn spread_after_vote(&mut self, limit: Duration) -> Duration {
         self.random.delay_below(limit)

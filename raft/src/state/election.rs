@@ -9,7 +9,7 @@ use crate::identity::ReplicaKey;
 
 /// The cap on the election timeout as it backs off. A longer configured timeout takes precedence.
 const TIMEOUT_MAX: Duration = Duration::from_secs(1);
-/// More lost elections than this do not raise the timeout further.
+/// The election timeout doubles at most this many times, once per election without a winner.
 const LOST_ELECTIONS_MAX: u32 = 10;
 
 /// The epoch and the vote, which are durable before any message is sent in that epoch (rule R3).

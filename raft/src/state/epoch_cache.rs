@@ -1,4 +1,4 @@
-//! The epochs of a log and the offsets at which they begin, those without records included (rule R2).
+//! The epochs of a log and their start offsets, including epochs that have no records (rule R2).
 //!
 //! Invariant: epochs grow strictly and starts never fall: `e1 < e2 => start(e1) <= start(e2)`.
 
@@ -36,7 +36,7 @@ impl EpochCache {
         Self { entries: epochs.iter().map(entry).collect() }
     }
 
-    /// The latest epoch, 0 without one.
+    /// Returns the latest epoch, or 0 if the cache is empty.
     pub(crate) fn latest(&self) -> LeaderEpoch {
         self.entries.last().map_or(0, |entry| entry.epoch)
     }
@@ -45,7 +45,8 @@ impl EpochCache {
         self.entries.iter().map(|entry| EpochStart { epoch: entry.epoch, start: entry.start })
     }
 
-    /// Adds an epoch that is not durable yet. Returns whether it is new; an epoch not above the latest changes nothing.
+    /// Adds an epoch whose marker is not durable yet. Returns `false` and does nothing if the cache already has this
+    /// epoch or a later one.
     pub(crate) fn push(&mut self, marker: EpochStart) -> bool {
         if marker.epoch <= self.latest() {
             return false;
@@ -61,8 +62,8 @@ impl EpochCache {
         }
     }
 
-    /// The last epoch of the durable prefix of the log: that epoch and all before it begin within the prefix, and their
-    /// markers are durable.
+    /// Returns the last epoch that begins at or below `durable_end` and whose start marker is durable, along with all
+    /// earlier markers. Returns 0 if there is no such epoch.
     pub(crate) fn durable_epoch(&self, durable_end: Offset) -> LeaderEpoch {
         let counts = |entry: &&Entry| entry.start <= durable_end && entry.counts();
         self.entries.iter().take_while(counts).last().map_or(0, |entry| entry.epoch)
@@ -96,14 +97,14 @@ impl EpochCache {
         self.entries.retain(|entry| entry.epoch <= epoch && entry.start <= to);
     }
 
-    /// Drops all epochs but that of the last deleted record, since the log begins anew.
+    /// Replaces all epochs with `below`, the epoch of the last deleted record. Called when the log is reset.
     pub(crate) fn reset(&mut self, below: Option<EpochStart>) {
         self.entries =
             below.map(|known| Entry { epoch: known.epoch, start: known.start, durable: false }).into_iter().collect();
     }
 
-    /// Drops epochs that end below the log start offset. The newest one that begins below it stays, so that the epoch
-    /// before the first record is known.
+    /// Drops the epochs that begin below the new log start offset `start`, except the newest of them. Keeping it
+    /// preserves the epoch of the last deleted record.
     pub(crate) fn raise_start(&mut self, start: Offset) {
         let below = self.entries.partition_point(|entry| entry.start < start);
         self.entries.drain(..below.saturating_sub(1));

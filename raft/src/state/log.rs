@@ -31,7 +31,7 @@ enum Pending {
 #[derive(Debug, Clone)]
 pub(crate) struct Log {
     start: Offset,
-    /// The log start offset that is durable. Only this one is reported to other replicas, since a crash may undo a
+    /// The log start offset as last made durable. It is the value reported to other replicas, since a crash may undo a
     /// higher `start`.
     durable_start: Offset,
     end: Offset,
@@ -66,8 +66,8 @@ impl Log {
         self.durable_start
     }
 
-    /// A fetch reports the log start offset, so a follower does not fetch until that offset is durable. Otherwise the
-    /// leader could acknowledge a deletion that a crash then undoes (rule R21).
+    /// Whether the log start offset is durable. A follower waits for this before it fetches, since a fetch reports that
+    /// offset. Otherwise the leader could acknowledge a deletion that a crash then undoes (rule R21).
     #[mutation(FetchBeforeStart => true)]
     pub(crate) fn is_start_durable(&self) -> bool {
         self.durable_start >= self.start
@@ -114,8 +114,8 @@ impl Log {
         Acknowledged { epoch: self.epochs.durable_epoch(offset), offset }
     }
 
-    /// Records count before they are flushed only if the topic allows it, and after the volatile flag is durable in the
-    /// write-ahead log (rule R3).
+    /// Whether unflushed records may be acknowledged. The topic must allow it, and the volatile flag must already be
+    /// durable in the write-ahead log (rule R3).
     #[mutation(CountBeforeFlush => true)]
     fn counts_unflushed(&self, mode: FlushMode) -> bool {
         mode == FlushMode::PageCache && self.volatile == Volatile::Set
@@ -150,7 +150,7 @@ impl Log {
         self.flushed = self.flushed.max(upto.min(self.end));
     }
 
-    /// Raises the high watermark to `to`, as far as the log reaches. Only a truncation lowers it.
+    /// Raises the high watermark to `to`, capped at the log end offset. Only a truncation lowers the high watermark.
     pub(crate) fn raise_high_watermark(&mut self, to: Offset) {
         self.high_watermark = self.high_watermark.max(to.min(self.end));
     }
@@ -231,8 +231,8 @@ impl Log {
         position.offset < self.start || is_incomparable
     }
 
-    /// Drops the suffix that diverges from the leader's log. `epoch` is the leader's greatest epoch not above this
-    /// log's last epoch, and `end` is where it ends in the leader's log (rule R7).
+    /// Drops the suffix that diverges from the leader's log, and returns the new log position. `epoch` is the leader's
+    /// last epoch at or below this log's last epoch, and `end` is the end offset of `epoch` on the leader (rule R7).
     pub(crate) fn truncate_to_leader(&mut self, epoch: LeaderEpoch, end: Offset) -> Position {
         let own = self.epochs.floor(epoch).unwrap_or(0);
         let own_end = self.epochs.end_of(own, self.end);
@@ -252,7 +252,8 @@ impl Log {
         self.pending = Some(Pending::Truncate);
     }
 
-    /// Drops all records: the log restarts at `start`, when the host has carried that out.
+    /// Empties the log so that it restarts at `start`. The reset stays pending until the host has done the same on
+    /// disk. `below` is the epoch of the last deleted record.
     pub(crate) fn reset(&mut self, start: Offset, below: Option<EpochStart>) {
         (self.start, self.durable_start, self.end, self.flushed) = (start, start, start, start);
         self.high_watermark = start;
@@ -260,7 +261,8 @@ impl Log {
         self.pending = Some(Pending::Reset { below });
     }
 
-    /// The effect for the host when the WAL record of a truncation or reset is durable.
+    /// Returns the effect that asks the host to carry out the pending truncation or reset, or `None` if neither is
+    /// pending. Called once the WAL record of that change is durable.
     pub(crate) fn truncation(&self) -> Option<Effect> {
         let Position { epoch, offset } = self.position();
         match &self.pending {

@@ -27,7 +27,8 @@ impl Members {
         self.pending.is_some()
     }
 
-    /// Begins to adopt a configuration. Returns whether it is newer than all that are known.
+    /// Marks configuration `id` as pending. Returns `false` and does nothing unless `id` is newer than both the current
+    /// and the pending configuration.
     pub(crate) fn adopt(&mut self, id: ConfigurationId) -> bool {
         let is_newer = id > self.current.id.max(self.pending.unwrap_or_default());
         if is_newer {
@@ -36,7 +37,7 @@ impl Members {
         is_newer
     }
 
-    /// Begins to reissue the present configuration in the epoch of a new leader. Returns the next configuration.
+    /// Returns a copy of the current configuration stamped with a new leader's `epoch`, and marks the copy as pending.
     pub(crate) fn take_over(&mut self, epoch: LeaderEpoch) -> Configuration {
         let mut next = self.current.clone();
         next.id.epoch = epoch;

@@ -8,20 +8,20 @@ use crate::effect::Record;
 use crate::identity::ReplicaKey;
 use crate::position::EpochStart;
 
-/// The state of a replica in the write-ahead log, and of its log after recovery.
+/// A replica's state at startup, read from the write-ahead log and from its recovered log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Restored {
     /// The last epoch that the replica was in; 0 for none.
     pub epoch: LeaderEpoch,
     /// The candidate that the replica voted for in `epoch`.
     pub voted_for: Option<ReplicaKey>,
-    /// The configuration. It has no voters where the replica does not know one.
+    /// The configuration. Its voter list is empty if the replica does not know the configuration yet.
     pub configuration: Configuration,
     /// Whether the replica is a witness, which has no log.
     pub witness: bool,
     /// The log start offset.
     pub log_start: Offset,
-    /// The log end offset; that of a witness comes from the write-ahead log.
+    /// The log end offset. A witness has no log and reads this offset from the write-ahead log.
     pub log_end: Offset,
     /// Everything below this offset is known to be durable. The host flushes and reports the records that recovery
     /// found above this offset.
@@ -32,7 +32,7 @@ pub struct Restored {
     pub high_watermark: Offset,
     /// Whether records may have been acknowledged that were never flushed.
     pub volatile: bool,
-    /// Whether acknowledged records may be lost (rule R11), by this recovery or an earlier one.
+    /// Whether acknowledged records may have been lost, as detected at this start or an earlier one (rule R11).
     pub recovering: bool,
     /// Whether recovery has truncated the log or dropped an epoch (rule R8).
     pub truncated: bool,

@@ -34,7 +34,7 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    /// Compares an incarnation with those seen before, and remembers it.
+    /// Compares the replica's incarnation with the newest one seen so far, and remembers the newer of the two.
     pub(crate) fn observe(&mut self, replica: ReplicaInstance) -> Fence {
         match self.newest.get(&replica.key) {
             Some(known) if replica.incarnation < *known => Fence::Stale,
@@ -66,8 +66,8 @@ impl Sessions {
             .is_some_and(|session| session.replica.key == key && session.silent_since.is_none())
     }
 
-    /// When the last frame of an unreachable replica arrived. `None` while the replica is reachable, or if it never
-    /// was.
+    /// Returns when the last frame from replica `key` arrived before its session went down. Returns `None` if the
+    /// session is up, or if there has never been a session.
     pub(crate) fn silent_since(&self, key: ReplicaKey) -> Option<Instant> {
         self.by_broker.get(&key.broker).filter(|session| session.replica.key == key)?.silent_since
     }

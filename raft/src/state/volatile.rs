@@ -17,8 +17,9 @@ pub(crate) enum Volatile {
 }
 
 impl Volatile {
-    /// Begins to set the flag before the first record is acknowledged from the page cache. Begins to clear it when the
-    /// topic flushes again and everything is flushed. Returns the value to write.
+    /// Returns the new value of the flag to write to the WAL, or `None` if no write is due. The flag is set in
+    /// `PageCache` mode before the first unflushed record is acknowledged. It is cleared in `Durable` mode once all
+    /// records are flushed.
     pub(crate) fn follow(&mut self, mode: FlushMode, is_all_flushed: bool) -> Option<bool> {
         let (from, next) = match mode {
             FlushMode::PageCache if !is_all_flushed => (Self::Clear, Self::Setting),

@@ -165,7 +165,7 @@ impl World {
         self.step(leader, Event::LogStart { start });
     }
 
-    /// A broker comes back with an empty disk, which has another directory id.
+    /// Restarts broker `at` with an empty disk, and therefore with a new directory id.
     fn wipe(&mut self, at: usize) {
         let whole = self.hosts.iter().all(|host| host.raft.as_ref().is_none_or(|raft| !raft.status().recovering));
         let wiped = self
@@ -218,7 +218,8 @@ impl World {
         }
     }
 
-    /// The operator replaces a voter whose disk was wiped: removes it, adds it as a learner, then as a voter.
+    /// Takes the operator's next step in replacing a voter whose disk was wiped: remove the old voter, add the new
+    /// replica as a learner, then promote it.
     pub(crate) fn replace_wiped(&mut self) {
         let Some(leader) = self.leaders().pop() else { return };
         let raft = self.hosts[leader].raft.as_ref().expect("it leads");

@@ -1,4 +1,5 @@
-//! The host of one core: its log, disk and write-ahead log, and the duties that the crate's documentation lists.
+//! A simulated host for one Raft state machine. It owns the log, disk and write-ahead log, and performs the host duties
+//! listed in the crate documentation.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,7 +26,7 @@ pub(crate) struct Host {
     writes_free_at: u64,
     flush: Option<Offset>,
     truncations: u64,
-    /// Whether a fetch response was dropped because epochs were not durable. The host fetches again when they are.
+    /// Whether a fetch response was dropped while epoch markers were being written. The host refetches after the write.
     pub(crate) refetch_after_write: bool,
     /// Whether the page cache was lost and no restart has recorded that loss yet.
     pub(crate) unclean: bool,
@@ -245,7 +246,7 @@ impl World {
     fn begin_truncation(&mut self, at: usize, to: Offset) {
         let delay = self.dice.between(self.plan.flush.0, self.plan.flush.1);
         let host = &mut self.hosts[at];
-        // A flush under way is given up, since it must not be reported after the truncation.
+        // Cancel the flush in progress, since its offset must not be reported after the truncation.
         (host.flush, host.truncations) = (None, host.truncations + 1);
         host.disk.flushed = host.disk.flushed.min(to);
         let (incarnation, truncations) = (host.incarnation, host.truncations);
@@ -283,7 +284,8 @@ impl World {
         }
     }
 
-    /// Runs one flush at a time: soon after an append if acknowledgements wait for it, else rarely.
+    /// Schedules a flush, unless one is running. It completes quickly in `Durable` mode, and after a long delay in
+    /// `PageCache` mode.
     pub(crate) fn schedule_flush(&mut self, at: usize) {
         let host = &self.hosts[at];
         if host.flush.is_some() || host.raft.is_none() || host.held.1 || host.disk.flushed >= host.log.end() {
@@ -308,7 +310,7 @@ impl World {
         }
         host.flush = None;
         let upto = upto.min(host.log.end());
-        // The write-ahead log records each flushed offset one flush late, so store that of the previous flush.
+        // The flushed offset in the write-ahead log lags by one flush, so store the previous flush's offset.
         host.store.flushed = host.store.flushed.max(host.disk.flushed.min(upto));
         let log = host.log.clone();
         host.disk.flush(&log, upto);
@@ -348,8 +350,8 @@ impl World {
         true
     }
 
-    /// Crashes the process. With `power`, the page cache is lost too, except for the records below `kept`, which had
-    /// already reached the disk.
+    /// Crashes the process of host `at`. Only the first `writes_kept` pending WAL writes survive. If `power` is set,
+    /// the page cache is lost too, and unflushed records survive only below the offset `kept`.
     pub(crate) fn crash(&mut self, at: usize, power: bool, kept: Offset, writes_kept: usize) {
         let host = &mut self.hosts[at];
         if host.raft.take().is_none() {
@@ -370,7 +372,7 @@ impl World {
     }
 }
 
-/// The spans of the records that begin at `from`.
+/// Groups `records` into spans by epoch. `from` is the offset of the first record.
 pub(crate) fn spans(from: Offset, records: &[LogRecord]) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for (offset, record) in (from..).zip(records) {

@@ -73,7 +73,7 @@ impl World {
         self.fenced_step(to, envelope, payload);
     }
 
-    /// I18: a message of a superseded incarnation changes nothing.
+    /// Delivers a message to host `at`, and checks I18: a message from a superseded incarnation changes no state.
     fn fenced_step(&mut self, at: usize, envelope: Envelope, payload: &[LogRecord]) {
         let from = envelope.from;
         let newest = self.hosts[at].incarnations.entry(from.key).or_insert(from.incarnation);
@@ -89,8 +89,8 @@ impl World {
         }
     }
 
-    /// Frames flow every 20 ms on each link that is not blocked. A session ends when none arrived for the session
-    /// timeout.
+    /// Simulates a keepalive on every unblocked link; called every 20 ms. Ends the sessions that have been silent for
+    /// the session timeout.
     pub(crate) fn update_sessions(&mut self) {
         let timeout = self.plan.settings.session_timeout.as_micros() as u64;
         let count = self.hosts.len();
@@ -122,7 +122,7 @@ impl World {
         }
     }
 
-    /// Resets the connections of a process that is gone, so the others notice at once.
+    /// Resets the connections of the crashed host `gone`, so that its peers see the session end at once.
     pub(crate) fn reset_connections(&mut self, gone: usize) {
         for at in 0..self.hosts.len() {
             if at != gone && self.contacts[at][gone].up.is_some() {
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// Sends fetches again whose responses are overdue.
+    /// Makes every follower that is not paused resend its fetch, in case the response was lost.
     pub(crate) fn refetch(&mut self) {
         for at in 0..self.hosts.len() {
             let paused = self.hosts[at].paused_until > self.now;

@@ -13,7 +13,7 @@ pub(crate) enum Profile {
     Calm,
     /// Every fault, in moderation.
     Mixed,
-    /// Links that are blocked for short times, and much loss: many elections, few crashes.
+    /// Briefly blocked links and heavy message loss, causing many elections. Crashes are rare.
     Storm,
     /// Frequent crashes that lose a lot of unflushed data.
     Crashes,

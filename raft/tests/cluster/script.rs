@@ -31,7 +31,7 @@ fn broker(word: &str) -> usize {
     number(word) - 1
 }
 
-/// The links named by `1>2` or `1-2`.
+/// Parses `1>2` (one direction) or `1-2` (both directions) into `(sender, receiver)` pairs of host indexes.
 fn links(word: &str) -> Vec<(usize, usize)> {
     if let Some((from, to)) = word.split_once('>') {
         return vec![(broker(from), broker(to))];
@@ -204,7 +204,7 @@ impl Stage {
             (Records::default(), Disk::default(), Store::default(), false);
     }
 
-    /// The machine comes back as it was when its disk was saved.
+    /// Powers off host `at`, and rolls its disk back to the saved snapshot.
     fn restore(&mut self, at: usize) {
         self.crash(at, true, 0);
         let host = &mut self.world.hosts[at];
@@ -213,8 +213,8 @@ impl Stage {
         self.world.ghost.forget_starts(host.key);
     }
 
-    /// Removes the log, as when the replica has retired. Its epoch, vote and configuration stay, and its process goes
-    /// on.
+    /// Deletes the log of host `at` without a process restart, as when a replica retires. The epoch, vote and
+    /// configuration are kept.
     fn shed(&mut self, at: usize) {
         let host = &mut self.world.hosts[at];
         let Store { epoch, voted_for, configuration, .. } = host.store.clone();

@@ -31,7 +31,7 @@ pub(crate) fn trace(seed: u64, profile: Profile, broken: Mutation) -> Vec<String
     world.trace
 }
 
-/// Runs a seed once more. Returns the end of its trace.
+/// Reruns a seed with tracing enabled, and returns the last lines of the trace.
 fn report(seed: u64) -> String {
     let mut world = World::new(Plan::draw(seed, None), None);
     (world.keeps_trace, world.traces_messages) = (true, true);

@@ -1,4 +1,5 @@
-//! The durable state of a simulated replica: its write-ahead log, and a disk that keeps flushed data and may keep more.
+//! The durable state of a simulated replica: its write-ahead log and its disk. Flushed data always survives a power
+//! loss, and unflushed data may survive.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +86,8 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Applies a WAL record. `at_start` marks a startup record, whose truncation log recovery has already carried out.
+    /// Applies a WAL record. `at_start` is set for records written at startup, when recovery has already carried out
+    /// any truncation that they describe.
     pub(crate) fn apply(&mut self, record: &Record, at_start: bool) {
         match record {
             Record::Vote { epoch, voted_for } => (self.epoch, self.voted_for) = (*epoch, *voted_for),
@@ -114,7 +116,7 @@ impl Store {
 /// The log's file.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Disk {
-    /// The records that survive a loss of power. After the flushed part there may be more, from before a truncation.
+    /// The records that survive a power loss. Stale records from before a truncation may follow the flushed part.
     pub(crate) durable: Records,
     /// This process has flushed all records below this offset.
     pub(crate) flushed: Offset,
@@ -131,7 +133,7 @@ impl Disk {
         self.durable.truncate(to.max(self.flushed));
     }
 
-    /// The file after a loss of power, if writes up to `kept` had reached the disk without a flush.
+    /// Returns the records left after a power loss, assuming that unflushed writes below `kept` had reached the disk.
     pub(crate) fn after_power_loss(&self, log: &Records, kept: Offset) -> Records {
         let mut left = self.durable.clone();
         left.write_over(log, kept);
@@ -139,7 +141,7 @@ impl Disk {
     }
 }
 
-/// Recovers the log of a replica. Its epochs are those of its records and of the write-ahead log.
+/// Simulates log recovery at startup. The epochs are rebuilt from both the records and the write-ahead log.
 pub(crate) fn recover(store: &Store, log: &mut Records, witness: bool) -> Restored {
     let mut truncated = false;
     if let Some(to) = store.undone {

@@ -88,7 +88,7 @@ pub(crate) struct World {
     pub(crate) hosts: Vec<Host>,
     pub(crate) contacts: Vec<Vec<Contact>>,
     pub(crate) blocked: BTreeSet<(usize, usize)>,
-    /// In scripts: links that hold messages back, with those messages.
+    /// The messages that a script is holding back, by link `(sender, receiver)`.
     pub(crate) kept: BTreeMap<(usize, usize), Parcels>,
     pub(crate) ghost: Ghost,
     pub(crate) violation: Option<Violated>,

@@ -1,8 +1,8 @@
 //! The health of the replica's disk: whether it hangs or is full.
 //!
-//! A disk that hangs reports nothing: a flush or write just does not end (`docs/internals/broker.md`). A full disk
-//! refuses every append and leaves the log unchanged; votes and other hard state still find the space that the
-//! write-ahead log keeps.
+//! A hung disk reports no error: a flush or write simply never completes (`docs/internals/broker.md`). On a full disk
+//! every append fails and leaves the log unchanged. Votes and other hard state can still be written, because the
+//! write-ahead log reserves space.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use super::LogWriter;
 
 /// How long a flush or write may be under way before the disk counts as hanging.
 pub(crate) const STALL: Duration = Duration::from_secs(3);
-/// How long appends are refused for lack of space before the disk counts as full. The condition clears this long after
-/// the last refusal, provided that an append has succeeded since.
+/// The disk counts as full once appends have been failing for lack of space for this long. It stops counting as full
+/// this long after the last failure, provided that an append has succeeded since.
 const FULL: Duration = Duration::from_secs(2);
 /// The initial backoff before a follower refetches after a failed append. It doubles with each consecutive failure.
 const REFETCH: Duration = Duration::from_millis(200);
@@ -51,7 +51,8 @@ struct NoSpace {
 }
 
 impl Awaited {
-    /// Records which flush or write is pending. A new `number` means that the disk has made progress.
+    /// Records the sequence number of the pending flush or write, or `None` if there is none. A changed number means
+    /// that the disk has made progress, and restarts the timeout.
     fn note(&mut self, now: Instant, number: Option<u64>) {
         if self.0.map(|(known, _)| known) != number {
             self.0 = number.map(|number| (number, now));

@@ -35,7 +35,7 @@ pub(super) struct Findings {
     recovery: Option<Recovery>,
     /// Whether the log contains epochs that are missing from the write-ahead log.
     lacks_epochs: bool,
-    /// The offsets that were lost to corruption when the log was opened, until they have been fetched again.
+    /// The records found corrupt when the log was opened. Cleared once they have been refetched.
     lost: Option<Lost>,
 }
 
@@ -90,9 +90,8 @@ impl LogWriter {
         self.write(records.collect(), Purpose::Epochs, out);
     }
 
-    /// Acknowledged records are lost to corruption, and no other replica can have them. The records before the
-    /// corruption are served. Reads past it get a storage error, so that no consumer takes the gap for the end of the
-    /// log.
+    /// Limits reads to the records before the corruption, when no other replica can supply the lost records. Reads
+    /// beyond that point get a storage error, so that consumers do not mistake the gap for the end of the log.
     pub(crate) fn serve_intact_part(&self, corruption: &Corruption) {
         tracing::error!(partition = %self.log.partition(), %corruption, "the replica only serves reads");
         self.log.upkeep().found(DetectedBy::Start, 0);
@@ -100,8 +99,8 @@ impl LogWriter {
         self.view.log.set_high_watermark(self.log.log_end());
     }
 
-    /// Records that the replica is recovering and where its log is truncated. The truncation follows when that is
-    /// durable. `epoch` is the one that the replica is in.
+    /// Writes the recovering flag and the planned truncation to the write-ahead log. The log is truncated at the
+    /// corruption once that write is durable. `epoch` is the replica's current epoch.
     pub(crate) fn plan_truncation_to_corruption(
         &mut self,
         corruption: &Corruption,
@@ -153,8 +152,8 @@ impl LogWriter {
         }
     }
 
-    /// Called when the replica has refetched the records that it lost at this or an earlier startup, as far as any
-    /// replica still had them.
+    /// Logs and counts the outcome of a finished recovery: either the lost records were refetched, or no other replica
+    /// had them. The loss may date from an earlier start.
     pub(crate) fn recovered(&mut self) {
         let (partition, end) = (self.log.partition(), self.log.log_end());
         let Some(Lost { range, epoch, kept }) = self.findings.lost.take() else {
@@ -174,7 +173,7 @@ impl LogWriter {
         }
     }
 
-    /// The offset below which the log has no record of an epoch later than `epoch`.
+    /// Returns the start offset of the first epoch after `epoch`, or the log end offset if there is no later epoch.
     fn same_upto(&self, epoch: LeaderEpoch) -> Offset {
         let epochs = self.log.epoch_cache();
         let later = epochs.entries().iter().find(|known| known.0 > epoch);

@@ -50,8 +50,8 @@ impl Retention {
 }
 
 impl LogWriter {
-    /// Applies retention once per check interval, and removes old files and idle producers whenever they are due. On a
-    /// leader, records below `deletable` may be deleted.
+    /// Applies retention once per check interval, and removes old files and idle producers whenever they are due.
+    /// Retention may delete only records below `deletable`. With `None`, as on a follower, it deletes no records.
     pub(crate) fn delete_old(&mut self, now: Now, deletable: Option<Offset>, out: &mut Vec<ReplicaEffect>) {
         let retention = &mut self.retention;
         if retention.next_check > now.instant {
@@ -89,8 +89,8 @@ impl LogWriter {
         Ok((start, token))
     }
 
-    /// The log start offset `start` is durable: raises the log's start, and returns it for the consensus. Returns
-    /// `None` during a truncation, which defers this step, and after a truncation to below `start`.
+    /// Applies the log start offset `start` once it is durable, and returns the offset to report to Raft. Returns
+    /// `None` if a running truncation defers the change, or if the log has since been truncated to below `start`.
     pub(crate) fn raise_start(&mut self, now: Now, start: Offset) -> Option<Offset> {
         if self.truncating.is_running() {
             self.truncating.raise_start_later(start);

@@ -6,7 +6,7 @@ use millrace_types::{Now, Offset};
 use super::LogWriter;
 
 impl LogWriter {
-    /// The next step of the scrub. `None` when no record is flushed.
+    /// Returns the job for the next scrub step, or `None` if the log has no flushed records.
     pub(crate) fn scrub(&mut self) -> Option<UpkeepJob> {
         self.log.scrub()
     }

@@ -1,5 +1,5 @@
-//! Truncations of a follower's log. A truncation is recorded, carried out, and recorded as done; only then the next
-//! record is appended (duty 5 of a host of `millrace_raft`, rule T1).
+//! Truncates a follower's log in three steps: write the intent to the WAL, truncate the segments, write the completion
+//! to the WAL. Appends resume only after the last step (host duty 5 in `millrace_raft`, rule T1).
 
 use millrace_raft::{EpochStart, Record};
 use millrace_storage::wal;
@@ -34,7 +34,7 @@ enum Step {
 }
 
 impl Truncating {
-    /// Whether a storage thread is truncating the segments. Until it is done, no other job may add or remove one.
+    /// Whether a storage thread is truncating the segments. Meanwhile no other job may add or remove a segment.
     pub(super) const fn is_running(&self) -> bool {
         matches!(self.step, Step::Running)
     }
@@ -71,7 +71,7 @@ impl LogWriter {
         !matches!(self.truncating.step, Step::None)
     }
 
-    /// Returns the records that must be durable before the log is truncated.
+    /// Plans the truncation or reset that `record` describes. Returns the WAL records that must be durable first.
     pub(super) fn plan_truncation(&mut self, record: &Record) -> Result<Vec<wal::Record>, LogFailed> {
         let (partition, end) = (self.log.partition(), self.log.log_end());
         let planned = match record {
@@ -106,8 +106,8 @@ impl LogWriter {
         out.push(ReplicaEffect::Job(DiskJob::truncate(job)));
     }
 
-    /// Handles the result of a truncation job. The WAL record of the completion becomes durable before the next append.
-    /// Returns the log start offset that was deferred during the truncation, if any.
+    /// Finishes a truncation job and writes its completion to the WAL; appends stay blocked until that write is
+    /// durable. If an increase of the log start offset was waiting for the job, applies it and returns the new offset.
     pub(crate) fn truncated(
         &mut self,
         now: Now,

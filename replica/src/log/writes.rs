@@ -75,7 +75,7 @@ impl Writes {
         out.extend(self.held.drain(..).map(|(token, records)| ReplicaEffect::WriteWal { token, records }));
     }
 
-    /// Drops the held writes: another write has failed, and none may follow it.
+    /// Drops the held writes after a disk failure, since nothing may be written after a failed write.
     pub(super) fn drop_held(&mut self) {
         for (token, _) in self.held.drain(..) {
             self.pending.remove(&token);
@@ -97,9 +97,9 @@ impl LogWriter {
         self.writes.write(records, purpose, false, out)
     }
 
-    /// Writes Raft's hard state to the write-ahead log. A truncation record waits for the flush in progress, so that no
-    /// flushed offset above the truncation point is written after it. `is_starting` is set for the startup records, for
-    /// which recovery has already truncated the log.
+    /// Writes Raft's hard state to the write-ahead log. A truncation record is held until the running flush ends.
+    /// Otherwise that flush could later record a flushed offset above the truncation point. `is_starting` marks the
+    /// startup write, where recovery has already truncated the log.
     pub(crate) fn write_hard_state(
         &mut self,
         token: u64,
@@ -138,7 +138,7 @@ impl LogWriter {
         self.writes.release(out);
     }
 
-    /// The records written under `token` are durable, or could not be written.
+    /// Handles the completion of WAL write `token`, and returns what the write was for. A failure poisons the log.
     pub(crate) fn write_done(&mut self, token: u64, result: Result<(), DiskError>) -> Result<Written, LogFailed> {
         let Some(purpose) = self.writes.pending.remove(&token) else { return Ok(Written::Other) };
         if let Err(error) = result {

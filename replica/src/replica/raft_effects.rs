@@ -1,5 +1,5 @@
-//! The host of the consensus: delivers events to `millrace_raft`, and passes each of its effects to the part that
-//! carries it out. The crate's documentation lists the duties of a host.
+//! Hosts the Raft state machine: delivers events to it, and dispatches each effect to the component that carries it
+//! out. The documentation of `millrace_raft` lists the duties of a host.
 
 use std::collections::VecDeque;
 
@@ -130,8 +130,8 @@ impl Replica {
         self.fetching.received();
     }
 
-    /// Follows a deletion by the leader. The new log start offset is applied and reported only once it is durable,
-    /// since the leader answers DeleteRecords when every in-sync replica has reported it.
+    /// Writes the log start offset learned from another replica to the WAL. The offset is applied and reported only
+    /// once it is durable, since the leader answers DeleteRecords as soon as every in-sync replica has reported it.
     #[mutation(DeleteBeforeDurable => self.raise_log_start(now, start, out))]
     #[cfg_attr(not(any(test, feature = "mutations")), expect(unused_variables, reason = "the mutation needs the time"))]
     fn follow_log_start(&mut self, now: Now, start: Offset, out: &mut Vec<ReplicaEffect>) {

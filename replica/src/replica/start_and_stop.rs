@@ -12,8 +12,8 @@ use crate::log::LogFailed;
 use crate::view::Leadership;
 
 impl Replica {
-    /// Starts the consensus, which first records how recovery has changed the log. A corrupt log is truncated before
-    /// that. If no other replica could have the lost records, the log is read-only instead.
+    /// Starts Raft, whose first write records any changes made by log recovery. A corrupt log is truncated before Raft
+    /// starts. A sole voter cannot refetch the lost records, so its corrupt log becomes read-only instead.
     pub(super) fn start(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.phase() != Phase::Opened {
             return;
@@ -57,8 +57,8 @@ impl Replica {
         view.set_leadership(Leadership { epoch: raft.epoch().max(1), leader, is_own: true });
     }
 
-    /// The log takes no more writes. The replica answers all requests that wait, and serves reads of durable records
-    /// until the process restarts.
+    /// Handles a log failure: stops all writes and fails all waiting requests. Until the process restarts, the replica
+    /// only serves reads of durable records.
     pub(super) fn give_up(&mut self, _: LogFailed, out: &mut Vec<ReplicaEffect>) {
         self.state.log.give_up();
         if self.state.lifecycle.is_running() {

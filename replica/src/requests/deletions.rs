@@ -10,7 +10,7 @@ use crate::call::{PartitionAnswer, ReplyTo};
 use crate::event::ReplicaEffect;
 use crate::state::State;
 
-/// The `before` of a `DeleteRecords` that means the high watermark.
+/// The special `before` offset with which `DeleteRecords` asks to delete up to the high watermark.
 const TO_HIGH_WATERMARK: Offset = -1;
 
 /// The pending DeleteRecords requests.
@@ -78,7 +78,8 @@ impl Deletions {
         self.replicating.expire(now).map(|request| request.from)
     }
 
-    /// Returns the callers whose deadline has passed before their deletion is durable. The deletion goes on.
+    /// Removes the requests that timed out waiting for their WAL write, and returns their callers. The records are
+    /// still deleted once the write completes.
     pub(super) fn expire_writing(&mut self, now: Instant) -> Vec<ReplyTo> {
         let expired = self.writing.extract_if(.., |_, request| request.deadline <= now);
         expired.map(|(_, request)| request.from).collect()

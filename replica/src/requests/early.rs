@@ -21,8 +21,8 @@ pub(super) struct Early {
 }
 
 impl Early {
-    /// Queues a write, or returns its caller as the error if the queue is full. A write without a deadline waits until
-    /// `latest`.
+    /// Queues a write, or returns `Err(from)` if the queue is full. A produce without a deadline gets `latest` as its
+    /// deadline.
     pub(super) fn push(&mut self, from: ReplyTo, mut op: PartitionOp, latest: Instant) -> Result<(), ReplyTo> {
         if let PartitionOp::Produce { deadline: deadline @ Instant::NEVER, .. } = &mut op {
             *deadline = latest;

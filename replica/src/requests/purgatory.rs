@@ -1,5 +1,5 @@
-//! Requests that wait for an offset: produces for the high watermark, deletions for the log start offset of other
-//! replicas.
+//! Requests that wait for an offset to be reached. A produce waits for the high watermark or the local durable offset.
+//! A deletion waits for the log start offset of the other replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,8 @@ impl Waiting {
     }
 }
 
-/// The sort key of a waiting request: offset, then arrival order. A duplicate uses the offset of the original batch.
+/// The sort key of a waiting request: the awaited offset, then arrival order. Offsets can tie, since a duplicate
+/// produce waits for the same offset as the original.
 type Place = (Offset, u64);
 
 /// The requests that wait, in the order of the offsets they wait for.

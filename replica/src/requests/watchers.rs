@@ -19,7 +19,8 @@ pub(super) struct Watchers {
 }
 
 impl Watchers {
-    /// Registers `from` for a high watermark above `beyond`; `false` when there is no room.
+    /// Registers a watch that fires once the high watermark exceeds `beyond`. Returns `false` if there are already
+    /// `MAX_WATCHERS` watches.
     #[must_use]
     pub(super) fn add(&mut self, from: ReplyTo, beyond: Offset) -> bool {
         if self.by_caller.len() >= MAX_WATCHERS {
@@ -38,7 +39,7 @@ impl Watchers {
         }
     }
 
-    /// Removes and returns the next watch whose offset `high_watermark` has passed.
+    /// Removes the next watch whose offset is below `high_watermark`, and returns its caller.
     pub(super) fn fire(&mut self, high_watermark: Offset) -> Option<ReplyTo> {
         let (beyond, from) = *self.by_offset.first()?;
         if beyond >= high_watermark {

@@ -1,6 +1,6 @@
-//! Several brokers with a replica each of one partition: simulated disks, links in memory, one clock.
+//! A simulated cluster in which each broker has a replica of the same partition. Disks, links and clock are simulated.
 //!
-//! Links delay messages. They lose all messages while they are blocked, and otherwise as many as a test asks for. A
+//! Links delay messages. A blocked link drops all messages; other links drop them at the rate that the test sets. A
 //! crash ends the process; a power loss also drops unflushed data.
 
 mod links;
@@ -83,7 +83,7 @@ pub struct Cluster {
     pub answers: BTreeMap<u64, PartitionAnswer>,
     /// The percentage of frames that are lost.
     pub loss: u64,
-    /// Milliseconds that a frame or a piece of storage work takes at most.
+    /// The maximum delay of a frame or a piece of storage work, in milliseconds.
     pub delay: u64,
     /// The source of random choices.
     pub dice: Dice,
@@ -369,7 +369,7 @@ impl Cluster {
         }
     }
 
-    /// Does one piece of storage work.
+    /// Runs the oldest queued storage work of broker `at`. Returns `false` if there is none.
     pub fn work_once(&mut self, at: usize) -> bool {
         let Some(work) = self.nodes[at].storage.work.pop_front() else { return false };
         if let Done::Replica(_, event) = self.nodes[at].storage.finish(work) {
@@ -435,7 +435,7 @@ impl Cluster {
         self.pass_to(end);
     }
 
-    /// Runs until `reached` holds, which it must within 20 s; returns how many milliseconds that took.
+    /// Runs until `reached` returns true, and returns the simulated milliseconds that took. Panics after 20 s.
     pub fn run_until(&mut self, what: &str, reached: impl Fn(&Self) -> bool) -> u64 {
         let begun = self.now.instant;
         let end = begun.after(Duration::from_secs(20));
@@ -453,8 +453,8 @@ impl Cluster {
         (0..self.nodes.len()).map(one).collect()
     }
 
-    /// Whether all running replicas have the same log end, last epoch and high watermark. Their log start offsets may
-    /// differ: a leader may not know of an earlier leader's deletions.
+    /// Whether all running replicas have the same log end offset and last epoch, with all records committed. Log start
+    /// offsets may differ, since a leader may not know of an earlier leader's deletions.
     pub fn agree(&self) -> bool {
         let ends: BTreeSet<_> = (0..self.nodes.len())
             .filter(|at| self.nodes[*at].replica.is_some())

@@ -1,4 +1,4 @@
-//! Reassignments of the partition: stands in for the metadata stores of the brokers.
+//! Simulates the metadata store's part in reassigning the partition.
 
 use millrace_raft::{Voter, VoterRole};
 
@@ -7,7 +7,7 @@ use super::cluster::key;
 use crate::{HardState, ReplicaEvent, TargetVoters};
 
 impl Cluster {
-    /// Reassigns the partition to the brokers `to`. Those that have no replica create one.
+    /// Reassigns the partition to the brokers `to` in metadata epoch `epoch`, starting any that are not running.
     pub fn move_to(&mut self, to: &[usize], epoch: u64) {
         let voter = |at: &usize| Voter { key: self.nodes[*at].storage.me().key, role: VoterRole::Data };
         self.target = Some(TargetVoters { voters: to.iter().map(voter).collect(), epoch: Some(epoch) });

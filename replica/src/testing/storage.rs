@@ -176,8 +176,8 @@ impl Storage {
         None
     }
 
-    /// Like `take`, for the only replica of a partition. Panics on a truncation or a read for a follower, which such a
-    /// replica never needs.
+    /// Like `take`, for a partition with a single replica. Panics if `effect` is a truncation or a read for a follower,
+    /// since neither can occur without peers.
     pub fn take_of_one(&mut self, partition: TopicPartition, effect: ReplicaEffect) -> Option<ReplicaEffect> {
         assert!(
             !matches!(&effect, ReplicaEffect::Job(job) if ["truncate", "warm"].contains(&job.name())),

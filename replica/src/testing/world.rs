@@ -1,4 +1,4 @@
-//! One broker's replicas, each the only one of its partition, with their messages and timers.
+//! A simulated broker that hosts single-replica partitions, and delivers their events and timers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -89,7 +89,7 @@ impl World {
         next
     }
 
-    /// Starts the replica of a partition of a topic with these settings.
+    /// Creates a topic with one partition and the given `configs`, starts its replica, and returns the topic id.
     pub fn topic(&mut self, configs: &[(&str, &str)]) -> TopicId {
         let id = self.ids.draw();
         self.start(TopicPartition::new(id, 0), logs(configs));
@@ -134,7 +134,7 @@ impl World {
         self.run();
     }
 
-    /// Lets time pass, in steps from timer to timer.
+    /// Advances the clock by `ms` milliseconds, firing the timers that become due in order.
     pub fn advance(&mut self, ms: u64) {
         let end = Now {
             instant: self.now.instant.after(Duration::from_millis(ms)),

@@ -81,7 +81,7 @@ pub(super) fn bytes(cluster: &Cluster, at: usize) -> Vec<u8> {
     all
 }
 
-/// Whether every replica is running, has the same bytes as the others, and knows of no corruption.
+/// Whether all three replicas are in sync, end at the same position, and have no recovery or repair pending.
 pub(super) fn is_healed(cluster: &Cluster) -> bool {
     let whole = |at: usize| {
         let status = cluster.replica(at).consensus().status();

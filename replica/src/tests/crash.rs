@@ -180,7 +180,7 @@ impl History {
         found
     }
 
-    /// Sends all pending batches again. Then each record must be there exactly once.
+    /// Resends all pending batches, then checks that each record is in the log exactly once.
     fn conclude(&mut self) {
         for producer in &mut self.producers {
             if producer.pending.is_some() {

@@ -1,5 +1,5 @@
-//! Random histories of three replicas: lost and late frames, blocked links, crashes and power losses. In the end every
-//! record that was acknowledged to acks=all is in every log, once, at its offset.
+//! Randomized runs of three replicas with lost and delayed frames, blocked links, crashes and power losses. At the end,
+//! every record acknowledged with acks=all must be in every log exactly once, at its acknowledged offset.
 
 use std::collections::BTreeMap;
 use std::panic::RefUnwindSafe;
@@ -25,7 +25,7 @@ struct Plan {
 
 const DURABLE: Plan = Plan { flush_messages: 1, of_all: 20, crashes: 5, witness: false };
 const PAGE_CACHE: Plan = Plan { flush_messages: 7, of_all: 0, crashes: 5, witness: false };
-/// Two replicas and a witness: a replica must not lead without the records that only the other one has acknowledged.
+/// Two replicas and a witness. A replica must not be elected while it lacks records that its peer acknowledged alone.
 const WITNESS: Plan = Plan { flush_messages: 1, of_all: 20, crashes: 5, witness: true };
 /// All brokers lose power repeatedly, so only flushed data survives.
 const POWER_LOSSES: Plan = Plan { flush_messages: 1, of_all: 100, crashes: 5, witness: false };

@@ -1,5 +1,5 @@
-//! Tests forced configurations after the permanent loss of a majority. A returning replica must not undo one (rule
-//! R15).
+//! Tests forced configurations after the permanent loss of a majority. A lost replica that returns must not undo the
+//! forced configuration (rule R15).
 
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{BrokerId, Instant, Offset};
@@ -13,7 +13,7 @@ fn broker(cluster: &Cluster, at: usize) -> BrokerId {
     cluster.replica(at).consensus().me().key.broker
 }
 
-/// The result of forcing `voters` at a broker.
+/// Asks broker `at` to force a configuration of `voters`, and waits for the result.
 fn force(cluster: &mut Cluster, at: usize, voters: &[BrokerId]) -> Result<Forced, ForceRefusal> {
     let before = cluster.forced.len();
     cluster.step(at, ReplicaEvent::Force { token: 7, voters: voters.to_vec() });

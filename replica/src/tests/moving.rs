@@ -66,7 +66,7 @@ impl Writer {
         }
     }
 
-    /// Writes until `reached` holds, which must be within 20 s.
+    /// Keeps writing until `reached` returns true. Panics after 20 s of simulated time.
     fn until(&mut self, cluster: &mut Cluster, what: &str, reached: impl Fn(&Cluster) -> bool) {
         for _ in 0..2_000 {
             self.go_on(cluster);
@@ -81,7 +81,8 @@ impl Writer {
         panic!("never comes: {what}: {members:?}");
     }
 
-    /// Waits for the end of the first move: the three new replicas have all records, and the old ones are removed.
+    /// Completes the move to the spare brokers 3 to 5. Checks that they hold all acknowledged records, and that the
+    /// replicas on brokers 0 to 2 are removed.
     fn ends_on_the_spares(&mut self, cluster: &mut Cluster) {
         self.until(cluster, "the target", |cluster| cluster.reached.last() == Some(&1));
         cluster.finish_move();

@@ -93,7 +93,8 @@ fn another_replica_leads_when_the_leader_is_gone() {
     }
 }
 
-/// An isolated leader has appended records that no other replica has, and the others have continued without it.
+/// Builds a cluster whose leader appended records while isolated, and was replaced by another leader. Returns the
+/// cluster and the old leader.
 fn diverged(seed: u64) -> (Cluster, usize) {
     let mut cluster = Cluster::led(seed, 3, durable(), 2);
     cluster.write("common");
@@ -362,7 +363,8 @@ fn after_the_power_of_all_is_lost_the_longest_log_leads() {
     cluster.write("on");
 }
 
-/// A cluster whose leader got `event` and has handed over at once. Returns that leader as well.
+/// Sends `event` to the leader of a new cluster, and checks that another replica leads within 50 ms. Returns the
+/// cluster and the old leader.
 fn handed_over(event: ReplicaEvent) -> (Cluster, usize) {
     let mut cluster = Cluster::led(14, 3, durable(), 2);
     cluster.write("a");

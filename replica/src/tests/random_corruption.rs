@@ -1,5 +1,5 @@
-//! Random histories of three replicas. Flushed records of one of them at a time become corrupt, while it runs or is
-//! down, among crashes and blocked links. In the end all have the same bytes and every acknowledged record.
+//! Randomized runs of three replicas with crashes, blocked links and corruption of flushed records. Only one replica,
+//! running or down, is corrupt at a time. At the end, all logs must be identical and hold every acknowledged record.
 
 use std::collections::BTreeMap;
 

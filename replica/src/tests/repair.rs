@@ -1,5 +1,5 @@
-//! Corruption of sealed segments while the replica runs. The scrub finds it, or a read for a follower. It is repaired
-//! in place.
+//! Tests sealed segments that become corrupt while the replica runs. Either the scrub or a read for a follower finds
+//! the corruption, and the segment is repaired in place.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::call::{Acks, PartitionAnswer, PartitionOp};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, batch};
 
-/// A scrub that checks a segment every 10 ms.
+/// Returns log settings under which the scrub checks a segment every 10 ms, and the handle to its statistics.
 fn scrubbed() -> (LogConfig, Upkeep) {
     let upkeep = Upkeep::new(100 << 20);
     (LogConfig { upkeep: upkeep.clone(), ..small_segments() }, upkeep)
@@ -104,7 +104,8 @@ fn a_follower_passes_corrupt_records_of_its_leader() {
     corrupt_records_that_a_follower_needs();
 }
 
-/// No replica can supply the records that are corrupt on the leader. Until one can, that leader gives up leadership.
+/// The leader has corrupt records, and its repair requests are dropped. It must hand leadership over, and must not be
+/// re-elected before it is repaired.
 fn a_leader_that_cannot_be_repaired() {
     let (config, upkeep) = scrubbed();
     let mut cluster = written_with(23, 14, config);
@@ -137,8 +138,8 @@ fn a_corrupt_replica_leaves_leading_to_others() {
     a_leader_that_cannot_be_repaired();
 }
 
-/// Only the leader has some records, and one of them is corrupt. The others cannot fetch past it, so no record would be
-/// committed.
+/// An uncommitted record that only the leader holds becomes corrupt. The followers cannot fetch past that record, so
+/// nothing can commit until the leader resigns.
 fn corrupt_uncommitted_records() {
     let (config, upkeep) = scrubbed();
     let mut cluster = written_with(28, 8, config);
@@ -250,7 +251,8 @@ fn a_segment_that_the_log_start_lies_in_is_repaired_from_there_on() {
     cluster.run_until("no corruption is left", is_healed);
 }
 
-/// A follower has corrupt records at both ends of a segment, and has to truncate the log between them.
+/// An isolated leader has a corrupt record at the start of a segment. On rejoining, it truncates the end of that
+/// segment, and must not forget the corruption below the truncation point.
 fn corruption_below_a_truncation() {
     let (config, upkeep) = scrubbed();
     let mut cluster = written_with(30, 7, config);

@@ -23,7 +23,7 @@ pub(super) struct Check {
     /// The quarantined offsets, which are not served until they have been checked.
     hidden: Option<Range<Offset>>,
     cause: DetectedBy,
-    /// When the corruption was found. Set only if it has already been counted in the statistics.
+    /// When the corruption was first found, if the statistics already count it. `None` for a new suspicion.
     counted_since: Option<Instant>,
 }
 
@@ -37,8 +37,8 @@ pub(super) enum Checking {
 }
 
 impl Upkeep {
-    /// Queues a check of the segment from offset `at` on, after a record read for another replica looked corrupt. Only
-    /// one such check runs at a time.
+    /// Queues a check of the segment from offset `at` on, after a record read for another replica looked corrupt. Does
+    /// nothing if a check is already queued.
     pub(crate) fn check_later(&mut self, at: Offset) {
         if self.checks.is_empty() {
             let cause = DetectedBy::Replication;
@@ -94,7 +94,8 @@ impl Upkeep {
         out.push(ReplicaEffect::Job(DiskJob::upkeep(job)));
     }
 
-    /// Records that a check has advanced to position `next` and offset `upto`.
+    /// Handles the result of a check job that got as far as position `next` and offset `upto`. `corrupt` is the corrupt
+    /// range that the job found, if any.
     pub(super) fn checked(
         &mut self,
         now: Now,
@@ -174,8 +175,8 @@ impl Upkeep {
         self.repairs.push_back(Repair::new(segment, cause, counted_since.unwrap_or(now.instant)));
     }
 
-    /// The segment of the current repair was truncated or deleted. The records that the log still has are checked
-    /// again.
+    /// Abandons the current repair because its segment was truncated or deleted. Queues a new check for any part of the
+    /// corrupt range that is still in the log.
     pub(super) fn repair_is_late(&mut self, log: &Log) {
         let Some(repair) = self.repairs.pop_front() else { return };
         let corrupt = repair.corrupt();
@@ -193,7 +194,7 @@ impl Upkeep {
     }
 }
 
-/// The corrupt offsets that a truncation or a deletion has left in the log.
+/// Returns the part of the corrupt range that is still in the log after a truncation or deletion, if any.
 #[mutation(ForgetCorruptionAtTruncation => None)]
 fn left_of(corrupt: &CorruptRange, log: &Log) -> Option<Range<Offset>> {
     log.remaining(corrupt)

@@ -73,8 +73,9 @@ impl Repair {
         self.asked.map_or(self.again_at, |(_, until)| until)
     }
 
-    /// Whether the corrupt range still reaches above the high watermark, `PATIENCE` after it was found or after this
-    /// replica became the leader at `led`, whichever is later. See [`Upkeep::blocks_commit`].
+    /// Whether part of the corrupt range is still uncommitted after the timeout `PATIENCE`. The timeout starts when the
+    /// corruption was found or when this replica became the leader (`led`), whichever is later. See
+    /// [`Upkeep::blocks_commit`].
     pub(super) fn stays_uncommitted(&self, now: Instant, led: Instant, high_watermark: Offset) -> bool {
         self.corrupt().to > high_watermark && self.since.max(led).after(PATIENCE) <= now
     }
@@ -83,8 +84,8 @@ impl Repair {
         log.remaining(self.corrupt()).is_none() || self.segment.is_late()
     }
 
-    /// Moves on to the next replica, or backs off once all `others` have been asked. Returns whether all have been
-    /// asked.
+    /// Counts a failed repair request, so that the next replica is asked. Once all other replicas have failed, starts a
+    /// backoff and returns `true`. `others` is the number of those replicas.
     fn refused(&mut self, now: Instant, others: usize) -> bool {
         self.asked = None;
         self.refusals += 1;
@@ -103,7 +104,7 @@ impl Repair {
 }
 
 impl Upkeep {
-    /// Writes the records that another replica has sent, or requests the next ones.
+    /// Advances the current repair: writes the records received from another replica, or requests more records.
     pub(super) fn repair(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
         if self.is_busy {
             return;
@@ -135,7 +136,7 @@ impl Upkeep {
         out.push(ReplicaEffect::Send { to: *to, message, records: Bytes::new(), catch_up: false });
     }
 
-    /// Handles a repair response. It has no records if the other replica does not have them.
+    /// Handles a repair response. `records` is empty if the other replica could not supply the requested range.
     pub(crate) fn borrowed(
         &mut self,
         now: Now,
@@ -165,8 +166,8 @@ impl Upkeep {
                 partition = %log.partition(),
                 from,
                 to,
-                "no reachable replica has these corrupt records. They are requested again and again, and cannot be read until a \
-                 replica has them, or all records below the offset `to` are deleted"
+                "no reachable replica has these corrupt records; the repair will be retried. Offsets `from` to `to` \
+                 are unreadable: bring back a replica with an intact copy, or delete all records below `to`"
             );
         }
         match log.begin_repair(repair.corrupt()) {

@@ -151,7 +151,7 @@ impl Witness {
     fn write_done(&mut self, now: Now, token: u64, result: Result<(), DiskError>, out: &mut Vec<ReplicaEffect>) {
         let Some(purpose) = self.pending.remove(&token) else { return };
         if let Some(error) = failure(result) {
-            tracing::error!(partition = %self.partition, %error, "the hard state of a witness cannot be written: it takes no part until the process restarts");
+            tracing::error!(partition = %self.partition, %error, "cannot write the hard state of a witness; the witness stops voting and acknowledging until the process restarts");
             self.deliver(now, Event::Poisoned, out);
             if self.phase == Phase::Running {
                 self.phase = Phase::Failed;
@@ -164,7 +164,7 @@ impl Witness {
         }
     }
 
-    /// A witness stops when its hard state is durable.
+    /// Whether all hard state writes have completed, which a witness waits for before it stops.
     #[mutation(WitnessStopsAtOnce => true)]
     fn is_drained(&self) -> bool {
         self.pending.is_empty()

@@ -1,8 +1,8 @@
-//! The witness of a partition: a voter that stores the end of the log, and no record of it (rule R14).
+//! The witness of a partition: a voter that stores the log's epochs and end offset, but no records (rule R14).
 //!
-//! With a witness, a partition with an even number of replicas can lose half of them. The witness votes for a replica
-//! that holds all records up to the end that the witness knows. It hosts the same consensus as a replica, and has the
-//! same events and effects, apart from those about a log. It never leads, so no client turns to it.
+//! With a witness, a partition with an even number of replicas survives the loss of half of them. The witness votes
+//! only for a replica whose log reaches the witness's stored position. It runs the same Raft state machine as a
+//! replica, with the same events and effects except those that concern a log. It never leads and serves no clients.
 
 mod core;
 mod hard_state;

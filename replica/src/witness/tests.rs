@@ -1,5 +1,5 @@
-//! Tests two replicas and a witness. Either replica may crash, and records acknowledged by the other one alone must
-//! survive.
+//! Tests two replicas and a witness. While either replica is down, its peer acknowledges records alone, and those
+//! records must survive.
 
 use millrace_storage::{CrashKind, DiskError, LogConfig};
 

@@ -10,8 +10,8 @@ use crate::message::{BeginEpoch, Message};
 use crate::state::State;
 
 impl Leader {
-    /// Announces the leader to members that do not fetch: at first, and whenever one has not fetched for a session
-    /// timeout.
+    /// Sends `BeginEpoch` to members that are not fetching: right after the election, and again whenever a member has
+    /// not fetched for a session timeout.
     pub(super) fn announce(&mut self, now: Instant, state: &State, out: &mut Vec<Effect>) {
         let is_due = self.announce_at <= now;
         let waits = |key| self.progress.get(&key).is_some_and(|progress| progress.waiting().is_some());

@@ -1,4 +1,4 @@
-//! Deleted records stay deleted, also after a change of the leader (rule R21).
+//! Keeps deleted records from reappearing after a leader change (rule R21).
 
 use millrace_mutation::mutation;
 use millrace_types::Offset;
@@ -22,8 +22,8 @@ impl Leader {
         }
     }
 
-    /// The log start offset that all in-sync replicas and a majority of the voters hold durably. Every later leader
-    /// learns it from that majority before it reports its latest offset.
+    /// Returns the offset below which all in-sync replicas and a majority of the voters have durably deleted the
+    /// records. Any later leader learns this offset from that majority before it reports its latest offset.
     pub(crate) fn deleted_everywhere(&self, state: &State) -> Offset {
         self.deleted_by_majority(state).min(self.deleted_by_in_sync(state))
     }

@@ -13,7 +13,7 @@ use crate::quorum::nth_largest;
 use crate::state::{Log, State};
 
 impl Leader {
-    /// Records the follower's progress. Its fetch waits until the leader has an update for it.
+    /// Records the follower's progress, and holds the fetch until the leader has something new to send.
     pub(crate) fn on_fetch(&mut self, epoch: LeaderEpoch, from: ReplicaInstance, request: FetchRequest) {
         let progress = self.progress.entry(from.key).or_insert_with(|| Progress::new(from.incarnation));
         if self.newcomers.counts(from.key, request.configuration) {
@@ -76,7 +76,8 @@ impl Leader {
         Some(self.response(follower, request, body, state))
     }
 
-    /// Builds the fetch response for the records up to `limit`, including the epochs that begin in that range.
+    /// Builds the response body for the records up to `limit`, including the epochs that begin in that range. Returns
+    /// `None` if there is nothing new to send, or if the requested records are already deleted.
     fn records(
         &self,
         follower: ReplicaInstance,
@@ -97,10 +98,11 @@ impl Leader {
         has_update.then_some(FetchBody::Records { upto, markers, spans: Vec::new() })
     }
 
-    /// The offset up to which a replica may receive the log; `None`: nothing of this epoch. A witness has two limits
-    /// (rule R14). First, every in-sync replica, the leader included, holds the offset durably: so the witness will
-    /// vote for any of them. Second, enough data voters hold the offset to commit it together with the witness: so the
-    /// witness never remembers records that all other replicas may lack.
+    /// Returns the offset up to which the log may be sent to replica `key`, or `None` if nothing may be sent yet. A
+    /// data replica gets the whole log. A witness has two limits (rule R14). First, every in-sync replica, including
+    /// the leader, must hold the offset durably, so that the witness can vote for any of them. Second, enough data
+    /// voters must hold the offset to form a majority with the witness. This keeps the witness from remembering records
+    /// that all other replicas may lack.
     #[mutation(WitnessAtOnce => Some(state.log.end()))]
     fn limit_for(&self, key: ReplicaKey, state: &State) -> Option<Offset> {
         let configuration = state.configuration();
@@ -139,7 +141,7 @@ impl Leader {
 }
 
 impl State {
-    /// Whether the follower's configuration is older than the one in force.
+    /// Whether to send the configuration to the follower: its copy is outdated, and no further change is pending here.
     fn has_newer_members(&self, request: &FetchRequest) -> bool {
         request.configuration < self.configuration().id && !self.members.is_changing()
     }
@@ -185,8 +187,8 @@ fn can_truncate(request: &FetchRequest, end: Offset) -> bool {
     end >= request.log_start
 }
 
-/// The newest epoch that may be sent to a replica that may receive the log up to `limit`. A witness that may receive
-/// nothing of the current epoch is sent no earlier epochs either (rule R14).
+/// Returns the newest epoch whose start marker may be sent to a follower. `limit` is `None` for a witness that must not
+/// learn of the current epoch yet. Such a witness gets no earlier epochs either (rule R14).
 #[mutation(WitnessEarlierEpochs => state.epoch() - LeaderEpoch::from(limit.is_none()))]
 fn newest_epoch_for(limit: Option<Offset>, state: &State) -> LeaderEpoch {
     if limit.is_some() { state.epoch() } else { 0 }

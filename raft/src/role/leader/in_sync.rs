@@ -1,4 +1,4 @@
-//! The in-sync replicas. They are in the leader's memory only, since no election needs them (rule R10).
+//! The in-sync set. The leader keeps it in memory only, since elections do not depend on it (rule R10).
 //!
 //! Invariant: with `ack.policy=isr`, the high watermark passes a record in this epoch only when all current in-sync
 //! replicas hold it.
@@ -57,7 +57,7 @@ impl InSync {
         self.full.insert(key);
     }
 
-    /// A replica that has not acknowledged the new leader's epoch in time leaves the in-sync set.
+    /// Whether `key` is a provisional member that has not acknowledged the leader's epoch in time and must be removed.
     #[mutation(KeepProvisional => false)]
     fn is_unproven(&self, key: ReplicaKey, now: Instant) -> bool {
         self.provisional.contains(&key) && self.provisional_until <= now
@@ -68,20 +68,20 @@ impl InSync {
     }
 }
 
-/// The voters that a new leader counts as in sync at first. Otherwise one leader alone could acknowledge records that
-/// no other replica has.
+/// Returns the reachable data voters, which a new leader provisionally counts as in sync. If the leader began as the
+/// only in-sync replica, it could acknowledge records that no other replica has.
 #[mutation(NoProvisional => BTreeSet::new())]
 fn live_voters(state: &State) -> BTreeSet<ReplicaKey> {
     state.configuration().data_voters().filter(|key| state.sessions.is_up(*key)).collect()
 }
 
-/// A replica whose session has ended leaves the in-sync set.
+/// Whether the session with replica `key` is down, which removes the replica from the in-sync set.
 #[mutation(KeepSilent => false)]
 fn is_unreachable(key: ReplicaKey, state: &State) -> bool {
     !state.sessions.is_up(key)
 }
 
-/// A replica that may have lost acknowledged records leaves the in-sync set.
+/// Whether the follower may have lost acknowledged records, which removes it from the in-sync set.
 #[mutation(KeepRecovering => false)]
 fn recovers(progress: Option<&Progress>) -> bool {
     progress.is_some_and(Progress::is_recovering)

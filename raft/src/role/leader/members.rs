@@ -17,14 +17,14 @@ pub enum ChangeBlocked {
     Busy,
     /// The present voters do not yet hold everything that was committed.
     Uncommitted,
-    /// No majority is known to have the present configuration and to be in the leader's epoch.
+    /// A majority of the voters has yet to acknowledge both the current configuration and the leader's epoch.
     Unknown,
     /// A live voter may have lost records.
     Recovering,
 }
 
 impl Leader {
-    /// The configuration after `change`, if the leader may make that change now.
+    /// Returns the configuration that results from `change`, or `None` if the leader must not make the change now.
     pub(crate) fn after_change(&self, change: Change, state: &State) -> Option<Configuration> {
         let next = state.configuration().after(change)?;
         let is_safe = match change {
@@ -52,8 +52,8 @@ impl Leader {
         self.has_recovering_voter(state).then_some(ChangeBlocked::Recovering)
     }
 
-    /// Whether a majority of the present voters holds all committed records. The high watermark is not used: it may
-    /// wait for ever for a voter that is to be replaced.
+    /// Whether a majority of the current voters holds all committed records. This uses the commit offset, because the
+    /// high watermark may be stuck waiting for the very voter that is being replaced.
     #[mutation(ChangeBeforeCommit => true)]
     fn still_holds_commit(&self, state: &State) -> bool {
         self.commit.is_some_and(|commit| self.held_by_majority(state.configuration(), state) >= Some(commit))
@@ -85,8 +85,8 @@ impl Leader {
         voters.any(|voter| state.sessions.is_up(voter.key) && recovers(voter.key))
     }
 
-    /// A replica may become a voter once it is reachable and holds all committed records. A witness has nothing to
-    /// catch up with.
+    /// Whether `voter` is ready for promotion: it is reachable, holds all committed records and is not recovering. A
+    /// witness is always ready, since it stores no records.
     #[mutation(PromoteBehind => true)]
     pub(crate) fn has_caught_up(&self, voter: Voter, state: &State) -> bool {
         let holds_commit = || self.match_of(voter.key, state).is_some_and(|matched| Some(matched) >= self.commit);
@@ -94,8 +94,8 @@ impl Leader {
         voter.role == VoterRole::Witness || (state.sessions.is_up(voter.key) && holds_commit() && !recovers())
     }
 
-    /// A new configuration is in force. The leader forgets the progress of members that have joined: a returning
-    /// replica may have discarded its log, even without a restart of its process.
+    /// Handles the switch from configuration `before` to `next`. Forgets the matched offsets of added members, since a
+    /// returning replica may have discarded its log even without a restart.
     pub(crate) fn members_changed(&mut self, before: &Configuration, next: &Configuration) {
         for joined in self.newcomers.changed(before, next) {
             if let Some(progress) = self.progress.get_mut(&joined) {

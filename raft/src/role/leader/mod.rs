@@ -42,7 +42,7 @@ pub(crate) struct Leader {
     in_sync: InSync,
     /// The greatest offset that was sent to the witness in this epoch.
     sent_to_witness: Option<Offset>,
-    /// After a unanimous election, its voters with their incarnations; else empty.
+    /// The voters that elected this leader, with their incarnations. Empty unless the election was unanimous.
     electors: BTreeMap<ReplicaKey, Incarnation>,
     transfer: Option<Transfer>,
     /// When to resend `BeginEpoch` to members that are not fetching.
@@ -134,7 +134,7 @@ impl Leader {
         self.quorum_deadline(state).min(transfer).min(self.in_sync_deadline(state)).min(self.announce_at)
     }
 
-    /// A new incarnation of a replica has started: the acknowledgements of the previous one no longer count (rule R12).
+    /// Drops what `replica` acknowledged before it restarted, and removes it from the in-sync set (rule R12).
     pub(crate) fn forget_earlier(&mut self, replica: ReplicaInstance) {
         let is_earlier = |progress: &Progress| progress.incarnation() < replica.incarnation;
         if self.progress.get(&replica.key).is_some_and(is_earlier) {

@@ -22,8 +22,8 @@ struct Lag {
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
     incarnation: Incarnation,
-    /// The offset below which the replica's log is durable, as a prefix of the leader's log; `None` until it holds the
-    /// epoch's marker.
+    /// The offset up to which the replica durably holds the leader's log. `None` until the replica has acknowledged the
+    /// start marker of the leader's epoch.
     matched: Option<Offset>,
     is_recovering: bool,
     /// Whether the replica has reported that it is unfit to lead.
@@ -87,8 +87,8 @@ impl Progress {
         self.waiting = None;
     }
 
-    /// Records the state that a fetch reports, except for its acknowledgement. Keeps the fetch until there is an
-    /// update.
+    /// Stores `request` as the pending fetch, and records the follower's state from it. The acknowledged position is
+    /// handled separately, by `acknowledge`.
     pub(super) fn fetched(&mut self, request: FetchRequest) {
         self.configuration = request.configuration;
         self.log_start = request.log_start;
@@ -106,8 +106,8 @@ impl Progress {
         self.has_fetched = false;
     }
 
-    /// Records an acknowledgement. A reordered one never lowers the matched offset, since a replica cannot lose
-    /// acknowledged records without restarting (rule R4).
+    /// Records an acknowledgement. The matched offset never decreases, even if messages are reordered, since a replica
+    /// cannot lose acknowledged records without restarting (rule R4).
     pub(super) fn acknowledge(&mut self, epoch: LeaderEpoch, acknowledged: Acknowledged, is_recovering: bool) {
         // Once the replica has a matched offset, a recovering flag can only come from a delayed message. A replica that
         // has recovered does not become recovering again until it restarts.
@@ -126,7 +126,7 @@ impl Progress {
         self.matched = None;
     }
 
-    /// Updates how far the replica is behind, at `now` with the leader's log ending at `end`.
+    /// Updates the replica's lag. `end` is the leader's log end offset at time `now`.
     pub(super) fn track(&mut self, now: Instant, end: Offset) {
         let matched = self.matched.unwrap_or(Offset::MIN);
         self.lag = match self.lag {
@@ -137,13 +137,13 @@ impl Progress {
         };
     }
 
-    /// Counts the replica as caught up until `now`.
+    /// Resets the lag, as if the replica had been caught up until `now`. `end` is the leader's log end offset.
     pub(super) fn restart_lag(&mut self, now: Instant, end: Offset) {
         self.lag = None;
         self.track(now, end);
     }
 
-    /// When the replica will have been behind for too long (rule R10).
+    /// Returns the time at which the replica's lag reaches `lag_max`, or `NEVER` if it is caught up (rule R10).
     #[mutation(KeepLagging => Instant::NEVER)]
     pub(super) fn lag_deadline(&self, lag_max: Duration) -> Instant {
         self.lag.map_or(Instant::NEVER, |lag| lag.since.after(lag_max))

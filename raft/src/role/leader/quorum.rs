@@ -10,7 +10,8 @@ use crate::quorum;
 use crate::state::State;
 
 impl Leader {
-    /// When a leader that reaches no majority of its voters has to resign (Raft thesis 6.2).
+    /// Returns the time at which the leader must resign: 1.5 session timeouts after it lost contact with a majority of
+    /// the voters (Raft thesis 6.2). Returns `NEVER` while a majority is reachable.
     #[mutation(NoCheckQuorum => Instant::NEVER)]
     pub(super) fn quorum_deadline(&self, state: &State) -> Instant {
         let last_contact = |key| match state.sessions.silent_since(key) {
@@ -25,8 +26,9 @@ impl Leader {
         with_majority.map_or(Instant::NEVER, |at| at.after(state.settings().session_timeout * 3 / 2))
     }
 
-    /// Whether so many voters are recovering that the start of the epoch cannot be committed. They need a commit offset
-    /// to finish recovering, and the leader needs them to commit. A unanimous election ends this deadlock (rule R13).
+    /// Whether so many voters are recovering that the start of the epoch cannot be committed. This is a deadlock: their
+    /// recovery needs a commit offset, and a commit needs their acknowledgements. A unanimous election resolves the
+    /// deadlock (rule R13).
     #[mutation(StayUncommittable => false)]
     pub(super) fn cannot_commit(&self, state: &State) -> bool {
         let configuration = state.configuration();

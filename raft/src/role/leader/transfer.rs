@@ -31,7 +31,7 @@ impl Leader {
         may_begin
     }
 
-    /// Completes a leadership transfer: the leader resigns once its successor has caught up.
+    /// Returns a resignation once the successor of a pending transfer has caught up. Abandons the transfer on timeout.
     pub(super) fn settle_transfer(
         &mut self,
         now: Instant,
@@ -54,13 +54,13 @@ impl Leader {
         self.match_of(key, state) == Some(state.log.end())
     }
 
-    /// A replica that has reported itself as unfit is not chosen as the successor.
+    /// Whether replica `key` may be the successor, meaning that it has not reported itself as unfit to lead.
     #[mutation(TransferToUnfit => true)]
     fn is_fit(&self, key: ReplicaKey) -> bool {
         !self.progress.get(&key).is_some_and(|progress| progress.is_unfit())
     }
 
-    /// A leader accepts no records during a leadership transfer, since its successor would have to fetch them first.
+    /// Whether the leader accepts appends. It refuses them during a transfer, so that the successor can catch up.
     #[mutation(AppendWhileHandingOver => true)]
     pub(crate) fn takes_records(&self) -> bool {
         self.transfer.is_none()

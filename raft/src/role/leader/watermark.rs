@@ -22,7 +22,8 @@ impl Leader {
         }
     }
 
-    /// The offset up to which a replica durably holds this leader's log; `None` until it holds the epoch's marker.
+    /// Returns the offset up to which replica `key` durably holds this leader's log, or `None` if the replica has not
+    /// acknowledged the start marker of the current epoch.
     pub(crate) fn match_of(&self, key: ReplicaKey, state: &State) -> Option<Offset> {
         if key == state.key() {
             return state.own_match();
@@ -87,8 +88,8 @@ impl Leader {
         state.log.high_watermark() >= self.start
     }
 
-    /// Everything below this offset is durable at all other data voters that have reported in this epoch; `None` if
-    /// none has.
+    /// Returns the lowest offset acknowledged by the other data voters. Voters that have acknowledged nothing in this
+    /// epoch are skipped; returns `None` if that leaves no voter.
     pub(crate) fn held_by_others(&self, state: &State) -> Option<Offset> {
         let others = self.progress.iter().filter(|(key, _)| state.configuration().is_data_voter(**key));
         others.filter_map(|(_, progress)| progress.matched()).min()
@@ -96,15 +97,15 @@ impl Leader {
 }
 
 impl State {
-    /// The offset up to which this replica durably holds the log of its epoch; `None` until it holds the epoch's
-    /// marker.
+    /// Returns the offset up to which this replica's own log is durable, or `None` until the start marker of the
+    /// current epoch is durable.
     pub(crate) fn own_match(&self) -> Option<Offset> {
         let held = self.acknowledged();
         held.counts_in(self.epoch()).then_some(held.offset)
     }
 }
 
-/// Copies that a record needs: `min.insync.replicas`, or one on each data voter where there are fewer (as in Kafka).
+/// Returns how many copies a record needs: `min.insync.replicas`, capped at the number of data voters as in Kafka.
 fn copies_needed(state: &State) -> usize {
     state.settings().min_in_sync.min(state.configuration().data_voters().count()).max(1)
 }

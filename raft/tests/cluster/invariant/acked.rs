@@ -6,7 +6,7 @@ use millrace_types::LeaderEpoch;
 use super::Checked;
 use crate::world::World;
 
-/// A leader of `epoch` holds all records that were acknowledged in earlier epochs.
+/// Checks that host `at`, the leader of `epoch`, holds all records acknowledged in earlier epochs.
 pub(super) fn check_leader(world: &World, at: usize, epoch: LeaderEpoch) -> Checked {
     let log = &world.hosts[at].log;
     for (offset, (record, acked_in)) in world.ghost.acked.range(log.start..) {
@@ -17,7 +17,7 @@ pub(super) fn check_leader(world: &World, at: usize, epoch: LeaderEpoch) -> Chec
     Ok(())
 }
 
-/// The records below a follower's high watermark are the acknowledged ones.
+/// Checks that the follower's records below its high watermark match the records acknowledged at those offsets.
 pub(super) fn check_follower(world: &World, at: usize, status: &Status) -> Checked {
     let log = &world.hosts[at].log;
     for (offset, (record, _)) in world.ghost.acked.range(log.start..status.high_watermark.max(log.start)) {
@@ -28,7 +28,8 @@ pub(super) fn check_follower(world: &World, at: usize, status: &Status) -> Check
     Ok(())
 }
 
-/// Remembers the records that the high watermark has passed.
+/// Remembers the records below the leader's high watermark as acknowledged. Fails if a different record was already
+/// acknowledged at the same offset.
 pub(super) fn check_passed(world: &mut World, at: usize, status: &Status) -> Checked {
     let known = world.ghost.high_watermarks.get(&status.epoch).copied();
     let from = known.unwrap_or(0).max(status.log_start);

@@ -7,7 +7,7 @@ use super::Checked;
 use crate::store::LogRecord;
 use crate::world::World;
 
-/// A new leader holds the records that earlier epochs have committed.
+/// Checks that host `at`, the new leader of `epoch`, holds all records committed in earlier epochs.
 pub(super) fn check_leader(world: &World, at: usize, epoch: LeaderEpoch) -> Checked {
     let log = &world.hosts[at].log;
     for (offset, (record, committed_in)) in world.ghost.committed.range(log.start..) {
@@ -21,7 +21,7 @@ pub(super) fn check_leader(world: &World, at: usize, epoch: LeaderEpoch) -> Chec
     Ok(())
 }
 
-/// The records that a leader commits agree with those committed before, and with the logs of later leaders.
+/// Checks that newly committed records match earlier commits at the same offsets, and the logs of later leaders.
 pub(super) fn check_commit(world: &mut World, at: usize, status: &Status) -> Checked {
     let Some(commit) = status.commit else { return Ok(()) };
     let known = world.ghost.commits.get(&status.epoch).copied().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! I19: of any two configurations that can still elect a leader, every two majorities have a common voter.
+//! I19: if two configurations can both still elect a leader, any majority of one overlaps any majority of the other.
 //!
 //! A configuration can elect a leader while a majority of its voters knows no newer one.
 

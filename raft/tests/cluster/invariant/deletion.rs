@@ -1,5 +1,5 @@
-//! I21: records whose deletion was answered are durably deleted at every in-sync replica and at a majority of the
-//! voters. No later leader that reports its latest offset holds them.
+//! I21: once DeleteRecords is acknowledged, the records are durably deleted on every in-sync replica and on a majority
+//! of the voters. A later leader must have deleted them too before it reports its latest offset.
 
 use millrace_raft::{ReplicaKey, Status};
 

@@ -1,4 +1,5 @@
-//! I2: an offset and an epoch identify a record and the epoch of the record before it. An epoch begins at one offset.
+//! I2 (Log Matching): records with the same offset and epoch are identical in all logs, and their predecessors have
+//! equal epochs. Each epoch starts at the same offset in all logs.
 
 use millrace_types::Offset;
 

@@ -51,7 +51,7 @@ pub(crate) struct Ghost {
     pub(crate) committed: BTreeMap<Offset, (LogRecord, LeaderEpoch)>,
     /// The commit offset of each epoch's leader.
     commits: BTreeMap<LeaderEpoch, Offset>,
-    /// The records that the high watermark has passed, with the first epoch in which it did.
+    /// The acknowledged records, each with the epoch in which the high watermark first passed it.
     pub(crate) acked: BTreeMap<Offset, (LogRecord, LeaderEpoch)>,
     high_watermarks: BTreeMap<LeaderEpoch, Offset>,
     incarnations: BTreeMap<ReplicaKey, u64>,
@@ -64,7 +64,7 @@ pub(crate) struct Ghost {
 type Checked = Result<(), String>;
 
 impl Ghost {
-    /// Forgets the replica's incarnations: its disk was restored from a snapshot, so they continue from an older value.
+    /// Forgets the last incarnation of replica `key`. Restoring a disk snapshot legitimately lowers the incarnation.
     pub(crate) fn forget_starts(&mut self, key: ReplicaKey) {
         self.incarnations.remove(&key);
     }

@@ -6,8 +6,8 @@ use millrace_types::LeaderEpoch;
 use super::{Checked, Ghost};
 use crate::world::World;
 
-/// Remembers the votes that a step has granted, and whether the voter was recovering then, regardless of the flag in
-/// its message.
+/// Remembers each vote granted in a step, and whether the voter was recovering. This reads the voter's actual state,
+/// since a mutation may falsify the flag in the message.
 pub(super) fn note_votes(ghost: &mut Ghost, raft: &Raft, out: &[Effect]) {
     let (me, status) = (raft.me().key, raft.status());
     if status.role == RoleKind::Candidate {
@@ -21,7 +21,8 @@ pub(super) fn note_votes(ghost: &mut Ghost, raft: &Raft, out: &[Effect]) {
     }
 }
 
-/// A leader was elected by a majority that has lost nothing, or by all data voters.
+/// Checks that the leader was elected either by a majority of non-recovering voters, or by all data voters. Runs with
+/// `UncleanRecovery::After` are exempt.
 pub(super) fn check_election(world: &World, at: usize, epoch: LeaderEpoch) -> Checked {
     let (Some(raft), me) = (&world.hosts[at].raft, world.hosts[at].key) else { return Ok(()) };
     let members = raft.configuration();

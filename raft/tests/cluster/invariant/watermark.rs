@@ -1,5 +1,5 @@
-//! I10: the high watermark is not above what a majority holds. I11: when it passes a record, `min.insync.replicas` data
-//! voters hold that record as durably as the topic requires.
+//! I10: the high watermark never exceeds the offset that a majority holds. I11: the high watermark passes a record only
+//! when `min.insync.replicas` data voters hold that record as durably as the topic requires.
 
 use millrace_raft::{FlushMode, Status};
 

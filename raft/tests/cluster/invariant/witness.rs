@@ -1,4 +1,4 @@
-//! I12: the witness is not ahead of an in-sync replica, so it will vote for whichever of them is left.
+//! I12: the witness is never ahead of an in-sync replica, so it can vote for whichever in-sync replica survives.
 
 use millrace_raft::RoleKind;
 
