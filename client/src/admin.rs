@@ -55,8 +55,8 @@ impl Front for AdminFront {
     }
 }
 
-/// An admin client: topics, configuration, groups and offsets. Clones share their connections, which are closed with
-/// the last clone.
+/// An admin client for topics, configuration, groups and offsets. Clones share their connections, which close when the
+/// last clone is dropped.
 #[derive(Clone)]
 pub struct Admin {
     host: Arc<Host<AdminFront>>,
@@ -161,7 +161,7 @@ impl Admin {
         Ok(read::metadata(self.call(Target::Any, AdminRequest::Metadata(Some(&[]))).await?)?.0)
     }
 
-    /// Returns the configuration of resources. Each broker is asked for its own configuration.
+    /// Returns the configuration of each resource. The request for a broker's configuration goes to that broker.
     ///
     /// # Errors
     /// No broker has responded in time. Per-resource errors are returned in the outcomes.
@@ -196,8 +196,8 @@ impl Admin {
     /// Returns the groups of all brokers, sorted by id.
     ///
     /// # Errors
-    /// A broker has not responded in time. If one cannot be reached, the code is `COORDINATOR_NOT_AVAILABLE`, and the
-    /// message contains the broker's id.
+    /// A broker has not responded in time. If a broker cannot be reached, the code is `COORDINATOR_NOT_AVAILABLE`, and
+    /// the message contains the broker's id.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
         let brokers = self.brokers().await?;
         let mut groups = Vec::new();
@@ -224,7 +224,7 @@ impl Admin {
     /// Describes these groups.
     ///
     /// # Errors
-    /// The client is closed, or the cluster cannot be reached. Per-group errors are returned in the outcomes.
+    /// Never fails as a whole. All errors, including an unreachable cluster, are returned per group in the outcomes.
     pub async fn describe_groups(&self, groups: &[&str]) -> Result<Outcomes<String, GroupDescription>> {
         let mut outcomes = Vec::with_capacity(groups.len());
         for group in groups {
@@ -235,10 +235,10 @@ impl Admin {
         Ok(outcomes)
     }
 
-    /// Deletes groups without members.
+    /// Deletes these groups. A group can only be deleted if it has no members.
     ///
     /// # Errors
-    /// The client is closed, or the cluster cannot be reached. Per-group errors are returned in the outcomes.
+    /// Never fails as a whole. All errors, including an unreachable cluster, are returned per group in the outcomes.
     pub async fn delete_groups(&self, groups: &[&str]) -> Result<Outcomes<String, ()>> {
         let mut outcomes = Vec::with_capacity(groups.len());
         for group in groups {
@@ -256,7 +256,7 @@ impl Admin {
         read::committed(self.call(coordinator_of(group), AdminRequest::GroupOffsets(group)).await?)
     }
 
-    /// Commits offsets for a group without members.
+    /// Overwrites the committed offsets of a group. The group must have no members.
     ///
     /// # Errors
     /// The coordinator has not responded in time. Per-partition errors are returned in the outcomes.
@@ -268,7 +268,8 @@ impl Admin {
         read::partitions(self.call(coordinator_of(group), AdminRequest::AlterGroupOffsets(group, offsets)).await?)
     }
 
-    /// Deletes the committed offsets of partitions. No member of the group may be subscribed to their topics.
+    /// Deletes the group's committed offsets for `partitions`. The coordinator refuses a partition while a member of
+    /// the group subscribes to its topic.
     ///
     /// # Errors
     /// The coordinator has refused the request, or has not responded in time. Per-partition errors are returned in the
@@ -282,7 +283,7 @@ impl Admin {
         read::partitions(self.call(coordinator_of(group), request).await?)
     }
 
-    /// Looks up an offset in each partition, by the rule in `specs`.
+    /// Looks up one offset per partition. `specs` says which offset, for example the earliest or the latest.
     ///
     /// # Errors
     /// The client is closed, or the cluster cannot be reached. Per-partition errors are returned in the outcomes.
@@ -325,7 +326,8 @@ impl Admin {
         self.host.shut();
     }
 
-    /// Returns the ids of all brokers, and passes their addresses on to the core.
+    /// Fetches the list of brokers and returns their ids. Also caches their addresses, so that later requests can
+    /// target a specific broker.
     async fn brokers(&self) -> Result<BTreeSet<i32>> {
         let cluster = self.describe_cluster().await?;
         self.host.peek(|front, _| front.core.learn_brokers(&cluster.brokers));

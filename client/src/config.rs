@@ -38,13 +38,13 @@ pub struct ClientConfig {
     pub metadata_max_age: Duration,
     /// `connections.max.idle.ms`: time without traffic after which a connection is closed.
     pub connections_max_idle: Duration,
-    /// Maximum bytes of a response. A larger one closes the connection.
+    /// Maximum size of a response in bytes. The client closes the connection if a response is larger.
     pub max_response_bytes: usize,
 }
 
 impl ClientConfig {
-    /// The default settings. `bootstrap` is a comma-separated list of addresses. Each may start with the protocol as in
-    /// a broker's `advertised.listeners`: `PLAINTEXT://host:port`.
+    /// Returns the default settings. `bootstrap` is a comma-separated list of addresses, each written as `host:port`
+    /// or, as in a broker's `advertised.listeners`, as `PLAINTEXT://host:port`.
     #[must_use]
     pub fn new(bootstrap: &str) -> Self {
         Self {
@@ -67,7 +67,7 @@ impl ClientConfig {
     /// Checks the settings.
     ///
     /// # Errors
-    /// [`ClientError::Config`], with the name of the wrong setting.
+    /// [`ClientError::Config`], with the name of the invalid setting.
     pub fn validate(&self) -> Result<()> {
         if self.bootstrap.is_empty() {
             return Err(ClientError::config("bootstrap has no address; set one as host:port"));
@@ -143,17 +143,18 @@ pub struct ProducerConfig {
     pub codec: Codec,
     /// `linger.ms`: time that a batch waits for more records. Default 5 ms, as in Kafka since 4.0.
     pub linger: Duration,
-    /// `batch.size`: size of a batch before compression at which it is sent without waiting. Default 16 KiB.
+    /// `batch.size`: a batch that reaches this uncompressed size is sent without waiting for `linger`. Default 16 KiB.
     pub batch_size: usize,
-    /// `buffer.memory`: maximum bytes of records that wait or are in flight. While the buffer is full, `send` waits.
+    /// `buffer.memory`: maximum bytes of queued and in-flight records. While the buffer is full, `send` waits.
     pub buffer_memory: usize,
-    /// `max.request.size`: maximum size of a single record with its batch. `buffer_memory` must be at least as large.
+    /// `max.request.size`: maximum size of a single record, including the batch overhead. The record must also fit in
+    /// `buffer_memory`.
     ///
-    /// The default is 100 MiB, the largest request that brokers accept by default. So the limit of the topic applies
-    /// (`max.message.bytes`). With [`Acks::None`] the default is 1 MiB, because the producer gets no error if the
-    /// broker refuses the record.
+    /// The default is 100 MiB, the largest request that brokers accept by default. In practice the topic's
+    /// `max.message.bytes` is then the limit. With [`Acks::None`] the default is 1 MiB, because the producer gets no
+    /// error if the broker refuses the record.
     pub max_request_size: usize,
-    /// `delivery.timeout.ms`: time from `send` until the producer gives up a record.
+    /// `delivery.timeout.ms`: time after `send` at which the producer stops retrying and fails the record.
     pub delivery_timeout: Duration,
     /// `max.block.ms`: time that `send` waits for metadata or for space in the buffer.
     pub max_block: Duration,
@@ -161,8 +162,8 @@ pub struct ProducerConfig {
     pub idempotence: bool,
     /// `max.in.flight.requests.per.connection`, 1 to 5 with idempotence.
     pub max_in_flight: usize,
-    /// `partitioner.adaptive.partitioning.enable` (KIP-794): partitions with longer queues get fewer records without a
-    /// key.
+    /// `partitioner.adaptive.partitioning.enable` (KIP-794): whether to send fewer keyless records to partitions with
+    /// longer queues.
     pub adaptive_partitioning: bool,
 }
 
@@ -170,8 +171,9 @@ pub struct ProducerConfig {
 const MAX_REQUEST_SIZE: usize = 100 << 20;
 
 impl ProducerConfig {
-    /// Returns the maximum size of a record with its batch. With [`Acks::None`] the limit is lower by default: a broker
-    /// that refuses an oversized record closes the connection, and the valid records after it are lost.
+    /// Returns the maximum size of a record, including the batch overhead. With [`Acks::None`] the limit is lower by
+    /// default: a broker that refuses an oversized record closes the connection, and the valid records after it are
+    /// lost.
     pub(crate) fn record_limit(&self) -> usize {
         let is_unconfirmed = self.acks == Acks::None && self.max_request_size == MAX_REQUEST_SIZE;
         let limit = if is_unconfirmed { 1 << 20 } else { self.max_request_size };
@@ -200,7 +202,7 @@ impl ProducerConfig {
     /// Checks the settings.
     ///
     /// # Errors
-    /// [`ClientError::Config`], with the name of the wrong setting.
+    /// [`ClientError::Config`], with the name of the invalid setting.
     pub fn validate(&self) -> Result<()> {
         self.client.validate()?;
         if self.idempotence && self.acks != Acks::All {
@@ -229,25 +231,25 @@ impl ProducerConfig {
 pub enum OffsetReset {
     /// At the log start offset.
     Earliest,
-    /// At the log end offset.
+    /// At the end of the partition, so that only new records are read.
     Latest,
     /// No automatic reset: `poll` returns [`ClientError::NoPosition`].
     None,
 }
 
-/// The records that a consumer gets (`isolation.level`).
+/// Controls which transactional records a consumer sees (`isolation.level`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Isolation {
     /// All records.
     ReadUncommitted,
-    /// Records of committed transactions, and those without a transaction.
+    /// Only non-transactional records and records of committed transactions.
     ReadCommitted,
 }
 
 /// The rule by which partitions are assigned to the members of a group (`partition.assignment.strategy`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assignor {
-    /// Each member gets a range of neighbouring partitions of each topic.
+    /// Each member gets a range of consecutive partitions of each topic.
     Range,
     /// The partitions of all topics go to the members in turn.
     RoundRobin,
@@ -267,7 +269,8 @@ pub struct ConsumerConfig {
     pub group_instance_id: Option<String>,
     /// `client.rack`: rack of the consumer. A leader may redirect it to a follower in the same rack (KIP-392).
     pub client_rack: Option<String>,
-    /// `partition.assignment.strategy`, in the order of preference. All members of a group must have one in common.
+    /// `partition.assignment.strategy`, in the order of preference. All members of a group must have at least one
+    /// assignor in common.
     pub assignors: Vec<Assignor>,
     /// `auto.offset.reset`: where to start in a partition without a valid committed offset.
     pub offset_reset: OffsetReset,
@@ -293,8 +296,8 @@ pub struct ConsumerConfig {
     pub fetch_max_bytes: i32,
     /// `max.partition.fetch.bytes`: maximum bytes per partition in one response.
     pub max_partition_fetch_bytes: i32,
-    /// Maximum bytes of fetched records that `poll` has not returned yet. Above it, the consumer sends no further
-    /// fetch. Records of paused partitions do not count; each of these holds at most the records of two responses.
+    /// Limit on the bytes that have been fetched but not yet returned by `poll`. Above the limit, the consumer stops
+    /// fetching. Paused partitions do not count; each paused partition buffers at most two responses' worth of records.
     pub prefetch_max_bytes: usize,
     /// `check.crcs`: whether to verify the checksum of each fetched batch.
     pub check_crcs: bool,
@@ -333,7 +336,7 @@ impl ConsumerConfig {
     /// Checks the settings.
     ///
     /// # Errors
-    /// [`ClientError::Config`], with the name of the wrong setting.
+    /// [`ClientError::Config`], with the name of the invalid setting.
     pub fn validate(&self) -> Result<()> {
         self.client.validate()?;
         if self.group_id.as_deref() == Some("") {

@@ -27,14 +27,15 @@ const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 type Found = BTreeMap<TopicPartition, Result<FoundOffset>>;
 
-/// Callbacks that run when the assignment of a [`Consumer`] changes. The calls happen inside [`Consumer::poll`], and
-/// the rebalance waits for them. If that poll is cancelled, the next one repeats the call.
+/// Callbacks that run when the assignment of a [`Consumer`] changes. They run inside [`Consumer::poll`], and the
+/// rebalance waits for them. If a poll is cancelled during a callback, the next poll runs the callback again.
 pub trait RebalanceListener: Send + Sync {
-    /// These partitions are now assigned to this consumer.
+    /// Called after `partitions` have been assigned to this consumer.
     fn assigned<'a>(&'a self, consumer: &'a Consumer, partitions: &'a [TopicPartition]) -> BoxFuture<'a, ()>;
-    /// This consumer is about to lose these partitions. This is the last chance to commit their offsets.
+    /// Called before this consumer gives up `partitions`. This is the last chance to commit their offsets.
     fn revoked<'a>(&'a self, consumer: &'a Consumer, partitions: &'a [TopicPartition]) -> BoxFuture<'a, ()>;
-    /// These partitions may already be assigned to another member, so it is too late to commit.
+    /// Called when this consumer has lost `partitions`. Another member may already own them, so it is too late to
+    /// commit.
     fn lost<'a>(&'a self, consumer: &'a Consumer, partitions: &'a [TopicPartition]) -> BoxFuture<'a, ()>;
 }
 
@@ -83,8 +84,8 @@ impl Front for ConsumerFront {
     }
 }
 
-/// Reads records, alone or as a member of a group. Clones share their positions and connections, which are closed with
-/// the last clone.
+/// Reads records, alone or as a member of a group. Clones share their positions and connections, which close when the
+/// last clone is dropped.
 #[derive(Clone)]
 pub struct Consumer {
     host: Arc<Host<ConsumerFront>>,
@@ -179,8 +180,8 @@ impl Consumer {
         receive.await.map_err(|_| ClientError::Closed)
     }
 
-    /// Assigns these partitions to the consumer, bypassing the group's assignment. Each starts at the committed offset
-    /// if the consumer's group has one, or else as `offset_reset` says.
+    /// Assigns these partitions to the consumer, bypassing the group's assignment. Reading starts at the group's
+    /// committed offset if there is one; otherwise `offset_reset` applies.
     ///
     /// # Errors
     /// The consumer is subscribed to topics.
@@ -206,11 +207,11 @@ impl Consumer {
         })
     }
 
-    /// Returns the next records, in the order of their offsets in each partition, or an empty list after `timeout`. The
-    /// call also confirms that the application has processed all records of earlier polls.
+    /// Returns the next records, in offset order within each partition, or an empty list after `timeout`. Calling
+    /// `poll` also marks the records of earlier polls as processed, so auto-commit may commit them.
     ///
     /// # Errors
-    /// An error that the application should handle. The next poll continues, unless the error
+    /// Returns errors that the consumer cannot resolve by retrying. The application can keep polling, unless the error
     /// [`is_fatal`](ClientError::is_fatal).
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>> {
         self.poll_by(timeout, ConsumerCore::poll).await
@@ -228,8 +229,8 @@ impl Consumer {
         };
         let mut report = begin();
         loop {
-            // At the time `report`, tell the core again that the application is still polling. Check this in every
-            // iteration, because empty fetch responses wake this task before its timer fires.
+            // Once the `report` deadline has passed, tell the core that the application is still polling. Check in
+            // every iteration, because empty fetch responses can keep waking this task before its timer fires.
             if report <= Instant::now() {
                 report = begin();
             }
@@ -269,9 +270,9 @@ impl Consumer {
 
     /// Returns the records as a stream. It ends when the consumer is closed or has a fatal error.
     ///
-    /// The stream fetches records in polls. The records of a poll count as processed when the application has taken all
-    /// of them and requests the next one. Records that the stream has not returned are never committed. If the stream
-    /// is dropped, the next poll or stream returns them.
+    /// The stream polls internally. A poll's records count as processed once the application has taken them all and
+    /// asks for another record. Records that the stream has not yielded are never committed. If the stream is dropped,
+    /// the next poll or stream returns them.
     pub fn stream(&self) -> impl Stream<Item = Result<ConsumerRecord>> + Send + use<> {
         futures_util::stream::unfold((self.clone(), false), |(consumer, ended)| async move {
             if ended {
@@ -302,7 +303,7 @@ impl Consumer {
         self.host.with(|front, _| front.core.seek(partition, offset))
     }
 
-    /// Sets the position of a partition by a rule, such as the first offset. The next poll looks the offset up.
+    /// Seeks to the offset that `spec` describes, for example the earliest. The next poll looks the offset up.
     ///
     /// # Errors
     /// The partition is not assigned to this consumer.
@@ -357,7 +358,7 @@ impl Consumer {
         positions.into_iter().map(|(partition, position)| (partition, position.offset)).collect()
     }
 
-    /// Commits the positions after the records that `poll` has returned, and waits for the response.
+    /// Commits the current positions, which cover all records that `poll` has returned, and waits for the response.
     ///
     /// # Errors
     /// The consumer has no group or is no longer a member, or the coordinator has not responded in time.
@@ -395,7 +396,7 @@ impl Consumer {
         Ok(Box::pin(async move { receive.await.unwrap_or(Err(ClientError::Closed)) }))
     }
 
-    /// Returns the committed offsets of the group. Partitions without one are missing from the result.
+    /// Returns the group's committed offsets for `partitions`. Partitions without a committed offset are omitted.
     ///
     /// # Errors
     /// The consumer has no group, or the coordinator has not responded in time.
@@ -412,7 +413,8 @@ impl Consumer {
         receive.await.unwrap_or(Err(ClientError::Closed))
     }
 
-    /// Looks up an offset in each partition, by the rule in `specs`. The offset is -1 if no record matches.
+    /// Looks up one offset per partition. `specs` says which offset, for example the first at or after a timestamp. The
+    /// offset is -1 if no record matches.
     ///
     /// # Errors
     /// A leader has refused the request, or has not responded in time.
@@ -435,8 +437,8 @@ impl Consumer {
         self.host.peek(|front, _| front.core.high_watermarks())
     }
 
-    /// Closes the consumer. With `auto_commit` it commits the positions after the returned records. Then it waits for
-    /// pending commits, leaves the group and closes the connections.
+    /// Closes the consumer. With `auto_commit` it first commits the current positions. Then it waits for pending
+    /// commits, leaves the group and closes the connections.
     ///
     /// # Errors
     /// The commit has failed. The consumer is closed nevertheless.

@@ -51,12 +51,12 @@ pub enum ClientError {
         /// The last error before the timeout.
         cause: Option<Box<ClientError>>,
     },
-    /// The producer has given up a record without an acknowledgement.
+    /// The producer has stopped trying to deliver a record that was never acknowledged.
     #[error("record not acknowledged: {cause}")]
     NotDelivered {
         /// The error that made the delivery fail.
         cause: Box<ClientError>,
-        /// Whether the record may still be in the log.
+        /// Whether the record may have been written despite the error.
         possibly_written: bool,
     },
     /// The connection to a broker has ended before the response arrived.
@@ -109,7 +109,7 @@ pub enum ClientError {
         /// The maximum record size, in bytes.
         limit: usize,
     },
-    /// The producer's buffer is full of records without an acknowledgement.
+    /// The producer's buffer is full of unacknowledged records.
     #[error("the producer's buffer is full")]
     BufferFull,
     /// The partition does not exist.
@@ -195,8 +195,8 @@ pub enum ClientError {
         /// Ids of the brokers that hold the partition's replicas.
         replicas: Arc<[i32]>,
     },
-    /// The address that a broker advertises leads to another cluster than the bootstrap addresses. The client does not
-    /// use it.
+    /// An advertised broker address leads to a different cluster than the bootstrap addresses do. The client does not
+    /// use that address.
     #[error("{address} leads to another cluster: its id is {found}, not {expected}")]
     OtherCluster {
         /// The advertised address.
@@ -252,7 +252,7 @@ impl ClientError {
         }
     }
 
-    /// Whether a record of the failed operation may still be in the log.
+    /// Whether the record may have been written to the log despite this error.
     #[must_use]
     pub fn possibly_written(&self) -> bool {
         match self {

@@ -12,8 +12,8 @@ use crate::error::Result;
 use crate::net::{Front, Host};
 use crate::recognise;
 
-/// Default time limit for finding the cluster. It is long enough for a broker that is just starting, and an error still
-/// arrives within three seconds.
+/// Default time limit for the first connection to the cluster. Long enough for a broker that is just starting, yet
+/// short enough to report a wrong address within three seconds.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(2500);
 
 /// Time after which the client first tries to identify the protocol at unresponsive addresses.
@@ -26,10 +26,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 impl<F: Front> Host<F> {
-    /// Waits up to `patience` until the client has reached `goal`.
+    /// Waits up to `patience` for a connection to the kind of broker that `goal` requires.
     ///
     /// # Errors
-    /// The reason why `goal` was not reached, such as another protocol at the address.
+    /// No such broker was reached. The error says why, for example that the server at the address does not speak Kafka.
     pub(crate) async fn find(self: &Arc<Self>, goal: Goal, patience: Duration) -> Result<()> {
         // Starts connecting, and succeeds immediately if an earlier call has already reached the cluster.
         if self.with(|front, _| front.machine().cluster().find(goal)) == Finding::Found {
@@ -39,7 +39,8 @@ impl<F: Front> Host<F> {
         let start = Instant::now();
         let end = start + patience;
         let last_probe = end - PROBE_TIMEOUT.min(patience / 2);
-        // The first protocol probe leaves the pending connections open, since they may lead to a slow broker.
+        // Probe the protocol of unresponsive servers up to twice. Only the last probe closes the pending connections
+        // (`hang_up`), since they may lead to a broker that is merely slow.
         for (at, hang_up) in [(start + FIRST_PROBE, false), (last_probe, true)] {
             if !hang_up && at + PROBE_TIMEOUT > last_probe {
                 continue;
@@ -56,7 +57,8 @@ impl<F: Front> Host<F> {
         outcome.unwrap_or_else(|| Err(self.with(|front, _| front.machine().cluster().obstacle())))
     }
 
-    /// Waits until the client has reached `goal` or cannot reach it. Returns `None` if `end` comes first.
+    /// Waits until the attempt to reach `goal` has succeeded or failed for good. Returns `None` if the deadline `end`
+    /// passes first.
     async fn found_by(self: &Arc<Self>, goal: Goal, end: Instant) -> Option<Result<()>> {
         loop {
             let moved = self.moved.notified();
@@ -74,7 +76,8 @@ impl<F: Front> Host<F> {
         }
     }
 
-    /// Identifies the protocol at the addresses that accept connections without responding.
+    /// Probes which protocol is spoken at each address that accepts connections but does not respond. `hang_up` first
+    /// closes the client's pending connections to these addresses.
     async fn recognise_mutes(self: &Arc<Self>, hang_up: bool) {
         let mutes = self.with(|front, now| front.machine().cluster().mutes(now.instant, hang_up));
         let probes = mutes.iter().map(|address| recognise::probe(address, PROBE_TIMEOUT));

@@ -131,7 +131,7 @@ pub struct ConsumerRecord {
     pub key: Option<Bytes>,
     /// The value, if there is one.
     pub value: Option<Bytes>,
-    /// The headers, in the order of the record.
+    /// The headers, in the order in which they were written.
     pub headers: Vec<Header>,
 }
 
@@ -166,7 +166,7 @@ impl From<Offset> for OffsetAndMetadata {
     }
 }
 
-/// A rule to look up an offset in a partition.
+/// Specifies which offset of a partition to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
     /// The log start offset.

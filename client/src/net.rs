@@ -23,8 +23,8 @@ use crate::recognise;
 use crate::resolve::resolve;
 use crate::wire::FrameReader;
 
-/// Maximum frames that wait for a writer. The core keeps fewer requests than this in flight, so a full queue is an
-/// error, which ends the connection.
+/// Capacity of each connection's write queue, in frames. The core keeps fewer requests than this in flight, so a full
+/// queue is treated as an error and closes the connection.
 const WRITE_QUEUE: usize = 256;
 
 /// A client state machine, together with the code that delivers its events to the application.
@@ -93,7 +93,7 @@ impl Clock {
 
 /// Returns a seed for a core's random numbers.
 pub(crate) fn seed() -> u64 {
-    // The standard library has no other source of entropy than the keys of its hasher.
+    // The random keys of `RandomState` are the standard library's only source of entropy.
     use std::hash::{BuildHasher, Hasher};
     std::collections::hash_map::RandomState::new().build_hasher().finish()
 }
@@ -118,7 +118,7 @@ impl<F: Front> Host<F> {
         host
     }
 
-    /// Calls the core, and executes the resulting effects.
+    /// Runs `call` with the core locked, then advances the core and carries out its network operations and events.
     pub(crate) fn with<T>(self: &Arc<Self>, call: impl FnOnce(&mut F, Now) -> T) -> T {
         let mut inner = self.lock();
         let now = self.clock.now();
@@ -127,7 +127,8 @@ impl<F: Front> Host<F> {
         result
     }
 
-    /// Calls the core, without executing any effects. For calls that only read the state, or whose effects can wait.
+    /// Runs `call` with the core locked, but does not advance the core. Use it for reads, or for changes whose effects
+    /// can wait.
     pub(crate) fn peek<T>(&self, call: impl FnOnce(&mut F, Now) -> T) -> T {
         let mut inner = self.lock();
         let now = self.clock.now();
@@ -199,7 +200,8 @@ impl<F: Front> Host<F> {
         Link { frames, tasks: vec![task.abort_handle()] }
     }
 
-    /// Reports a new connection to the core. Returns `None` if the core has closed it in the meantime.
+    /// Tells the core that `connection` is established, and registers its writer task `writing`. Returns a frame
+    /// reader, or `None` if the core has closed the connection in the meantime.
     fn connected(self: &Arc<Self>, connection: ConnectionId, writing: &JoinHandle<()>) -> Option<FrameReader> {
         let mut inner = self.lock();
         inner.connections.get_mut(&connection)?.tasks.push(writing.abort_handle());
@@ -261,7 +263,7 @@ async fn keep_time<F: Front>(host: Weak<Host<F>>, timer: Arc<Notify>) {
     }
 }
 
-/// Runs a connection, from the name resolution to its end.
+/// The task of one connection: connects, spawns the writer task, and reads responses until the connection ends.
 async fn connect<F: Front>(
     host: Weak<Host<F>>,
     connection: ConnectionId,
@@ -287,7 +289,7 @@ async fn connect<F: Front>(
     report(&host, connection, &reason);
 }
 
-/// Connects to the first address of a host that accepts the connection. The error is a readable text.
+/// Resolves the host name and tries each IP address until one connects. On failure, returns a message for the user.
 async fn open(address: &(Arc<str>, u16)) -> Result<TcpStream, String> {
     let found = resolve(address).await.map_err(|error| format!("its name does not resolve: {error}"))?;
     TcpStream::connect(&found[..]).await.map_err(|error| match error.kind() {

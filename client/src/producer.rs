@@ -31,8 +31,8 @@ enum BatchOutcome {
 }
 
 impl BatchOutcome {
-    /// Returns the outcome of the record at `position`: its offset, or -1 if the broker does not report it, and the
-    /// time of the append.
+    /// Returns the result for the record at index `position` in the batch. In the result, `base_offset` is that
+    /// record's own offset, or -1 if the broker reported none.
     fn of(&self, position: i32) -> Result<Written> {
         let (first, result) = match self {
             Self::Whole(result) => (0, result),
@@ -126,7 +126,7 @@ impl Future for Delivery {
 }
 
 /// Sends records. Clones share their connections, their buffer and their producer id. When the last clone is dropped,
-/// records that were not sent yet are lost, so call [`Producer::flush`] or [`Producer::close`] before.
+/// records that were not sent yet are lost, so call [`Producer::flush`] or [`Producer::close`] first.
 #[derive(Clone)]
 pub struct Producer {
     host: Arc<Host<ProducerFront>>,
@@ -163,8 +163,8 @@ impl Producer {
         Ok(producer)
     }
 
-    /// Creates a producer that connects in the background. Records wait for the cluster, up to `max_block` and
-    /// `delivery_timeout`. Must be called inside a tokio runtime.
+    /// Creates a producer that connects in the background. While the cluster is unreachable, `send` waits up to
+    /// `max_block`, and buffered records up to `delivery_timeout`. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// The configuration is invalid. If no broker can be reached, the first record fails with that error.
@@ -260,7 +260,8 @@ impl Producer {
     /// Returns the partitions of `topic`. Waits until they are known.
     ///
     /// # Errors
-    /// After `max_block`, the topic does not exist.
+    /// The topic's metadata is still unknown after `max_block`, or the broker reports a non-retriable error for the
+    /// topic.
     pub async fn partitions(&self, topic: &str) -> Result<Vec<PartitionDescription>> {
         let topic: Arc<str> = Arc::from(topic);
         let known = tokio::time::timeout(self.max_block, self.partitions_when_known(&topic)).await;
@@ -283,7 +284,7 @@ impl Producer {
         }
     }
 
-    /// Returns the used bytes of the buffer.
+    /// Returns the number of buffer bytes in use.
     #[must_use]
     pub fn buffered_bytes(&self) -> usize {
         self.host.peek(|front, _| front.core.buffered_bytes())

@@ -1,5 +1,5 @@
-//! Identifies the protocol at an address where a Kafka broker was expected. The first bytes of a response show it. If a
-//! server does not respond to a Kafka client, the module sends it a TLS and an HTTP request.
+//! Identifies what kind of server listens at an address where a Kafka broker was expected, from the first byte of its
+//! response. A server that ignores Kafka requests is probed with a TLS handshake and an HTTP request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,8 @@ pub(crate) fn protocol_of(bytes: &[u8]) -> Option<OtherProtocol> {
     }
 }
 
-/// Identifies the protocol at `address`, with a separate connection for each request.
+/// Identifies the protocol at `address` by trying TLS and then HTTP, each on its own connection. Returns `None` if
+/// neither attempt identifies it within the total time `limit`.
 pub(crate) async fn probe(address: &(Arc<str>, u16), limit: Duration) -> Option<OtherProtocol> {
     for request in [&client_hello()[..], HTTP] {
         let response = tokio::time::timeout(limit / 2, exchange(address, request)).await;
@@ -49,8 +50,8 @@ async fn exchange(address: &(Arc<str>, u16), request: &[u8]) -> std::io::Result<
     Ok(response)
 }
 
-/// Returns a minimal ClientHello of TLS 1.2. A server responds with a handshake or an alert, and both start with a TLS
-/// record.
+/// Builds a minimal TLS 1.2 ClientHello. A TLS server answers with a handshake or an alert, and either reply identifies
+/// the protocol.
 fn client_hello() -> Vec<u8> {
     let mut body = vec![3, 3];
     body.extend([0x5a; 32]);

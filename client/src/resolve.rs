@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-/// Returns the socket addresses of a host. A separate thread resolves the name, because a runtime waits for its own
-/// threads when it shuts down, and an unresponsive resolver blocks for many seconds.
+/// Resolves a host name to socket addresses. Uses a detached thread instead of tokio's blocking pool: a DNS lookup can
+/// hang for many seconds, and the runtime would wait for it at shutdown.
 pub(crate) async fn resolve((host, port): &(Arc<str>, u16)) -> std::io::Result<Vec<SocketAddr>> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, *port)]);

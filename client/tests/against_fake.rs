@@ -1,4 +1,4 @@
-//! The clients on tokio, with real sockets and an in-memory broker.
+//! Tests of the tokio clients against an in-memory broker, over real sockets.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

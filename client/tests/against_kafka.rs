@@ -1,4 +1,5 @@
-//! The clients with a running cluster of Apache Kafka or Millrace, whose addresses are in `MILLRACE_KAFKA_BOOTSTRAP`.
+//! Tests of the clients against a running cluster of Apache Kafka or Millrace, whose addresses are in
+//! `MILLRACE_KAFKA_BOOTSTRAP`.
 //!
 //! Without that variable, each test prints that it is skipped.
 
@@ -14,7 +15,7 @@ use millrace_client::{
     ProducerConfig, ProducerRecord, TopicPartition,
 };
 
-/// Returns the cluster and an unused topic name, or `None` if there is no cluster to test with.
+/// Returns the bootstrap addresses and a fresh topic name, or `None` if no test cluster is configured.
 fn cluster(test: &str) -> Option<(String, String)> {
     let Ok(bootstrap) = std::env::var("MILLRACE_KAFKA_BOOTSTRAP") else {
         println!("skipped: MILLRACE_KAFKA_BOOTSTRAP is not set");

@@ -31,7 +31,7 @@ struct Release {
     commit: String,
 }
 
-/// Fails if a program that compiles with the last release may not compile with this tree.
+/// Fails if the client's public API has a breaking change since the last release.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
     let manifest = std::fs::read_to_string(root.join("Cargo.toml")).map_err(|error| format!("Cargo.toml: {error}"))?;
     let commit = released(&manifest)?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// Builds a command for the cargo binary that runs this program, or else for the one on `PATH`.
+/// Builds a cargo command that runs in `root`. Uses the binary in `$CARGO` if set, and otherwise `cargo` from `PATH`.
 fn command(root: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root).args(arguments);

@@ -1,7 +1,7 @@
 //! Checks licences, banned crates and sources of all dependencies by the rules in `deny.toml`.
 //!
-//! `cargo deny` runs the checks if it is installed. Building that tool takes minutes, so this file has a substitute. It
-//! reads the same rules and compares them with the output of `cargo metadata`. It does not check advisories or search
+//! The checks use `cargo deny` if it is installed. That tool takes minutes to build, so this module has a fallback,
+//! which applies the same rules to the output of `cargo metadata`. The fallback does not check advisories or scan
 //! licence texts.
 
 use std::fs;

@@ -1,4 +1,5 @@
-//! Runs the mutation tests, which break each rule on purpose, and prints which test catches each mutation.
+//! Runs the mutation tests and prints which test catches each mutation. A mutation is a deliberate bug that a test can
+//! switch on.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -68,7 +69,7 @@ fn row(line: &str) -> Option<(&str, &str)> {
     rule.chars().all(char::is_alphanumeric).then_some((rule, by))
 }
 
-/// Returns the mutations that a file lists, which are the variants of its `Mutation`.
+/// Returns the variant names of `enum Mutation` in `file`.
 fn listed(root: &Path, file: &str) -> Result<Vec<String>, String> {
     let text = std::fs::read_to_string(root.join(file)).map_err(|error| format!("{file}: {error}"))?;
     let (_, rest) = text.split_once("pub enum Mutation {").ok_or_else(|| format!("{file} lists no rules"))?;

@@ -73,7 +73,8 @@ fn merge(profile: &Path, into: &str) -> Result<(), String> {
     if status.success() { Ok(()) } else { Err("llvm-profdata failed".to_owned()) }
 }
 
-/// Returns the path of the toolchain's own `llvm-profdata`. Other versions cannot read its files.
+/// Returns the path of the `llvm-profdata` that ships with the Rust toolchain. Other LLVM versions cannot read the
+/// profiles that this toolchain produces.
 fn tool() -> Result<PathBuf, String> {
     let output = Command::new("rustc").args(["--print", "target-libdir"]).output();
     let output = output.map_err(|error| format!("cannot start rustc: {error}"))?;

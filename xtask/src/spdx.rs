@@ -1,6 +1,6 @@
 //! Evaluates licence expressions: `OR`, `AND`, `WITH`, parentheses, and the old `/` for `OR`.
 
-/// Whether the licences that `allowed` accepts satisfy the expression.
+/// Evaluates an SPDX licence expression. A single licence counts as true if `allowed` accepts it.
 ///
 /// # Errors
 /// The text is not a licence expression.

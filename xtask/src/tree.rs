@@ -38,7 +38,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Whether `path` is a file or a folder that holds one.
+    /// Whether `path` is a file, or a folder with at least one file below it.
     pub(crate) fn contains(&self, path: &str) -> bool {
         let path = path.trim_end_matches('/');
         self.files.contains_key(path) || self.is_dir(path)
@@ -59,7 +59,7 @@ impl Tree {
     }
 }
 
-/// Returns the root-anchored entries of a `.gitignore`. This repository uses no others.
+/// Returns the `.gitignore` entries that start with `/`. This repository uses no other kind of pattern.
 fn ignored(text: &str) -> Vec<String> {
     text.lines()
         .filter_map(|line| line.trim().strip_prefix('/'))

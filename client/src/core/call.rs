@@ -1,5 +1,5 @@
-//! Calls: requests that are retried until they succeed or their time is up. All requests except Produce and Fetch use
-//! them.
+//! Retries of whole requests. A call is a request that is resent until it succeeds, fails with a non-retriable error,
+//! or reaches its deadline. Produce and Fetch have their own retry logic.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -39,8 +39,8 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
-    /// Starts a call that is retried until `deadline`. The time limit of each attempt is `timeout`, or else the
-    /// configured request timeout.
+    /// Starts a call that is retried until `deadline`. `timeout` limits each attempt; `None` means the configured
+    /// request timeout.
     pub(crate) fn begin(
         &mut self,
         cluster: &Cluster,
@@ -70,7 +70,7 @@ impl Calls {
         CallId(self.next_id)
     }
 
-    /// Whether the call is waiting for a response, and not for its next attempt.
+    /// Whether an attempt of this call is awaiting its response. False while the call is backing off.
     pub(crate) fn is_running(&self, id: CallId) -> bool {
         self.calls.get(&id).is_some_and(|call| call.running.is_some())
     }
@@ -82,7 +82,8 @@ impl Calls {
         }
     }
 
-    /// Handles the response to a call. Hands the response back if it belongs to no call.
+    /// Completes the call that sent `request`, or schedules its retry, and returns `None`. If no call sent `request`,
+    /// returns `result` for the caller to handle.
     pub(crate) fn answered(
         &mut self,
         now: Instant,
@@ -168,7 +169,8 @@ pub(crate) fn coordinator_moved(error: &ClientError) -> bool {
     }
 }
 
-/// Returns the error code of a response if the whole request should be repeated.
+/// Returns the response's error code if it is retriable and the whole request should be resent. `None` means that the
+/// response is final, though it may contain errors.
 fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
     let first = |code: Option<i16>| code.unwrap_or(0);
     let code = match response {
@@ -203,7 +205,7 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
     (code != ErrorCode::None && code != ErrorCode::RebalanceInProgress && code_is_retriable(code)).then_some(code)
 }
 
-/// Returns the error code that all items have in common, if there is one.
+/// Returns the error code if all `codes` are equal, or `None` if they differ or there are none.
 fn uniform(mut codes: impl Iterator<Item = i16>) -> Option<i16> {
     let first = codes.next()?;
     codes.all(|code| code == first).then_some(first)

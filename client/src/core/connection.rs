@@ -1,7 +1,7 @@
 //! The state of one connection: version negotiation, correlation ids, requests in flight and their timeouts.
 //!
-//! A broker responds to the requests of one connection in their order. So the requests in flight are a queue, and a
-//! response whose correlation id does not match the oldest request is an error.
+//! A broker responds to the requests of one connection in order. So the requests in flight are a queue, and a response
+//! whose correlation id does not match the oldest request is an error.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) struct RequestId(pub(crate) u64);
 /// State of a connection.
 #[derive(Debug)]
 enum State {
-    /// The host is connecting.
+    /// The TCP connection is being established.
     Opening,
     /// An ApiVersions request was sent.
     Negotiating,
@@ -40,12 +40,13 @@ struct InFlight {
     version: i16,
     request: Option<RequestId>,
     sent: Instant,
-    /// Time for which the broker may delay its response.
+    /// How long a healthy broker may hold this request before responding, for example the `max_wait_ms` of a fetch.
     waits: Duration,
     deadline: Instant,
 }
 
-/// Time for which a member may normally wait for others in JoinGroup and SyncGroup.
+/// How long a JoinGroup or SyncGroup response may take before it counts as overdue. The coordinator holds these
+/// requests while it waits for other members.
 const REBALANCE_WAIT: Duration = Duration::from_secs(3);
 
 /// The result of handling a received frame.
@@ -99,7 +100,7 @@ impl Connection {
         }
     }
 
-    /// The host has connected. Returns the first frame to send.
+    /// Called when the socket has connected. Returns the encoded ApiVersions request that starts the handshake.
     pub(crate) fn opened(&mut self, now: Instant) -> Result<Bytes> {
         self.state = State::Negotiating;
         self.request_versions(now, 3)
@@ -115,7 +116,8 @@ impl Connection {
         self.encode(now, RequestKind::ApiVersions(request), version, None, deadline)
     }
 
-    /// Whether a request can be sent, with at most `limit` requests in flight.
+    /// Whether another request can be sent: the connection is ready, is not throttled, and has fewer than `limit`
+    /// requests in flight.
     pub(crate) fn has_room(&self, now: Instant, limit: usize) -> bool {
         matches!(self.state, State::Ready(_)) && self.in_flight() < limit && self.throttled_until <= now
     }
@@ -129,7 +131,7 @@ impl Connection {
         matches!(self.state, State::Negotiating)
     }
 
-    /// Whether the host is still connecting.
+    /// Whether the TCP connection is still being established.
     pub(crate) fn is_opening(&self) -> bool {
         matches!(self.state, State::Opening)
     }
@@ -148,7 +150,8 @@ impl Connection {
         self.throttled_until = self.throttled_until.max(now.after(pause));
     }
 
-    /// Returns the frame of `request`. A request that expects no response is in flight until [`Connection::written`].
+    /// Encodes `request`, records it as in flight, and returns the frame to write. If `expects_answer` is false, the
+    /// request stays in flight only until [`Connection::written`] is called.
     ///
     /// # Errors
     /// The broker supports no version of the API that can express the request.
@@ -172,7 +175,8 @@ impl Connection {
         Ok(bytes)
     }
 
-    /// The host has written `frame`. If its request expects no response, returns that request as complete.
+    /// Called when `frame` has been written to the socket. If its request expects no response (acks=0), the request is
+    /// now complete and its id is returned.
     pub(crate) fn written(&mut self, frame: &[u8]) -> Option<RequestId> {
         // The correlation id follows the length of the frame, the API key and the version.
         let correlation_id = frame.get(8..12)?.get_i32();
@@ -261,7 +265,8 @@ impl Connection {
         Ok(Arrival::Ready)
     }
 
-    /// Removes and returns the requests that get no response, because the connection has ended.
+    /// Removes all in-flight requests after the connection has ended. Returns their ids, so that the caller can fail
+    /// them.
     pub(crate) fn abandon(&mut self) -> Vec<RequestId> {
         self.in_flight.drain(..).chain(self.unwritten.drain(..)).filter_map(|in_flight| in_flight.request).collect()
     }
@@ -312,7 +317,7 @@ fn waits(request: &RequestKind) -> Duration {
     }
 }
 
-/// Returns the newest version that can express `request`.
+/// Returns an upper bound for the API version of `request`, or `i16::MAX` if there is none.
 fn ceiling(request: &RequestKind) -> i16 {
     match request {
         // From version 13 on, these requests identify topics only by id (KIP-516). Use 12 at most if an id is unknown.

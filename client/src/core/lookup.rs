@@ -1,7 +1,8 @@
-//! Lookups: requests to the leaders of partitions for offsets by time, ends of leader epochs, and the deletion of
-//! records.
+//! Lookups are per-partition requests that must go to the partition's leader: ListOffsets, OffsetForLeaderEpoch and
+//! DeleteRecords.
 //!
-//! A lookup groups its partitions by leader. After a change of the leader it repeats the request, until a deadline.
+//! A lookup sends one request per leader. Partitions with a retriable error, such as a leader change, are retried until
+//! the lookup's deadline.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,14 +22,14 @@ use crate::error::{ClientError, Result};
 use crate::model::{FoundOffset, TopicPartition};
 use crate::wire::text;
 
-/// Number of metadata responses without a topic, after which a lookup concludes that the topic does not exist.
+/// A lookup reports a missing topic or partition as nonexistent only after this many metadata refreshes.
 const DENIALS: u64 = 3;
 
 /// Identity of a lookup within one client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LookupId(pub u64);
 
-/// A request about one partition. All partitions of one lookup have the same kind.
+/// The operation to perform on one partition. All partitions of a lookup must use the same variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ask {
     /// Look up the offset for this ListOffsets timestamp (-2 means earliest, -1 latest).
@@ -39,8 +40,8 @@ pub(crate) enum Ask {
     Delete(Offset),
 }
 
-/// The results by partition. For [`Ask::Delete`] the offset is the new log start offset. For [`Ask::EpochEnd`] it is
-/// the end offset, with the epoch to which it belongs.
+/// The results by partition. For [`Ask::Delete`] the offset is the new log start offset. For [`Ask::EpochEnd`] the
+/// result holds a leader epoch and that epoch's end offset.
 pub(crate) type Told = BTreeMap<TopicPartition, Result<FoundOffset>>;
 
 #[derive(Debug)]
@@ -99,8 +100,8 @@ impl Lookups {
         self.done.pop_front()
     }
 
-    /// Returns the time of the next call of [`Lookups::advance`]. Requests that are already due wait for metadata, and
-    /// the client calls `advance` after that response.
+    /// Returns when [`Lookups::advance`] must be called next. Retry times in the past are ignored: those partitions are
+    /// waiting for metadata, and the Metadata response triggers `advance` anyway.
     pub(crate) fn deadline(&self, now: Instant) -> Instant {
         let times = self.lookups.values().flat_map(|lookup| {
             let retries = lookup.items.values().filter(|item| item.running.is_none()).map(|item| item.retry_at);
@@ -140,7 +141,8 @@ impl Lookups {
         }
     }
 
-    /// Handles the response to a lookup. Hands the response back if it belongs to no lookup.
+    /// If a lookup sent `request`, applies the result to that lookup and returns `None`. Otherwise returns `result` for
+    /// the caller to handle.
     pub(crate) fn answered(
         &mut self,
         now: Instant,
@@ -171,7 +173,8 @@ impl Lookups {
 }
 
 impl Lookup {
-    /// Returns the partitions whose request is due, by leader. Partitions that do not exist get their error.
+    /// Returns the partitions that are due to be requested, grouped by leader. Partitions with a permanent metadata
+    /// error, such as an unknown topic, are completed with that error instead.
     fn by_leader(&mut self, now: Instant, cluster: &mut Cluster) -> BTreeMap<i32, Vec<TopicPartition>> {
         let mut leaders: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         let mut impossible = Vec::new();
@@ -297,8 +300,8 @@ impl Lookup {
     }
 }
 
-/// Returns the leader of `partition`, or `None` while it is unknown. A topic or partition that is missing from the
-/// metadata is an error only with `believe_denial`, since the metadata may be stale.
+/// Returns the leader of `partition`, or `None` while the leader is unknown. If the metadata says that the topic or
+/// partition does not exist, the metadata may just be stale, so this is an error only if `believe_denial` is set.
 pub(crate) fn locate(cluster: &Cluster, partition: &TopicPartition, believe_denial: bool) -> Result<Option<i32>> {
     let Some(topic) = cluster.metadata.topics.get(&partition.topic) else { return Ok(None) };
     match topic.error {

@@ -1,5 +1,5 @@
-//! The clients as state machines, without a socket, clock, thread or random source. The code that drives a state
-//! machine, its host, provides those.
+//! The clients as state machines, without a socket, clock, thread or random source. All I/O, time and randomness come
+//! from the host, the code that drives the state machine.
 //!
 //! # The loop of a host
 //! 1. Report events: call [`Machine::opened`], [`Machine::frame`] and [`Machine::closed`], and also
@@ -49,28 +49,28 @@ pub trait Machine {
     /// The next event for the application.
     fn poll_event(&mut self) -> Option<Self::Event>;
 
-    /// The host has made the connection.
+    /// Reports that `connection` has been established.
     fn opened(&mut self, now: Now, connection: ConnectionId) {
         self.cluster().opened(now.instant, connection);
     }
 
-    /// The host has received a frame, which is passed without its length.
+    /// Passes in a frame received on `connection`, without its length prefix.
     fn frame(&mut self, now: Now, connection: ConnectionId, frame: Bytes) {
         self.cluster().frame(now.instant, connection, frame);
     }
 
-    /// Whether the machine sends requests that expect no response (acks=0). These are complete when the host has
-    /// written them.
+    /// Whether the host must report each completed socket write. This is needed with acks=0, where a request gets no
+    /// response and completes once it is written.
     fn counts_writes(&self) -> bool {
         false
     }
 
-    /// The host has written all of `frame`, which came from [`NetOutput::Write`], to the socket.
+    /// Reports that all of `frame`, which came from [`NetOutput::Write`], has been written to the socket.
     fn written(&mut self, _now: Now, connection: ConnectionId, frame: &[u8]) {
         self.cluster().written(connection, frame);
     }
 
-    /// The connection has ended, or could not be made.
+    /// Reports that `connection` has ended or could not be established.
     fn closed(&mut self, now: Now, connection: ConnectionId, reason: &ClientError) {
         self.cluster().closed(now.instant, connection, reason);
     }

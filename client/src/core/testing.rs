@@ -1,5 +1,5 @@
-//! For tests: a simulated network in virtual time. It decodes the requests of a client state machine, and tests provide
-//! the responses.
+//! Test support: a simulated network with virtual time. It decodes the requests that a client sends, and lets the test
+//! supply the responses.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(crate) struct Sent {
     version: i16,
 }
 
-/// The network, the clock and the requests without a response so far.
+/// The simulated network: its clock, its brokers, and the requests that have not been answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct Net {
     pub(crate) now: Now,
@@ -37,14 +37,14 @@ pub(crate) struct Net {
     pub(crate) dead: Vec<u16>,
     /// Ports of brokers that hang: they accept connections, but do not respond.
     pub(crate) stopped: Vec<u16>,
-    /// Whether sockets accept no data, so that the client gets no reports of written frames.
+    /// Simulates full socket buffers: while set, the client is never told that a frame has been written.
     pub(crate) clogged: bool,
     /// The broker in FindCoordinator responses.
     pub(crate) coordinator: i32,
     /// Brokers in Metadata responses.
     pub(crate) brokers: Vec<i32>,
     /// Topics in Metadata responses: the name, and for each partition the leader and its epoch. A topic without
-    /// partitions does not exist.
+    /// partitions is reported as unknown.
     pub(crate) topics: Vec<(&'static str, Vec<(i32, i32)>)>,
     /// Number of times that the topics were deleted and created again. Each time changes their ids.
     pub(crate) recreated: u64,
@@ -135,7 +135,8 @@ impl Net {
         self.sent.retain(|sent| sent.connection != connection);
     }
 
-    /// Returns the default response to a request that all tests answer the same way.
+    /// Returns the automatic response to a routine request such as ApiVersions or Metadata. Returns `None` if the test
+    /// must answer the request, or if the broker hangs.
     fn default_response(&self, sent: &Sent) -> Option<ResponseKind> {
         match &sent.request {
             _ if self.stopped.contains(&sent.port) => None,
@@ -178,13 +179,13 @@ impl Net {
             .with_topics(self.topics.iter().map(topic).collect())
     }
 
-    /// Returns the next request, which must exist.
+    /// Removes and returns the oldest request that is not answered automatically. Panics if there is none.
     pub(crate) fn next(&mut self) -> Sent {
         let at = self.sent.iter().position(|sent| self.default_response(sent).is_none()).expect("a request was sent");
         self.sent.remove(at).expect("found")
     }
 
-    /// Returns the next request of this API. The others remain.
+    /// Removes and returns the oldest pending `api` request, if any.
     pub(crate) fn next_of(&mut self, api: ApiKey) -> Option<Sent> {
         let at =
             self.sent.iter().position(|sent| crate::wire::api_of(&sent.request).map(|(api, _)| api) == Some(api))?;
@@ -218,7 +219,7 @@ fn read(connection: ConnectionId, port: u16, mut frame: Bytes) -> Sent {
     Sent { connection, port, request, correlation_id: header.correlation_id, version }
 }
 
-/// Returns all versions of all APIs that this client supports.
+/// Builds an ApiVersions response that offers every API version that this client supports.
 pub(crate) fn versions() -> m::ApiVersionsResponse {
     let row = |key: i16| {
         let range = supported(ApiKey::try_from(key).ok()?)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Broker, PartitionDescription, TopicPartition};
 use crate::error::Result;
 
-/// The outcome of each item in a request, in the order of the request.
+/// One result per item of a request, paired with the item's key.
 pub type Outcomes<K, T> = Vec<(K, Result<T>)>;
 
 /// A topic to create.
@@ -17,7 +17,8 @@ pub struct NewTopic {
     pub partitions: i32,
     /// Number of replicas, or -1 for the broker's default.
     pub replication_factor: i16,
-    /// The brokers of each partition. If not empty, this overrides `partitions` and `replication_factor`.
+    /// Manual replica assignment: the broker ids for each partition. If not empty, this overrides `partitions` and
+    /// `replication_factor`.
     pub assignment: Vec<Vec<i32>>,
     /// Topic configuration by key.
     pub configs: BTreeMap<String, String>,

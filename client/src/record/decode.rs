@@ -14,8 +14,8 @@ use crate::model::Header;
 /// A header of a consumed record.
 pub type RecordHeader = Header;
 
-/// The complete batches at the start of a fetched buffer. An incomplete one at the end is ignored, because brokers may
-/// truncate the last batch of a response.
+/// An iterator over the complete batches in a fetched buffer. An incomplete batch at the end is ignored, because
+/// brokers may cut off the last batch of a response.
 #[derive(Debug, Clone)]
 pub struct Batches {
     rest: Bytes,
@@ -28,8 +28,8 @@ impl Batches {
         Self { rest: bytes }
     }
 
-    /// Number of bytes that were not read. If there was no complete batch before them, the fetch size is too small for
-    /// the batch.
+    /// Returns the number of unread bytes. If bytes remain although the iterator yielded no batch, the fetch size was
+    /// too small for the first batch.
     #[must_use]
     pub fn remaining(&self) -> usize {
         self.rest.len()
@@ -78,7 +78,7 @@ impl Batch {
         }
     }
 
-    /// Returns the records, decompressed to at most `limit` bytes.
+    /// Returns an iterator over the batch's records. `limit` is their maximum total size after decompression.
     ///
     /// # Errors
     /// The codec is unknown, the bytes are malformed, or the records exceed the limit.

@@ -1,4 +1,4 @@
-//! Builds record batches: records are appended, sealing compresses them, and stamping writes the header.
+//! Builds record batches in three steps: `append` adds records, `seal` compresses them, and `stamp` writes the header.
 
 use bytes::Bytes;
 use millrace_protocol as protocol;
@@ -67,7 +67,7 @@ impl BatchBuilder {
         self.0.records()
     }
 
-    /// Maximum size of `record` in any batch.
+    /// Returns an upper bound for the encoded size of `record`, whatever its offset and timestamp.
     #[must_use]
     pub fn upper_bound(record: &RecordFields<'_>) -> usize {
         record.shared().max_size()
@@ -107,7 +107,8 @@ impl SealedBatch {
         batch.records(i32::MAX as usize)?.collect()
     }
 
-    /// Returns the encoded batch with this stamp. Repeated calls with the same stamp share the memory.
+    /// Writes `stamp` into the header and returns the encoded batch. Repeated calls with the same stamp return the same
+    /// buffer without copying.
     pub fn stamp(&mut self, stamp: ProducerStamp) -> Bytes {
         self.0.stamp(stamp.id, stamp.epoch, stamp.sequence)
     }

@@ -43,8 +43,8 @@ impl BatchHeader {
     /// # Errors
     /// The header is incomplete, has another format, or has an impossible value.
     pub fn read(bytes: &[u8]) -> Result<Self, RecordError> {
-        // Batches of the formats 0 and 1 have the format number at the same position, and may be shorter than this
-        // header.
+        // Check the magic byte before parsing. It is at byte 16 in every format, and a message of format 0 or 1 may be
+        // too short to parse as a format 2 header.
         if let Some(&magic) = bytes.get(16)
             && magic != 2
         {
@@ -109,8 +109,8 @@ impl BatchHeader {
         Codec::from_number(i16::from(self.shared().codec_number()))
     }
 
-    /// Whether the timestamp of all records is the time of the append at the broker. That is the batch's greatest
-    /// timestamp.
+    /// Whether the timestamp type is LogAppendTime. If so, every record's timestamp is `max_timestamp`, the time at
+    /// which the broker appended the batch.
     #[must_use]
     pub fn is_log_append_time(&self) -> bool {
         self.shared().timestamp_type() == protocol::TimestampType::LogAppendTime

@@ -1,4 +1,4 @@
-//! Batches are read back as they were built, and the decoder neither panics nor allocates unbounded memory.
+//! Tests that batches survive a round trip, and that the decoder neither panics nor allocates unbounded memory.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The APIs that this client uses. The codec's own dispatch would link the code of all Kafka APIs into every program.
+//! Dispatches encoding and decoding for only the APIs that this client uses. The dispatch in `kafka-protocol` would
+//! link the code of every Kafka API into the program.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};

@@ -8,7 +8,8 @@ use millrace_protocol::lengths;
 use super::apis::decode_body;
 use crate::error::{ClientError, Result};
 
-/// Decodes the response to a request of `api` with `version`. `frame` is the whole frame without its length.
+/// Decodes a response of the given `api` and `version`. `frame` excludes the length prefix. `name` is the API's name
+/// for error messages.
 ///
 /// # Errors
 /// The response is malformed.

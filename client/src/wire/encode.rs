@@ -8,7 +8,7 @@ use super::apis::{api_of, encode_body};
 use super::fit::fit;
 use crate::error::{ClientError, Result};
 
-/// Encodes `request` with `version` as a frame with its length.
+/// Encodes `request` in the given API version, as a length-prefixed frame.
 ///
 /// # Errors
 /// A field of the request does not exist in `version`, or the request is longer than 2 GiB.

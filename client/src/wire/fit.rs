@@ -1,8 +1,8 @@
-//! Adapts a request to the version of the broker.
+//! Adapts a request to the API version negotiated with the broker.
 //!
-//! Cores fill in all fields, but the codec refuses values in fields that the version does not have. So this module
-//! clears such fields, or moves their values to the fields of the older version. It clears a field only if the older
-//! broker behaves correctly without it. Otherwise the value stays, and encoding fails.
+//! The clients build requests without knowing the version, but the encoder rejects values in fields that the version
+//! lacks. So this module clears such fields, or moves their values to the fields of the older version. It clears a
+//! field only if the older broker behaves correctly without it. Otherwise the value stays, and encoding fails.
 
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{BrokerId, GroupId, RequestKind, TopicName};

@@ -30,7 +30,7 @@ impl FrameReader {
         &mut self.buffer
     }
 
-    /// Returns the next complete frame without its length, or `None` if it is still incomplete.
+    /// Returns the next complete frame without its length prefix, or `None` if it is still incomplete.
     ///
     /// # Errors
     /// [`ClientError::Protocol`] if a length is negative or above the limit. The stream can then no longer be read.

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::VersionRange;
 
-/// Returns the versions of an API that this client supports. The range reaches back far enough for Apache Kafka 2.1, if
-/// that has the API, and ends at the newest version whose fields this client uses.
+/// Returns the versions of `api` that this client supports, or `None` if the client does not use the API. The minimum
+/// is low enough for Apache Kafka 2.1, except for APIs added later. The maximum is the newest version whose fields this
+/// client uses.
 pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
     let (min, max) = match api {
         ApiKey::Produce => (3, 13),

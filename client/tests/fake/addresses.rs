@@ -1,4 +1,4 @@
-//! For every kind of wrong address, the client reports the cause in time.
+//! Tests that the client promptly reports the cause for each kind of wrong address.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use crate::fake::Broker;
 use crate::within;
 
-/// Returns a port on which nothing listens. Other programs cannot use it while the socket exists.
+/// Returns a bound socket that does not listen, and its address. Holding the socket keeps other programs off the port.
 fn unused_port() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -45,7 +45,8 @@ async fn server(respond: Respond) -> String {
     address.to_string()
 }
 
-/// Returns the errors of a producer, a consumer and an admin client with this address.
+/// Connects a producer, a consumer and an admin client to `bootstrap`, expects all three to fail, and returns their
+/// errors.
 async fn errors(bootstrap: &str) -> Vec<ClientError> {
     let admin = async {
         let admin = Admin::connect(ClientConfig::new(bootstrap)).await.unwrap();
@@ -105,7 +106,7 @@ async fn a_server_of_one_connection_at_a_time_is_recognised() {
 
 #[tokio::test]
 async fn a_tls_port_is_recognised() {
-    // The server sends an alert to a handshake, and closes the connection otherwise.
+    // Imitate a TLS server: answer a handshake record (0x16) with an alert (0x15), and hang up on anything else.
     let address = server(|received| Some(if received[0] == 0x16 { &[0x15, 3, 3, 0, 2, 2, 40] } else { &[] })).await;
     for error in within(errors(&address)).await {
         assert!(matches!(error, ClientError::NotKafka { protocol: OtherProtocol::Tls, .. }), "{error:?}");
@@ -155,8 +156,8 @@ async fn the_client_waits_for_a_broker_that_is_starting() {
             producer.send(ProducerRecord::to("t").value("v")).await.unwrap().await.unwrap();
         };
         let start = async {
-            // Start the broker only after the client has failed to reach it. The client tries its two bootstrap
-            // addresses in turn, so between two connections to `second` it was refused at the broker's address.
+            // Start the broker only after the client has failed to reach it. The client alternates between its two
+            // bootstrap addresses, so two connections to `second` prove that it tried the broker's address in between.
             for _ in 0..2 {
                 drop(second.accept().await.unwrap());
             }

@@ -1,5 +1,5 @@
-//! An in-memory broker for tests of the clients on tokio. It is a cluster of one broker, has groups with one member,
-//! and can inject faults.
+//! An in-memory broker for tests of the clients on tokio. It acts as a single-broker cluster, supports only
+//! single-member groups, and can inject faults.
 
 #![allow(unreachable_pub)]
 
@@ -326,7 +326,8 @@ impl Broker {
 }
 
 impl Partition {
-    /// Appends a batch, with Kafka's rules for sequence numbers as far as a single producer needs them.
+    /// Appends a batch after a simplified version of Kafka's sequence check. Returns the error code and base offset;
+    /// code 46 is DUPLICATE_SEQUENCE_NUMBER, and 45 is OUT_OF_ORDER_SEQUENCE_NUMBER.
     fn append(&mut self, records: Bytes) -> (i16, i64) {
         let at = |from: usize, to: usize| Bytes::copy_from_slice(&records[from..to]);
         let (producer, sequence, count) = (at(43, 51).get_i64(), at(53, 57).get_i32(), at(57, 61).get_i32());

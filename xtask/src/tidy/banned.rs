@@ -6,14 +6,14 @@ use super::source::Source;
 /// Folders that hold deterministic cores: no clock, random source, thread, file or socket.
 const CORES: &[&str] =
     &["types/", "protocol/", "raft/", "metadata/", "coordinator/", "replica/", "cluster/", "node/", "client/src/core/"];
-/// Folders that may read the clock: hosts, and the storage threads, which time the disk. Cores inside these folders
-/// still may not. All other code gets the time as an argument.
+/// Paths whose code may read the clock: code that drives the cores, and the storage threads, which measure disk
+/// latency. `CORES` takes precedence over this list. All other code gets the time as an argument.
 const CLOCKS: &[&str] =
     &["broker/src/clock.rs", "storage/src/flusher/", "client/src/", "bench/", "sim/src/main.rs", "xtask/"];
 /// Paths whose code may print to the terminal.
 const TERMINALS: &[&str] =
     &["broker/src/main.rs", "broker/src/life/serve.rs", "broker/src/cli/", "bench/", "sim/src/main.rs", "xtask/"];
-/// Folders whose code may sleep: it has to poll other processes, which send no events.
+/// Folders whose code may call `thread::sleep`, because it can only wait for other processes by polling.
 const POLLS: &[&str] = &["broker/tests/common/", "bench/", "xtask/"];
 
 /// The files in which a ban applies.

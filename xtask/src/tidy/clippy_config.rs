@@ -1,7 +1,8 @@
-//! Each core has a `clippy.toml` that bans clocks, threads, files and sockets, and repeats the root's settings.
+//! Checks that each deterministic crate (core) has a `clippy.toml` that bans clocks, threads, files and sockets, and
+//! repeats the workspace's settings.
 //!
-//! A crate's own configuration replaces that of the root instead of extending it. So a setting of the root would not
-//! apply to a core whose file lacks it.
+//! The settings must be repeated because clippy reads a crate's own `clippy.toml` instead of the workspace's, without
+//! merging the two.
 
 use std::collections::BTreeSet;
 

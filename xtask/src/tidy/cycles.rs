@@ -1,7 +1,7 @@
 //! Checks that the top-level modules of a crate do not import each other in a cycle. Test code is exempt.
 //!
-//! An import is any path that begins at the root of the crate, in a `use` or elsewhere. A name that the root re-exports
-//! counts as an import of the module that the root takes it from.
+//! Any path that starts at the crate root counts as an import, whether in a `use` or inline. Using a name that the
+//! crate root re-exports counts as importing the module that the name comes from.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,7 +19,7 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
     crates.into_iter().filter_map(|(folder, sources)| violation(folder, &imports(folder, &sources))).collect()
 }
 
-/// The source locations of the imports, by importing and by imported module.
+/// Maps an importing module, then an imported module, to the `file:line` locations of the imports.
 type Imports = BTreeMap<String, BTreeMap<String, Vec<String>>>;
 
 fn violation(folder: &str, imports: &Imports) -> Option<Violation> {
@@ -84,7 +84,8 @@ fn imports(folder: &str, sources: &[&Source]) -> Imports {
     found
 }
 
-/// The path of a file's module from the root of its crate; empty for the root.
+/// Converts a file path in the crate `folder` to its module path: `src/a/b.rs` gives `["a", "b"]`, and the crate root
+/// an empty list. Returns `None` for files outside `src/`.
 fn module<'a>(folder: &str, path: &'a str) -> Option<Vec<&'a str>> {
     let path = path.strip_prefix(folder)?.strip_prefix("/src/")?.strip_suffix(".rs")?;
     let mut parts: Vec<&str> = path.split('/').collect();
@@ -133,7 +134,8 @@ fn reexports(tokens: &[Token]) -> Vec<(String, String)> {
     found
 }
 
-/// Returns the first segment of each path that starts at the crate root, for a module `depth` levels below the root.
+/// Returns the top-level names that a module refers to, such as `a` in `crate::a::b`. `depth` is the module's nesting
+/// level, so a chain of `depth` `super`s also reaches the crate root.
 fn names_from_root(tokens: &[Token], depth: usize) -> Vec<Token> {
     let mut found = Vec::new();
     let mut supers = 0;

@@ -1,4 +1,4 @@
-//! Checks that the project's paths in documents exist.
+//! Checks that the repository paths mentioned in Markdown documents exist.
 //!
 //! The check covers link targets, and words in backticks outside code blocks. A word counts as a path of the project if
 //! its first part is a folder of the project, or if it is the bare name of a `.rs` or `.md` file. `{a,b}` and `*` are
@@ -74,7 +74,7 @@ fn exists(tree: &Tree, document: &str, word: &str, is_link: bool) -> bool {
     }
 }
 
-/// Whether a file or folder matches `path`, of which each part may contain one `*`.
+/// Whether any file or folder matches `path`. Each path component may contain one `*` wildcard.
 fn matches(tree: &Tree, path: &str) -> bool {
     let path = path.trim_end_matches('/');
     if !path.contains('*') {

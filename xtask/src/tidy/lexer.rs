@@ -82,7 +82,7 @@ impl Lexer {
         }
     }
 
-    /// Skips a string with escapes, from its opening quote.
+    /// Blanks the contents of a non-raw string literal, starting at its opening quote.
     fn string(&mut self) {
         self.keep(1);
         while self.at < self.chars.len() {
@@ -105,7 +105,7 @@ impl Lexer {
         }
     }
 
-    /// Skips a character literal, or the quote of a lifetime.
+    /// Handles a `'`: blanks the contents of a character literal, or just copies the quote if it starts a lifetime.
     fn quote(&mut self) {
         if self.peek(1) == '\\' {
             self.keep(1);

@@ -1,5 +1,5 @@
-//! Checks that the table of rules refers to every mutation, by name or by the file that lists it, and to no unknown
-//! one.
+//! Checks the mutation table in `docs/internals/rules.md`. It must cover every `Mutation` variant, by name or by source
+//! file, and must not name a variant that does not exist.
 
 use std::collections::BTreeSet;
 

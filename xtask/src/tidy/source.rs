@@ -44,7 +44,8 @@ impl Source {
     }
 }
 
-/// Marks as test code each file that its parent declares by `#[cfg(test)] mod name;`, and all files below it.
+/// Marks the file of each module declared as `#[cfg(test)] mod name;` as test code, along with the files of its
+/// submodules.
 pub(crate) fn mark_test_modules(sources: &mut [Source]) {
     let mut roots = Vec::new();
     for source in sources.iter() {
@@ -57,7 +58,7 @@ pub(crate) fn mark_test_modules(sources: &mut [Source]) {
     }
 }
 
-/// Returns the folder that holds the modules of the file `path`.
+/// Returns the folder in which the submodules of the source file `path` live.
 fn module_folder(path: &str) -> String {
     let (folder, name) = path.rsplit_once('/').unwrap_or((".", path));
     match name {

@@ -1,8 +1,10 @@
-//! The list of exceptions. It is sorted, each entry has a reason, and the list may only shrink.
+//! Applies waivers, the listed exceptions to the style checks. The list must be sorted, must give a reason for each
+//! entry, and may only shrink.
 //!
 //! A line is `check subject limit reason`. The subject is a path or `path::item`, as printed with the violation. For
-//! checks with a length, the limit is that length; for others it is `-`. A longer item fails, and a shorter one
-//! requires a lower limit. An unused waiver is a violation. Lines that start with `#` are comments.
+//! length checks, the limit must equal the item's current length: the item may not grow, and the limit must be lowered
+//! when the item shrinks. For other checks the limit is `-`. An unused waiver is a violation. Lines that start with `#`
+//! are comments.
 
 use super::Violation;
 
@@ -19,7 +21,8 @@ struct Waiver<'a> {
     used: bool,
 }
 
-/// Removes the waived violations from `violations` and adds violations of the list itself.
+/// Returns the `violations` that the waiver list `text` does not cover, plus problems in the list itself, such as
+/// unused waivers.
 pub(crate) fn apply(text: &str, violations: Vec<Violation>) -> Vec<Violation> {
     let (mut waivers, mut faults) = parse(text);
     for violation in violations {

@@ -73,7 +73,7 @@ impl AdminCore {
         self.cluster.coordinator(group)
     }
 
-    /// Adds the brokers of a Metadata response, so that requests can go to each of them.
+    /// Caches the addresses of `brokers`, so that requests can target each broker by id.
     pub(crate) fn learn_brokers(&mut self, brokers: &[crate::model::Broker]) {
         for broker in brokers {
             self.cluster.metadata.add_node(broker.id, &broker.host, i32::from(broker.port), broker.rack.as_deref());

@@ -17,7 +17,7 @@ use crate::model::admin::{
 };
 use crate::model::{Broker, OffsetAndMetadata, PartitionDescription, TopicPartition};
 
-/// Turns an error code into an error.
+/// Returns `Ok` if the Kafka error code is 0, and a broker error otherwise.
 fn check(api: &'static str, code: i16, message: Option<&str>) -> Result<()> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
@@ -57,7 +57,7 @@ pub(crate) fn topics(response: ResponseKind) -> Result<Outcomes<String, ()>> {
     })
 }
 
-/// Returns the cluster and the topics of a Metadata response, sorted by name.
+/// Converts a Metadata response into a cluster description and a list of topics. The topics are sorted by name.
 pub(crate) fn metadata(response: ResponseKind) -> Result<(ClusterDescription, Outcomes<String, TopicDescription>)> {
     let ResponseKind::Metadata(response) = response else { return unexpected("Metadata") };
     let mut brokers: Vec<Broker> = response
@@ -183,8 +183,8 @@ pub(crate) fn group(response: ResponseKind, coordinator: i32) -> Result<GroupDes
     })
 }
 
-/// Returns the partitions of a consumer's assignment. Assignments of other types of groups cannot be parsed and yield
-/// an empty list.
+/// Decodes a member's assignment into partitions. Returns an empty list if `bytes` is not in the consumer protocol's
+/// format, as in other types of groups.
 fn assigned(bytes: Bytes) -> Vec<TopicPartition> {
     if bytes.is_empty() { Vec::new() } else { protocol::read_assignment(bytes).unwrap_or_default() }
 }

@@ -120,7 +120,7 @@ fn build_group(request: AdminRequest<'_>) -> RequestKind {
     }
 }
 
-/// Builds a request for the committed offsets of `partitions`, or of all partitions.
+/// Builds an OffsetFetch request for `partitions`. `None` requests all committed offsets of the group.
 pub(crate) fn offset_fetch(group: &str, partitions: Option<&[TopicPartition]>) -> m::OffsetFetchRequest {
     use m::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
     let topics = partitions.map(|partitions| {
@@ -137,7 +137,7 @@ pub(crate) fn offset_fetch(group: &str, partitions: Option<&[TopicPartition]>) -
     m::OffsetFetchRequest::default().with_groups(vec![group]).with_require_stable(true)
 }
 
-/// Returns the topics of an OffsetCommit request.
+/// Groups `offsets` by topic, to form the topic list of an OffsetCommit request.
 pub(crate) fn commit_topics(
     offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
 ) -> Vec<m::offset_commit_request::OffsetCommitRequestTopic> {
@@ -165,7 +165,7 @@ fn creatable(topic: &NewTopic) -> m::create_topics_request::CreatableTopic {
             .with_partition_index(i32::try_from(partition).unwrap_or(i32::MAX))
             .with_broker_ids(brokers.iter().map(|broker| (*broker).into()).collect())
     };
-    // Kafka refuses a request with both an assignment and numbers of partitions or replicas.
+    // Kafka requires the partition count and replication factor to be -1 if replicas are assigned manually.
     let manual = !topic.assignment.is_empty();
     CreatableTopic::default()
         .with_name(name(&topic.name))
@@ -198,7 +198,7 @@ fn altered(
         .with_configs(changes.iter().map(row).collect())
 }
 
-/// Returns Kafka's type and name of a resource.
+/// Returns the resource type code and the name that identify `resource` in a request.
 pub(super) fn resource_key(resource: &Resource) -> (i8, String) {
     match resource {
         Resource::Topic(topic) => (TOPIC, topic.clone()),

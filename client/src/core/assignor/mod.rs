@@ -24,8 +24,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Sort key of members. Static ones come first, sorted by instance id, because that does not change during a
-    /// restart.
+    /// Returns the member's sort key. Static members come first and sort by instance id, which, unlike the member id,
+    /// survives a restart.
     fn rank(&self) -> (bool, &str) {
         self.instance_id.as_deref().map_or((true, self.id.as_str()), |instance| (false, instance))
     }

@@ -8,13 +8,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crate::error::{ClientError, Result};
 use crate::model::TopicPartition;
 
-/// The version of written subscriptions. Version 1 adds the owned partitions, and 2 their generation (KIP-429,
-/// KIP-792). Readers of an older version ignore the additional fields.
+/// The subscription format version that this client writes. Version 1 adds the owned partitions, and 2 their generation
+/// (KIP-429, KIP-792). Readers of an older version ignore the additional fields.
 const VERSION: i16 = 2;
 
-/// Magic bytes that mark the partition counts which this client adds to the user data. The magic bytes follow the
-/// generation that Java's cooperative-sticky assignor stores there. The counts go into the user data because other
-/// clients ignore extra bytes there, while some reject bytes after the last field of the message.
+/// Magic bytes that precede this client's own extension of the user data: the initial partition count of each topic.
+/// The extension follows the generation, which Java's cooperative-sticky assignor puts first in the user data. Other
+/// clients ignore extra user data, whereas some reject bytes after the last field of the message.
 const SEEN: [u8; 4] = *b"seen";
 
 /// Number of partitions that each topic had when a member of the group first subscribed to it.
@@ -31,13 +31,15 @@ pub struct Subscription {
     pub generation: i32,
 }
 
-/// Encodes a subscription. `sticky` adds the user data of Java's cooperative-sticky assignor.
+/// Encodes a subscription. If `sticky` is set, the generation is also written to the user data, where Java's
+/// cooperative-sticky assignor expects it.
 #[must_use]
 pub fn write_subscription(subscription: &Subscription, sticky: bool) -> Bytes {
     write_subscription_and_seen(subscription, sticky, &Seen::new())
 }
 
-/// Encodes a subscription with partition counts in the user data.
+/// Like `write_subscription`, but also stores `seen` in the user data. `seen` holds each topic's partition count from
+/// when the group first subscribed to the topic.
 pub(crate) fn write_subscription_and_seen(subscription: &Subscription, sticky: bool, seen: &Seen) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(VERSION);
@@ -59,7 +61,8 @@ pub fn read_subscription(bytes: Bytes) -> Result<Subscription> {
     Ok(read_subscription_and_seen(bytes)?.0)
 }
 
-/// Decodes a subscription and the partition counts in its user data.
+/// Decodes a subscription. Also returns each topic's partition count from when the group first subscribed to the topic,
+/// if the member stored these counts in the user data.
 pub(crate) fn read_subscription_and_seen(mut bytes: Bytes) -> Result<(Subscription, Seen)> {
     let bytes = &mut bytes;
     let version = get_i16(bytes)?;
@@ -81,7 +84,8 @@ pub fn write_assignment(partitions: &[TopicPartition]) -> Bytes {
     write_assignment_and_seen(partitions, &Seen::new())
 }
 
-/// Encodes an assignment with partition counts in the user data.
+/// Encodes an assignment and stores `seen` in its user data. `seen` holds each topic's partition count from when the
+/// group first subscribed to the topic.
 pub(crate) fn write_assignment_and_seen(partitions: &[TopicPartition], seen: &Seen) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(0);
@@ -98,7 +102,8 @@ pub fn read_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>> {
     Ok(read_assignment_and_seen(bytes)?.0)
 }
 
-/// Decodes an assignment and the partition counts in its user data.
+/// Decodes an assignment into a sorted list of partitions. Also returns each topic's partition count from when the
+/// group first subscribed to the topic, if the group leader stored these counts in the user data.
 pub(crate) fn read_assignment_and_seen(mut bytes: Bytes) -> Result<(Vec<TopicPartition>, Seen)> {
     get_i16(&mut bytes)?;
     let mut partitions = get_partitions(&mut bytes)?;
@@ -108,7 +113,8 @@ pub(crate) fn read_assignment_and_seen(mut bytes: Bytes) -> Result<(Vec<TopicPar
     Ok((partitions, user_data.map(get_seen).unwrap_or_default()))
 }
 
-/// Writes the user data: null, a generation, or a generation and partition counts.
+/// Writes the user data field: the generation (-1 for `None`), then the partition counts in `seen`, if any. Writes null
+/// if there is neither a generation nor a count.
 fn put_user_data(out: &mut BytesMut, generation: Option<i32>, seen: &Seen) {
     if generation.is_none() && seen.is_empty() {
         return out.put_i32(-1);
@@ -127,7 +133,8 @@ fn put_user_data(out: &mut BytesMut, generation: Option<i32>, seen: &Seen) {
     out.put_slice(&data);
 }
 
-/// Returns the partition counts in user data, which are empty for members that use another client library.
+/// Parses the per-topic partition counts from the user data in `bytes`. Returns an empty map if the counts are
+/// malformed or absent, as with other client libraries.
 fn get_seen(mut bytes: Bytes) -> Seen {
     if !bytes.get(4..).is_some_and(|rest| rest.starts_with(&SEEN)) {
         return Seen::new();

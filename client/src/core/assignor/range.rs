@@ -1,4 +1,4 @@
-//! The range assignor: each member gets neighbouring partitions of each topic, in the order of the members.
+//! The range assignor: splits each topic into ranges of consecutive partitions, one range per subscribed member.
 
 use super::{Assignment, Member, PartitionCounts, empty, partitions_of};
 

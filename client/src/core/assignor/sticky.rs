@@ -1,5 +1,5 @@
-//! The cooperative-sticky assignor. It balances the numbers of partitions, moves as few partitions as possible, and
-//! never gives a partition to a new member in the same rebalance in which the old one loses it.
+//! The cooperative-sticky assignor. It spreads partitions evenly and moves as few as possible. A move takes two
+//! rebalances: the first revokes the partition from its old owner, and the second assigns it to the new owner.
 //!
 //! 1. Each member keeps the partitions that it owns and still subscribes to. If two members claim a partition, the one
 //!    with the later generation keeps it. With equal generations neither does, since one of them has lost it without
@@ -40,8 +40,8 @@ impl Plan<'_> {
         self.holdings.get(at).map_or(0, BTreeSet::len)
     }
 
-    /// Step 1: members keep the partitions that they own. Returns the current owner of each partition, including those
-    /// that the plan takes away.
+    /// Step 1: members keep the partitions that they own and still subscribe to. Returns the member index of each
+    /// partition's current owner, even if the owner has unsubscribed.
     fn keep_owned(&mut self, counts: &PartitionCounts) -> BTreeMap<TopicPartition, usize> {
         let mut claims: BTreeMap<&TopicPartition, (i32, Option<usize>)> = BTreeMap::new();
         for (at, member) in self.members.iter().enumerate() {
@@ -109,7 +109,8 @@ impl Plan<'_> {
         }
     }
 
-    /// Finds a partition that can move from a member with many partitions to one with at least two fewer.
+    /// Finds a partition that can move to a subscribed member with at least two fewer partitions than its holder.
+    /// Returns `(from, to, partition)` with member indexes, or `None` if no such move is left.
     fn next_move(&self) -> Option<(usize, usize, TopicPartition)> {
         let mut by_count: Vec<usize> = (0..self.members.len()).collect();
         by_count.sort_by_key(|at| (self.count(*at), *at));

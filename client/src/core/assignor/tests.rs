@@ -60,7 +60,7 @@ fn topics_without_subscribers_and_missing_topics_are_ignored() {
     }
 }
 
-/// Returns the members with the partitions that they own after `assignment`.
+/// Returns `members` as they would rejoin the group: each owns its partitions from `assignment`, as of `generation`.
 fn next_round(members: &[Member], assignment: &Assignment, generation: i32) -> Vec<Member> {
     let mut members = members.to_vec();
     for member in &mut members {

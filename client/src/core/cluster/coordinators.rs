@@ -53,8 +53,8 @@ impl Coordinators {
         self.groups.get(group).map_or(0, |group| group.failures)
     }
 
-    /// Keeps `queued` until the coordinator of `group` is known. Hands the request back if too many requests are
-    /// waiting.
+    /// Queues the request until the coordinator of `group` is known. Returns the request to the caller if the group's
+    /// queue or the group cache is full.
     pub(super) fn wait(&mut self, now: Instant, group: Arc<str>, queued: Queued) -> Option<Queued> {
         if !self.groups.contains_key(&group) && self.groups.len() >= GROUPS_MAX {
             self.groups.retain(|_, group| group.asking || !group.waiting.is_empty());
@@ -93,7 +93,7 @@ impl Coordinators {
         own.map(|(name, _)| Arc::clone(name)).collect()
     }
 
-    /// Returns the groups whose coordinator should be requested now.
+    /// Returns the groups that need a FindCoordinator request now, and marks their lookups as in progress.
     pub(super) fn due(&mut self, now: Instant) -> Vec<Arc<str>> {
         let mut names = Vec::new();
         for name in &self.waited_for {
@@ -115,8 +115,8 @@ impl Coordinators {
         times.min().unwrap_or(Instant::NEVER)
     }
 
-    /// Removes and returns the waiting requests that have timed out. Each comes with the error of its group's last
-    /// FindCoordinator request, if a broker answered that with an error code.
+    /// Removes the waiting requests that have timed out. Returns each request's id and, as the cause, the broker error
+    /// from its group's last FindCoordinator response, if any.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<(RequestId, Option<ClientError>)> {
         let (groups, mut late) = (&mut self.groups, Vec::new());
         self.waited_for.retain(|name| {
@@ -130,7 +130,7 @@ impl Coordinators {
         late
     }
 
-    /// Stores the error of the last request for the coordinator of `group`.
+    /// Records the error of the last FindCoordinator request for `group`. `None` clears the error.
     pub(super) fn refused(&mut self, group: &str, refusal: Option<ClientError>) {
         if let Some(group) = self.groups.get_mut(group) {
             group.refusal = refusal;
@@ -173,7 +173,7 @@ pub(super) fn request(group: &str) -> RequestKind {
     RequestKind::FindCoordinator(FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]))
 }
 
-/// Returns the coordinator in a response.
+/// Extracts the coordinator's id and address from a FindCoordinator response.
 pub(super) fn read(result: Result<ResponseKind>) -> Result<Found> {
     let ResponseKind::FindCoordinator(response) = result? else {
         return Err(ClientError::protocol("FindCoordinator", "a response to another request"));

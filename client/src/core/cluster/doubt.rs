@@ -1,11 +1,11 @@
 //! Handles silent brokers, which do not respond although their connection is open. Their process may hang, or their
 //! machine may have failed.
 //!
-//! Only another broker can tell whether such a broker has lost its leadership. So when a response is late by
-//! [`ClientConfig::silence_timeout`](crate::ClientConfig::silence_timeout), the client requests the leaders, and the
-//! coordinators of groups, from another broker. It repeats that with pauses while the broker is silent. The client
-//! closes the connection, with all its pending requests, only if the response names another broker. So it still waits
-//! for a broker that is merely slow.
+//! Only another broker can tell whether a silent broker has lost its leadership. So when a response is overdue by
+//! [`ClientConfig::silence_timeout`](crate::ClientConfig::silence_timeout), the client asks another broker for the
+//! current leaders and group coordinators, and keeps asking with backoff. Only if the silent broker has been replaced
+//! does the client close the connection and fail its pending requests. A broker that is merely slow keeps its
+//! connection.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,9 +33,9 @@ impl Cluster {
         connection.silent_at(self.config.silence_timeout) <= now
     }
 
-    /// Whether the connection may carry a request that any broker can answer. It may not if another connection to the
-    /// same broker is silent. A bootstrap address could lead to the silent broker, so connections to brokers with a
-    /// known id are preferred while any broker is silent.
+    /// Whether `connection` can take a request addressed to any broker. The connection must have room and must not lead
+    /// to an unresponsive broker, unless no other broker is known. While any broker is unresponsive, bootstrap
+    /// connections are a last resort, because they could lead to that same broker.
     pub(super) fn may_answer(&self, now: Instant, key: LinkKey, connection: &Connection) -> bool {
         if !connection.has_room(now, self.max_in_flight) {
             return false;
@@ -62,7 +62,7 @@ impl Cluster {
         own.map(|(_, connection)| connection).any(|connection| self.is_silent(now, connection))
     }
 
-    /// Whether the client is backing off after a failed connection to this broker, so that it cannot send anything.
+    /// Whether the data connection to `broker` has failed and the reconnect backoff has not expired yet.
     pub(crate) fn is_broker_out_of_reach(&self, now: Instant, broker: i32) -> bool {
         self.links.get(&LinkKey::Data(broker)).is_some_and(|link| link.connection.is_none() && link.retry_at > now)
     }
@@ -127,7 +127,8 @@ impl Cluster {
         }
     }
 
-    /// Handles the response of another broker about a group whose coordinator is unresponsive.
+    /// Handles the FindCoordinator response for a group whose cached coordinator is unresponsive. If the coordinator
+    /// has moved, forgets the old coordinator and closes its connection if it is still unresponsive.
     pub(super) fn probe_answer(&mut self, now: Instant, group: &str, result: Result<ResponseKind>) {
         let (Ok(found), Some(known)) = (coordinators::read(result), self.coordinators.known(group)) else { return };
         if found.id != known {
@@ -148,13 +149,14 @@ impl Cluster {
         let Some(id) = self.links.get(&key).and_then(|link| link.connection) else { return };
         let Some((_, connection)) = self.connections.get(&id) else { return };
         if key.broker().is_some_and(|broker| self.is_broker_silent(now, broker)) {
-            tracing::debug!(address = %connection.address, "closing the connection to a silent broker: another one has taken over");
+            tracing::debug!(address = %connection.address, "closing the connection to a silent broker: another broker has taken over as leader or coordinator");
             let reason = ClientError::Disconnected { address: Arc::clone(&connection.address) };
             self.close(now, id, &reason);
         }
     }
 
-    /// Returns the time when a broker will count as unresponsive, or when the next request to other brokers is due.
+    /// Returns when `look_for_silence` must run next: when a broker starts to count as unresponsive, or when other
+    /// brokers are to be asked about it again.
     pub(super) fn doubt_deadline(&self, now: Instant) -> Instant {
         if self.is_only() {
             return Instant::NEVER;

@@ -11,13 +11,14 @@ use super::link::LinkKey;
 use crate::error::ClientError;
 
 impl Cluster {
-    /// Makes each new connection to an advertised address request the cluster id first. Needed if the network can have
-    /// more than one cluster.
+    /// Enables the cluster id check: each new connection to an advertised address verifies the broker's cluster id
+    /// before use. This matters if several clusters share the network.
     pub fn check_cluster_id(&mut self) {
         self.checks_cluster_id = true;
     }
 
-    /// Returns the cluster id that the broker at this address must report, if it has to be checked.
+    /// Returns the cluster id that the broker at this address must report. Returns `None` to skip the check: for a
+    /// bootstrap address, while the id is unknown, or if checking is disabled.
     pub(super) fn expected_cluster(&self, host: &str, port: u16) -> Option<Arc<str>> {
         let id = self.metadata.cluster_id.as_ref().filter(|id| self.checks_cluster_id && !id.is_empty())?;
         let mut bootstrap = (0..self.config.bootstrap.len()).filter_map(|at| self.address(LinkKey::Bootstrap(at)));

@@ -93,7 +93,7 @@ impl Link {
 }
 
 impl Cluster {
-    /// Adds a request to the queue of a link. Hands the request back if the queue is full.
+    /// Queues a request on the link `key`. Returns the request to the caller if the queue is full.
     pub(super) fn enqueue(&mut self, key: LinkKey, queued: Queued) -> Option<Queued> {
         let link = self.links.entry(key).or_insert_with(Link::new);
         if link.queue.len() >= QUEUE_MAX {
@@ -103,7 +103,8 @@ impl Cluster {
         None
     }
 
-    /// Connects the link, unless it is connected, backing off, or without an address.
+    /// Opens a connection for the link, unless it already has one or is backing off. If the broker's address is
+    /// unknown, schedules a metadata refresh instead.
     pub(super) fn connect(&mut self, now: Instant, key: LinkKey) {
         let Some((host, port)) = self.address(key) else {
             self.metadata.look_again();
@@ -184,7 +185,8 @@ impl Cluster {
         }
     }
 
-    /// Returns a link that can be connected: that of a known broker, or else of a bootstrap address (KIP-899).
+    /// Picks a link to connect next: a known broker, or a bootstrap address as a fallback (KIP-899). Returns `None` if
+    /// every link already has a connection or is backing off.
     fn any_link(&mut self, now: Instant) -> Option<LinkKey> {
         let free =
             |key: &LinkKey| self.links.get(key).is_none_or(|link| link.connection.is_none() && link.retry_at <= now);
@@ -205,7 +207,8 @@ impl Cluster {
         key
     }
 
-    /// Returns when the next connection attempt is allowed for requests that any broker can answer.
+    /// Returns when the earliest reconnect backoff ends. Returns `None` if no link is backing off, or if no
+    /// `Target::Any` request is queued.
     pub(super) fn any_retry_at(&self, now: Instant) -> Option<Instant> {
         if self.any.is_empty() {
             return None;

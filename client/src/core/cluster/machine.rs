@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// Sends `request` as soon as its target is connected. [`Cluster::poll_answer`] returns the response or an error.
-    /// `timeout` limits both the time until the request is sent, and the time from then until the response.
+    /// `timeout` applies twice: first to the wait in the queue, then to the wait for the response.
     pub(crate) fn send(&mut self, now: Instant, target: Target, request: RequestKind, timeout: Duration) -> RequestId {
         let id = self.allocate();
         let queued = Queued { id, request, queued_at: now, timeout, expects_answer: true };
@@ -101,8 +101,8 @@ impl Cluster {
         id
     }
 
-    /// Sends `request` immediately, to a broker that [`Cluster::ready`] has just reported as ready. Without
-    /// `expects_answer`, the request gets an empty response as soon as the host has written it.
+    /// Sends `request` immediately. [`Cluster::ready`] must just have returned true for `broker`. If `expects_answer`
+    /// is false (acks=0), the request completes with an empty response once it is written to the socket.
     pub(crate) fn send_ready(
         &mut self,
         now: Instant,
@@ -194,7 +194,8 @@ impl Cluster {
         }
     }
 
-    /// The host has written `frame` to the socket.
+    /// Called when `frame` has been written to the socket. Completes the frame's request if it expects no response
+    /// (acks=0).
     pub(crate) fn written(&mut self, id: ConnectionId, frame: &[u8]) {
         let connection = self.connections.get_mut(&id).map(|(_, connection)| connection);
         if let Some(request) = connection.and_then(|connection| connection.written(frame)) {
@@ -202,8 +203,8 @@ impl Cluster {
         }
     }
 
-    /// The host reports the end of a connection. The error for the pending requests is always retriable, because a
-    /// broker that starts or stops may close connections at any time.
+    /// Called when a connection has closed or could not be opened. Its pending requests always fail with a retriable
+    /// error, because a broker that is starting or stopping may close connections at any time.
     pub(crate) fn closed(&mut self, now: Instant, id: ConnectionId, reason: &ClientError) {
         let Some((key, connection)) = self.connections.get(&id) else { return };
         let (key, is_mute, addresses) = (*key, connection.is_negotiating(), Arc::clone(&connection.address));
@@ -350,7 +351,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the reason why no broker is connected, if a connection has failed and none is ready.
+    /// Returns an error that explains why no broker is connected. Returns `None` if a connection is ready, or if no
+    /// connection has failed yet.
     pub(crate) fn trouble(&self) -> Option<ClientError> {
         let connected = self.connections.values().any(|(_, connection)| connection.is_ready());
         (!connected && self.last_error.is_some()).then(|| self.unreachable())

@@ -1,4 +1,4 @@
-//! The cache of topics and brokers, and the times when the client refreshes it.
+//! Caches topic and broker metadata, and decides when to refresh it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,8 +22,8 @@ const INTEREST_MAX_IDLE: Duration = Duration::from_secs(300);
 /// milliseconds.
 const ELECTION_ATTEMPTS: u32 = 10;
 
-/// Number of refreshes with a constant backoff while a leader or topic is missing. If it is still missing then, it may
-/// stay so for hours, so the backoff grows (KIP-580).
+/// Number of refreshes for a missing leader or topic before the backoff starts to grow exponentially (KIP-580). A
+/// leader or topic that is still missing by then may be missing for hours.
 const STEADY_ATTEMPTS: u32 = 30;
 
 /// Address of a broker.
@@ -67,7 +67,7 @@ pub(crate) struct Topic {
     pub(crate) internal: bool,
     /// The topic's error code in the response.
     pub(crate) error: ErrorCode,
-    /// The partitions by number. Those that are missing in the response have no leader.
+    /// The partitions, indexed by partition number. Gaps in the response are filled with leaderless entries.
     pub(crate) partitions: Vec<Partition>,
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct Metadata {
     auto_create: bool,
     needed: bool,
     next_try: Instant,
-    /// The time to which `invalidate` may bring the next Metadata request forward; `soonest <= next_try`.
+    /// Earliest allowed time for the next Metadata request. `invalidate` lowers `next_try` to this time.
     soonest: Instant,
     expires: Instant,
     failures: u32,
@@ -123,7 +123,7 @@ impl Metadata {
         }
     }
 
-    /// The topic, unless the last Metadata response has an error for it.
+    /// Returns the cached topic, or `None` if it is not cached or is cached with an error code.
     pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.get(name).filter(|topic| topic.error == ErrorCode::None)
     }
@@ -148,7 +148,8 @@ impl Metadata {
         })
     }
 
-    /// Keeps `topic` in the cache, and requests its metadata if it is new.
+    /// Marks `topic` as in use, so that it stays cached. A topic that was not in use before triggers an immediate
+    /// refresh.
     pub(crate) fn want(&mut self, now: Instant, topic: &Arc<str>) {
         if let Some(used) = self.interest.get_mut(topic) {
             *used = now;
@@ -159,7 +160,8 @@ impl Metadata {
         }
     }
 
-    /// Keeps only `topics` in the cache, and requests metadata for the new ones.
+    /// Replaces the set of topics in use with `topics`, and evicts all others. Any added topic triggers an immediate
+    /// refresh.
     pub(crate) fn want_only(&mut self, now: Instant, topics: impl IntoIterator<Item = Arc<str>>) {
         let before = std::mem::take(&mut self.interest);
         for topic in topics {
@@ -172,22 +174,22 @@ impl Metadata {
         self.topics.retain(|name, _| self.interest.contains_key(name));
     }
 
-    /// Requests the metadata soon, because the cache is out of date. This cuts short any backoff caused by another
-    /// partition that has no leader.
+    /// Marks the cache as stale and schedules a refresh for the earliest allowed time. Resets the backoff that builds
+    /// up while a leader or topic is missing.
     pub(crate) fn invalidate(&mut self) {
         self.needed = true;
         self.leaderless = 0;
         self.next_try = self.next_try.min(self.soonest);
     }
 
-    /// Requests the metadata immediately, without waiting for a pending request.
+    /// Makes a refresh due immediately, even if a Metadata request is already in flight.
     pub(crate) fn invalidate_now(&mut self, now: Instant) {
         self.invalidate();
         self.next_try = now;
         self.asking = None;
     }
 
-    /// Requests the metadata at the next regular time, because a leader or its address is unknown.
+    /// Schedules a refresh without shortening the current backoff. Used when a leader or its address is unknown.
     pub(crate) fn look_again(&mut self) {
         self.needed = true;
     }
@@ -241,7 +243,8 @@ impl Metadata {
         self.next_try = self.soonest.max(now.after(pause));
     }
 
-    /// Applies a Metadata response. `pause` is the minimum time until the next request, and `max_age` the maximum.
+    /// Applies a Metadata response. The next refresh is due after `max_age` at the latest. It is allowed after `pause`,
+    /// or after a quarter of `pause` while a leader election seems to be under way.
     pub(crate) fn apply(&mut self, now: Instant, response: MetadataResponse, pause: Duration, max_age: Duration) {
         self.asking = None;
         self.failures = 0;

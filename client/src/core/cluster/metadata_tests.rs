@@ -1,4 +1,4 @@
-//! The cache keeps the newest leader epoch, and is refreshed when necessary.
+//! Tests that the metadata cache keeps the newest leader epoch and is refreshed when necessary.
 
 use super::*;
 

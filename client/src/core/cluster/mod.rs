@@ -1,8 +1,9 @@
-//! The cluster: connections that are made on demand, metadata, coordinators, and the routing of requests.
+//! The layer that all clients share: opens connections on demand, caches metadata and coordinators, and routes
+//! requests.
 //!
-//! A broker handles the requests of one connection one after the other, so requests that may wait at the broker have
-//! separate connections. Fetch and Produce requests use the data lane, and the requests of a group use the group lane.
-//! All others use the connection with the fewest requests in flight.
+//! A broker handles the requests of a connection one at a time, so a waiting request blocks those behind it. The client
+//! therefore uses two connections (lanes) per broker: one for data such as Fetch and Produce, and one for group
+//! requests. A request that any broker can answer takes the connection with the fewest requests in flight.
 
 mod coordinators;
 mod doubt;
@@ -23,7 +24,7 @@ pub(crate) use self::reach::{Finding, Goal};
 pub(crate) use crate::core::connection::RequestId;
 use crate::error::Result;
 
-/// Maximum requests that wait for one connection.
+/// Maximum number of requests queued for one connection.
 const QUEUE_MAX: usize = 1024;
 
 /// Identity of a connection within one client.
@@ -79,7 +80,7 @@ pub(crate) struct Answer {
 enum Own {
     Metadata,
     FindCoordinator(Arc<str>),
-    /// A request for the coordinator of a group, sent because the known one is unresponsive.
+    /// A FindCoordinator request that checks whether this group's unresponsive coordinator has been replaced.
     Probe(Arc<str>),
 }
 

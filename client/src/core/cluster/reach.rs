@@ -1,8 +1,8 @@
-//! Finds the cluster, or the reason why it cannot be reached. The error distinguishes a wrong address from a slow
+//! Makes the first contact with the cluster and explains failures, so that users can tell a wrong address from a slow
 //! cluster.
 //!
-//! Two addresses can be wrong. Either no Kafka broker is at the bootstrap addresses, or there is one, but the addresses
-//! that the cluster advertises to its clients cannot be reached.
+//! There are two kinds of wrong address: a bootstrap address at which no Kafka broker listens, and an advertised
+//! address that the client cannot reach after bootstrapping.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::error::{ClientError, OtherProtocol};
 /// Maximum number of simultaneous connection attempts to advertised addresses.
 const AT_ONCE: usize = 3;
 
-/// Delay before reconnecting to an address whose connection the client has closed in order to probe the server's
-/// protocol.
+/// Reconnect delay after the client hangs up on a server that does not respond. It leaves time to probe which protocol
+/// the server speaks.
 const REST: Duration = Duration::from_secs(1);
 
 /// The brokers that a client must reach before it can work.
@@ -38,7 +38,7 @@ pub(crate) enum Finding {
     Found,
     /// The client is still trying to connect.
     Looking,
-    /// No bootstrap address is that of a Kafka broker.
+    /// Retrying is pointless: every bootstrap address speaks a protocol other than Kafka's, or the client is closed.
     Hopeless(ClientError),
 }
 
@@ -88,9 +88,9 @@ impl Cluster {
         }
     }
 
-    /// Returns the addresses that accept connections, but send no Kafka response. With `hang_up`, also closes the
-    /// client's pending connections to them. A server that handles one connection at a time could not answer the
-    /// protocol probe otherwise.
+    /// Returns the addresses that accept connections but send no Kafka response, so that the caller can probe their
+    /// protocol. If `hang_up` is set, also closes the connections to these addresses, because a server that handles one
+    /// connection at a time could not answer the probe otherwise.
     pub(crate) fn mutes(&mut self, now: Instant, hang_up: bool) -> Vec<(Arc<str>, u16)> {
         let silent = self.connections.iter().filter(|(_, (_, connection))| connection.is_negotiating());
         let silent: Vec<(ConnectionId, LinkKey)> = silent.map(|(id, (key, _))| (*id, *key)).collect();
@@ -112,7 +112,8 @@ impl Cluster {
         addresses
     }
 
-    /// Stores the protocol that was identified at an address.
+    /// Records that the server at `address` speaks `protocol` instead of Kafka, as the error of every link to that
+    /// address.
     pub(crate) fn recognised(&mut self, address: &(Arc<str>, u16), protocol: OtherProtocol) {
         let has_address = |key: &LinkKey| self.address(*key).as_ref() == Some(address);
         let keys: Vec<LinkKey> = self.links.keys().copied().filter(has_address).collect();
@@ -163,7 +164,7 @@ impl Cluster {
         ClientError::NoBroker { addresses: Arc::from(addresses.join(",")), reason: Arc::from(reason) }
     }
 
-    /// Returns the error for requests that have waited too long for a link.
+    /// Builds the error for a request that timed out in the queue of link `key`.
     pub(super) fn out_of_reach(&self, key: LinkKey) -> ClientError {
         match self.address(key) {
             Some((host, port)) => {

@@ -1,6 +1,5 @@
-//! Records for an application that takes them one by one. A poll yields many records; the consumer keeps those that the
-//! application has not taken yet. They do not count as delivered: they are not committed, and the next call returns
-//! them.
+//! Buffers polled records for an application that takes them one at a time. Buffered records do not count as delivered:
+//! their offsets are not committed, and later calls return them first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,19 +11,19 @@ use crate::error::Result;
 use crate::model::{ConsumerRecord, TopicPartition};
 
 impl ConsumerCore {
-    /// The next record that [`ConsumerCore::poll_one`] has buffered but not returned. If its partition has been paused
-    /// since, the record waits until the partition is resumed.
+    /// Takes the next record that [`ConsumerCore::poll_one`] has buffered. Records of paused partitions are skipped and
+    /// stay buffered.
     pub fn next_ahead(&mut self) -> Option<ConsumerRecord> {
         let paused = |record| self.readers.get(&partition(record)).is_some_and(|reader| reader.paused);
         let at = self.ahead.iter().position(|record| !paused(record))?;
         self.ahead.remove(at)
     }
 
-    /// Polls like [`ConsumerCore::poll`], but returns one record at most. The other records wait for
+    /// Polls like [`ConsumerCore::poll`], but returns one record at most. The other records are buffered for
     /// [`ConsumerCore::next_ahead`] or the next poll.
     ///
     /// # Errors
-    /// Errors that the application has to handle, one at a time. The consumer can continue afterwards.
+    /// Returns the next pending error. The application can keep polling unless the error is fatal.
     pub fn poll_one(&mut self, max: usize) -> Result<Polled> {
         let mut polled = self.poll(max)?;
         if let Polled::Records(records) = &mut polled {
@@ -34,7 +33,8 @@ impl ConsumerCore {
         Ok(polled)
     }
 
-    /// The offset of the first record that is buffered but not yet returned to the application, by partition.
+    /// Returns, for each partition, the offset and leader epoch of the first buffered record that the application has
+    /// not taken yet.
     pub(super) fn not_returned(&self) -> BTreeMap<TopicPartition, (Offset, LeaderEpoch)> {
         // `collect` keeps the last value per key, so iterating in reverse keeps the first record of each partition.
         self.ahead.iter().rev().map(|record| (partition(record), (record.offset, record.leader_epoch))).collect()

@@ -1,9 +1,9 @@
 //! Offset commits. Only one is in flight at a time, so that a retried commit cannot overwrite a later one.
 //!
-//! Commits that are requested meanwhile wait and are merged into one request, with the latest offset of each partition.
-//! They also wait while the consumer joins the group: the coordinator answers nothing else on that connection, and the
-//! generation would have ended by then. If the consumer keeps a partition over the rebalance, its offset is committed
-//! under the next generation.
+//! Further commits are queued and merged into one request, with the latest offset of each partition. Commits also stay
+//! queued while the consumer joins the group: the coordinator would handle them only after the join, when their
+//! generation has ended. If the consumer keeps the partitions across the rebalance, their offsets are committed under
+//! the new generation.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +84,7 @@ impl Commits {
         });
     }
 
-    /// The earliest deadline of the calls whose commit was not sent yet.
+    /// Returns the earliest deadline among the callers that wait for the queued commit.
     pub(super) fn deadline(&self) -> Instant {
         let waiters = self.next.iter().flat_map(|commit| &commit.waiters);
         waiters.map(|waiter| waiter.deadline).min().unwrap_or(Instant::NEVER)
@@ -178,7 +178,8 @@ impl ConsumerCore {
         self.commit_ended(late, &Err(ClientError::timeout("OffsetCommit", self.cluster.trouble())));
     }
 
-    /// Handles the response to a commit. Hands back the result if the call was not a commit.
+    /// If `id` is the in-flight commit, handles its result and returns `None`. Otherwise returns `result` for the
+    /// caller to handle.
     pub(super) fn commit_answered(
         &mut self,
         now: Instant,

@@ -18,8 +18,8 @@ use crate::error::{ClientError, Result};
 use crate::model::{OffsetSpec, TopicPartition};
 use crate::wire::text;
 
-/// How long the consumer reads from a follower before it asks the leader again for the best replica. A follower that no
-/// longer replicates, for example because its disk is full, still answers without an error.
+/// How long the consumer reads from a follower before it asks the leader again for the best replica. The limit is
+/// needed because a follower that has stopped replicating, for example on a full disk, still answers without an error.
 const FOLLOWER_STAY: Duration = Duration::from_secs(10);
 
 /// A fetch in flight.
@@ -27,7 +27,7 @@ const FOLLOWER_STAY: Duration = Duration::from_secs(10);
 pub(super) struct Fetch {
     broker: i32,
     partitions: Vec<TopicPartition>,
-    /// The topics by their ids, for responses that contain only ids.
+    /// Maps topic ids to names, because newer Fetch responses identify topics only by id.
     topics: BTreeMap<Uuid, Arc<str>>,
 }
 
@@ -59,15 +59,16 @@ impl ConsumerCore {
             if busy || !self.cluster.ready(now, leader) {
                 continue;
             }
-            // A broker fills the response in the order of the request. A random start gives each partition its turn.
+            // The broker fills the response in request order, up to the size limit. Start at a random partition so that
+            // none is starved.
             let first = self.cluster.random.below(partitions.len());
             partitions.rotate_left(first);
             self.send_fetch(now, leader, partitions);
         }
     }
 
-    /// Goes back to the leader if a follower does not answer or cannot be reached. The leader has every record that the
-    /// follower has.
+    /// Switches partitions back to their leader if the follower they read from is unresponsive or unreachable. This is
+    /// safe because the leader has every record that the follower has.
     fn leave_silent_followers(&mut self, now: Instant) {
         for (partition, reader) in &mut self.readers {
             reader.preferred = reader.preferred.filter(|(_, until)| *until > now);
@@ -196,8 +197,8 @@ impl ConsumerCore {
         if row.preferred_read_replica.0 >= 0 {
             let (broker, client) = (row.preferred_read_replica.0, &self.config.client);
             if reader.stays_at_leader(now) {
-                // The leader recommends a follower although the request had no rack. Ignore that, and back off so that
-                // the consumer does not refetch in a tight loop.
+                // The leader recommends a follower although the request had no rack. Ignore the recommendation, and
+                // back off so that the consumer does not refetch in a tight loop.
                 reader.pause(now, client, &mut self.cluster.random);
             } else if self.cluster.metadata.nodes.contains_key(&broker) {
                 reader.preferred = Some((broker, now.after(client.metadata_max_age.min(FOLLOWER_STAY))));
@@ -270,14 +271,14 @@ impl ConsumerCore {
         }
     }
 
-    /// Bytes that were fetched but not returned yet. Paused partitions do not count: their records stay in memory, and
-    /// would stop the fetches of all other partitions.
+    /// Returns the bytes fetched but not yet returned to the application. Paused partitions are excluded: their buffers
+    /// do not drain, so they could use up the prefetch limit and block all other partitions.
     pub(super) fn buffered(&self) -> usize {
         self.readers.values().filter(|reader| !reader.paused).map(|reader| reader.buffered).sum()
     }
 }
 
-/// The next stage of a partition without a valid position.
+/// Returns the reader stage that applies the `reset` policy to a partition without a valid position.
 pub(super) fn reset_stage(reset: OffsetReset, partition: &TopicPartition) -> Stage {
     match reset {
         OffsetReset::Earliest => Stage::Reset(OffsetSpec::Earliest, None),

@@ -1,5 +1,5 @@
-//! Membership in a classic group: join, sync, heartbeat, leave, eager or cooperative (KIP-429), static or not
-//! (KIP-345).
+//! Membership in a classic consumer group: join, sync, heartbeat and leave. Supports eager and cooperative rebalancing
+//! (KIP-429), and static membership (KIP-345).
 //!
 //! Phases and their transitions:
 //!
@@ -14,7 +14,8 @@
 //!                         '-- Losing <-- expelled -- any phase of a member
 //! ```
 //!
-//! `Received`, `Losing`, and a rejoin that revokes partitions wait for a poll of the application.
+//! The consumer leaves `Received` and `Losing` only when the application polls. A rejoin that revokes partitions also
+//! waits for a poll.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -78,11 +79,11 @@ pub(super) struct Group {
     /// The generation of the membership, -1 outside the group.
     pub(super) generation: i32,
     pub(super) phase: Phase,
-    /// Why the consumer has to join the group again, in [`Phase::Stable`].
+    /// The reason for a pending rejoin, if any. The rejoin starts once the phase is [`Phase::Stable`].
     pub(super) rejoin: Option<&'static str>,
     pub(super) rejoin_at: Instant,
     pub(super) failures: u32,
-    /// Whether the application has processed all records that it got.
+    /// Whether the application has polled since it last received records, which means that it has processed them all.
     pub(super) polling: bool,
     pub(super) last_poll: Option<Instant>,
     pub(super) heartbeat: Option<RequestId>,
@@ -114,7 +115,7 @@ impl Group {
         }
     }
 
-    /// Joins the group, or joins it again with another subscription.
+    /// Handles a new subscription: schedules a join, or a rejoin if the consumer is already in the group.
     pub(super) fn subscribed(&mut self, now: Instant) {
         self.fatal = None;
         match self.phase {
@@ -168,7 +169,7 @@ impl ConsumerCore {
         }
     }
 
-    /// Whether polls return no records, because their partitions are about to be revoked.
+    /// Whether polls must hold back records, because partitions are being revoked or have been lost.
     pub(super) fn withholds_records(&self) -> bool {
         let phase = self.group.as_ref().map(|group| &group.phase);
         matches!(phase, Some(Phase::Committing(..) | Phase::Revoking(..) | Phase::Losing))
@@ -218,7 +219,7 @@ impl ConsumerCore {
         }
     }
 
-    /// Joins again after a failure, with a backoff.
+    /// Schedules another attempt to join the group, after a backoff.
     pub(super) fn unjoin_later(&mut self, now: Instant) {
         let client = &self.config.client;
         let Some(group) = &mut self.group else { return };
@@ -228,7 +229,8 @@ impl ConsumerCore {
         group.rejoin_at = now.after(pause);
     }
 
-    /// Ends the membership: the coordinator has removed this consumer from the group.
+    /// Handles this consumer's removal from the group: fails pending commits, and rejoins after reporting any owned
+    /// partitions as lost. `forget_member` also discards the member id.
     pub(super) fn expelled(&mut self, now: Instant, forget_member: bool) {
         let nothing_owned = self.readers.is_empty();
         let Some(group) = &mut self.group else { return };
@@ -301,8 +303,9 @@ impl ConsumerCore {
         beat.min(session).min(join).min(patience)
     }
 
-    /// Commits the processed records, then revokes `partitions` from the application. Also waits for the commits that
-    /// the application has requested: after the next join the coordinator would refuse them.
+    /// Starts to revoke `partitions`; `then` is the step that follows. The revocation first waits for an automatic
+    /// commit, if enabled, and for the application's pending commits. The coordinator would refuse these commits after
+    /// the next join.
     fn revoke(&mut self, now: Instant, partitions: Vec<TopicPartition>, then: AfterRevocation) {
         let call = self.commit_processed(now).or_else(|| self.commits.last());
         let Some(group) = &mut self.group else { return };
@@ -313,7 +316,7 @@ impl ConsumerCore {
         self.changed = true;
     }
 
-    /// Applies an assignment. Partitions that are not part of it are revoked first.
+    /// Applies a new assignment. First revokes any owned partitions that are not in `assigned`.
     fn apply(&mut self, now: Instant, assigned: Vec<TopicPartition>) {
         let kept: BTreeSet<&TopicPartition> = assigned.iter().collect();
         let revoked: Vec<TopicPartition> =
@@ -346,7 +349,8 @@ impl ConsumerCore {
         self.metadata_version = 0;
     }
 
-    /// Handles a response to a group membership request. Hands back the result of any other request.
+    /// If `id` is the in-flight Heartbeat, JoinGroup or SyncGroup request, handles its result and returns `None`.
+    /// Otherwise returns `result` for the caller to handle.
     pub(super) fn group_answered(
         &mut self,
         now: Instant,
@@ -367,7 +371,7 @@ impl ConsumerCore {
         None
     }
 
-    /// Revokes the partitions that were waiting for this commit.
+    /// Lets a pending revocation proceed if it was waiting for commit `id`.
     pub(super) fn committed_before_revoking(&mut self, id: CallId) {
         let Some(group) = &mut self.group else { return };
         match std::mem::replace(&mut group.phase, Phase::Out) {

@@ -1,4 +1,4 @@
-//! Heartbeats and their errors. A consumer whose application does not poll leaves the group.
+//! Sends heartbeats and handles their errors. Also leaves the group if the application stops polling.
 
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ impl ConsumerCore {
         }
     }
 
-    /// Updates the membership after an error of a heartbeat, sync or commit.
+    /// Updates the group membership after a Heartbeat or OffsetCommit request has failed with `error`.
     fn membership_error(&mut self, now: Instant, error: &ClientError) {
         let Some(group) = &mut self.group else { return };
         match error.code() {

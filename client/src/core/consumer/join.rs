@@ -97,7 +97,7 @@ impl ConsumerCore {
         self.send_sync(now, &assignment);
     }
 
-    /// The number of partitions of each existing topic.
+    /// Returns the partition count of each of `topics` from the cached metadata. Unknown topics are omitted.
     fn counts(&self, topics: &BTreeSet<Arc<str>>) -> PartitionCounts {
         let count = |name: &Arc<str>| {
             let count = self.cluster.metadata.topic(name).map(|topic| topic.partitions.len())?;
@@ -106,7 +106,8 @@ impl ConsumerCore {
         topics.iter().filter_map(count).collect()
     }
 
-    /// Handles new metadata. If this consumer leads the group and its assignment is out of date, the group rebalances.
+    /// Checks new metadata and reports subscribed topics that are invalid or unauthorized. The group's leader also
+    /// triggers a rebalance if partition counts have changed since it computed the assignment.
     pub(super) fn check_topics(&mut self) {
         if let Selection::Topics(topics) = &self.selection {
             let code = |topic: &Arc<str>| self.cluster.metadata.topics.get(topic).map(|topic| topic.error);
@@ -228,8 +229,8 @@ impl ConsumerCore {
     }
 }
 
-/// A member from a JoinGroup response, and the partition counts that it has seen. A member whose subscription cannot be
-/// read gets no partitions, so that the others can continue.
+/// Decodes one member of a JoinGroup response, including the initial per-topic partition counts in its user data. An
+/// undecodable subscription is treated as empty, so that the rest of the group can still rebalance.
 fn member(row: m::join_group_response::JoinGroupResponseMember) -> (Member, protocol::Seen) {
     let read = protocol::read_subscription_and_seen(row.metadata);
     if let Err(error) = &read {

@@ -1,7 +1,7 @@
 //! Leaves the group, if there is one, and gives up all partitions.
 //!
-//! Pending commits come first: the coordinator refuses commits from outside the group, and the host closes the
-//! connections as soon as the consumer has left.
+//! The consumer finishes its pending commits before it leaves. Afterwards the coordinator would refuse them, and the
+//! connections may already be closed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use crate::error::Result;
 use crate::wire::text;
 
 impl ConsumerCore {
-    /// Leaves the group and gives up all partitions when the pending commits are done, at the latest after
-    /// `api_timeout`. Until then polls return nothing. [`ConsumerEvent::Left`] reports completion.
+    /// Starts to leave the group and give up all partitions. First waits up to `api_timeout` for pending commits; polls
+    /// return nothing meanwhile. [`ConsumerEvent::Left`] reports completion.
     pub fn leave(&mut self, now: Now) {
         let latest = now.instant.after(self.config.client.api_timeout);
         self.leaving.get_or_insert(latest);
@@ -32,8 +32,8 @@ impl ConsumerCore {
         }
     }
 
-    /// Stays in the group because the application has subscribed again. Callers that wait for the end of the membership
-    /// get [`ConsumerEvent::Left`] now.
+    /// Cancels a pending leave because the application has subscribed again. Still emits [`ConsumerEvent::Left`], to
+    /// wake the callers that were waiting for the leave.
     pub(super) fn cancel_leaving(&mut self) {
         let left = self.group.as_ref().is_some_and(|group| matches!(group.phase, Phase::Leaving(_)));
         if self.leaving.take().is_some() || left {
@@ -77,7 +77,8 @@ impl ConsumerCore {
         Some(self.calls.begin(&self.cluster, target, RequestKind::LeaveGroup(request), deadline, None))
     }
 
-    /// Handles the result of LeaveGroup. Hands back the result of any other call.
+    /// If `id` is the pending LeaveGroup call, completes the leave and returns `None`. Otherwise returns `result` for
+    /// the caller to handle.
     pub(super) fn group_call(&mut self, id: CallId, result: Result<ResponseKind>) -> Option<Result<ResponseKind>> {
         let Some(group) = &mut self.group else { return Some(result) };
         if !matches!(group.phase, Phase::Leaving(call) if call == id) {

@@ -1,4 +1,5 @@
-//! The state of the consumer, the calls of the application, and the step that the host runs.
+//! The consumer's state machine: its state, the methods that the application calls, and the `advance` step that drives
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -55,7 +56,7 @@ impl ConsumerCore {
     /// Creates a consumer with this configuration.
     ///
     /// # Errors
-    /// The configuration contradicts itself.
+    /// The configuration is invalid.
     pub fn new(config: ConsumerConfig, random: Random) -> Result<Self> {
         config.validate()?;
         let group = config.group_id.as_deref().map(|id| Group::new(Arc::from(id)));
@@ -113,10 +114,10 @@ impl ConsumerCore {
         Ok(())
     }
 
-    /// Joins the group for these topics at the next poll.
+    /// Subscribes to `topics`. The consumer joins the group at the next poll.
     ///
     /// # Errors
-    /// There is no group id, or partitions were assigned.
+    /// The consumer has no group id, or has manually assigned partitions.
     pub fn subscribe(&mut self, now: Now, topics: &[&str]) -> Result<()> {
         if self.group.is_none() {
             return Err(ClientError::State { reason: "subscribing needs a group_id" });
@@ -159,10 +160,11 @@ impl ConsumerCore {
         self.auto_commit(now.instant);
     }
 
-    /// Returns records, a rebalance or an error, if there is one. Partitions take turns.
+    /// Returns a pending rebalance or error, or else up to `max` buffered records. Successive polls read the partitions
+    /// in round-robin order.
     ///
     /// # Errors
-    /// Errors that the application has to handle, one at a time. The consumer can continue afterwards.
+    /// Returns the next pending error. The application can keep polling unless the error is fatal.
     pub fn poll(&mut self, max: usize) -> Result<Polled> {
         if self.closed {
             return Err(ClientError::Closed);
@@ -223,7 +225,7 @@ impl ConsumerCore {
     /// Seeks the partition to `offset`.
     ///
     /// # Errors
-    /// The consumer does not read the partition.
+    /// The partition is not assigned to this consumer.
     pub fn seek(&mut self, partition: &TopicPartition, offset: Offset) -> Result<()> {
         self.reader(partition)?.start_at(offset.max(0), -1);
         self.ahead.retain(|record| ahead::partition(record) != *partition);
@@ -233,7 +235,7 @@ impl ConsumerCore {
     /// Seeks the partition to the offset that `spec` resolves to.
     ///
     /// # Errors
-    /// The consumer does not read the partition.
+    /// The partition is not assigned to this consumer.
     pub fn seek_to(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> Result<()> {
         self.reader(partition)?.find(Stage::Reset(spec, None));
         self.ahead.retain(|record| ahead::partition(record) != *partition);
@@ -243,7 +245,7 @@ impl ConsumerCore {
     /// Stops or resumes the fetching of a partition.
     ///
     /// # Errors
-    /// The consumer does not read the partition.
+    /// The partition is not assigned to this consumer.
     pub fn pause(&mut self, partition: &TopicPartition, paused: bool) -> Result<()> {
         self.reader(partition)?.paused = paused;
         self.changed = true;
@@ -253,7 +255,7 @@ impl ConsumerCore {
     /// The offset of the next record that a poll returns. `None` while it is unknown.
     ///
     /// # Errors
-    /// The consumer does not read the partition, or `offset_reset` does not allow it to choose a position.
+    /// The partition is not assigned to this consumer, or it has no valid position and `offset_reset` is `None`.
     pub fn position(&mut self, partition: &TopicPartition) -> Result<Option<Offset>> {
         let not_returned = self.not_returned().get(partition).map(|(offset, _)| *offset);
         let reader = self.reader(partition)?;

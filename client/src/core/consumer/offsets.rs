@@ -16,7 +16,8 @@ use crate::error::{ClientError, Result};
 use crate::model::{OffsetAndMetadata, TopicPartition};
 
 impl ConsumerCore {
-    /// The positions after the last records that the application has got.
+    /// Returns the offsets to commit: for each partition with a valid position, the offset of the next record that the
+    /// application will receive.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let reading = self.readers.iter().filter(|(_, reader)| reader.stage == Stage::Reading);
@@ -29,8 +30,8 @@ impl ConsumerCore {
         reading.map(offset).collect()
     }
 
-    /// Whether to commit the positions before the consumer leaves: automatic commits are on, and the group would accept
-    /// one.
+    /// Whether closing should commit the positions first. True if `auto_commit` is on and the consumer is either a
+    /// group member, or has a group id and manually assigned partitions.
     #[must_use]
     pub fn commits_at_close(&self) -> bool {
         let member = self.group.as_ref().is_some_and(|group| {
@@ -72,12 +73,13 @@ impl ConsumerCore {
         }
     }
 
-    /// Whether the application has polled again since it got records.
+    /// Whether all returned records count as processed, because the application has polled again since receiving them.
     pub(super) fn is_all_processed(&self) -> bool {
         self.group.as_ref().is_some_and(|group| group.polling)
     }
 
-    /// The time of the next automatic commit while a poll waits for records.
+    /// Returns when the next automatic commit is due. Returns `NEVER` if `auto_commit` is off, the application is still
+    /// processing records, or an automatic commit is pending.
     pub(super) fn auto_commit_deadline(&self) -> Instant {
         let may = self.config.auto_commit && self.is_all_processed() && !self.commits.has_automatic();
         if may { self.next_commit } else { Instant::NEVER }
@@ -96,7 +98,7 @@ impl ConsumerCore {
         Ok(id)
     }
 
-    /// Passes committed offsets on to the application that has asked for them.
+    /// Emits the result of call `id` as an event, if the call was the application's lookup of committed offsets.
     pub(super) fn committed_lookup_answered(&mut self, id: CallId, result: Result<ResponseKind>) {
         if self.committed_lookups.remove(&id) {
             self.events.push_back(ConsumerEvent::Offsets(id, result.and_then(committed)));

@@ -1,5 +1,5 @@
-//! Finds the position of each partition: from committed offsets, by an offset lookup, or at the beginning of a topic
-//! that was deleted and created again. Checks positions after a change of leaders (KIP-320).
+//! Determines where to read each partition: at the committed offset, at a looked-up offset, or from the beginning if
+//! the topic was recreated. Also checks for log truncation after a leader change (KIP-320).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,9 +30,9 @@ impl ConsumerCore {
         self.validate(now);
     }
 
-    /// Handles topics that were deleted and created again. Offsets and leader epochs start again in the new log, so the
-    /// old position is not valid there. The consumer reads the new log from its beginning, even if `offset_reset` is
-    /// "latest", since all its records are newer than those already read. With "none" the application decides.
+    /// Resets the readers of topics that were deleted and recreated. Offsets and leader epochs restart in the new
+    /// topic, so the old position is invalid. Reading restarts from the beginning even if `offset_reset` is "latest",
+    /// because every record in the new topic is unread. If `offset_reset` is "none", the application must seek.
     fn update_recreated_topics(&mut self) {
         let may_choose = self.config.offset_reset != OffsetReset::None;
         let reset = if may_choose { OffsetReset::Earliest } else { OffsetReset::None };
@@ -155,15 +155,17 @@ impl ConsumerCore {
         }
     }
 
-    /// Checks positions after a change of leaders, before the consumer fetches from the new leader.
+    /// After a leader change, asks the new leader where each position's leader epoch ends. This detects log truncation
+    /// before the consumer fetches again.
     fn validate(&mut self, now: Instant) {
         let mut asks = BTreeMap::new();
         let version = self.cluster.metadata.version;
         for (partition, reader) in &mut self.readers {
             let leader = self.cluster.metadata.leader(&partition.topic, partition.partition);
             if reader.switched_back && leader.is_some_and(|(_, epoch)| epoch < reader.leader_epoch) {
-                // The metadata is stale: its leader epoch is older than that of records already read. Its leader may
-                // lack those records and report the position as out of range, so wait for newer metadata.
+                // The metadata is stale: its leader epoch is older than that of records already read. The broker that
+                // it names as leader may lack those records and report the position as out of range, so wait for newer
+                // metadata.
                 if reader.wrong_metadata.is_none_or(|wrong| wrong < version) {
                     reader.wrong_metadata = Some(version);
                     self.cluster.metadata.invalidate();
@@ -249,7 +251,8 @@ impl ConsumerCore {
                     position: reader.position,
                     end_offset: found.offset,
                 };
-                // Records from the truncated part must not be returned, and their offsets not be committed.
+                // Drop buffered records at or after the truncation point, so that they are neither returned nor
+                // committed.
                 self.ahead.retain(|record| record.offset < found.offset || ahead::partition(record) != *partition);
                 if self.config.offset_reset == OffsetReset::None {
                     reader.find(Stage::Failed(truncated));
@@ -279,8 +282,8 @@ impl ConsumerCore {
         self.changed = true;
     }
 
-    /// Handles the result of a call that the consumer has begun itself. Hands back the result of a call by the
-    /// application.
+    /// Handles the result of a commit, a LeaveGroup, or the consumer's own OffsetFetch, and returns `None`. For any
+    /// other call, returns `result` for the caller to handle.
     pub(super) fn own_call(
         &mut self,
         now: Instant,

@@ -22,11 +22,12 @@ pub(super) enum Stage {
     Committed,
     /// The position must be reset to this `OffsetSpec`. The id is set while the lookup is in flight.
     Reset(OffsetSpec, Option<LookupId>),
-    /// After a change of leaders, the consumer looks up the end of the position's leader epoch (KIP-320).
+    /// After a leader change, the reader checks for truncation by looking up where the position's leader epoch ends
+    /// (KIP-320).
     Validating(LookupId),
     /// The reader has a valid position and can fetch records.
     Reading,
-    /// The reader waits for the application, which gets this error and has to choose a position.
+    /// The reader has no valid position. Polls return this error until the application seeks.
     Failed(ClientError),
 }
 
@@ -37,14 +38,14 @@ struct Chunk {
     bytes: usize,
     /// Aborted transactions that begin after the current batch: first offset and producer.
     aborted: VecDeque<(Offset, ProducerId)>,
-    /// Producers with an aborted transaction at the current batch.
+    /// Producers whose aborted transaction has begun, but whose abort marker has not been read yet.
     open_aborted: BTreeSet<ProducerId>,
 }
 
-/// Maximum number of deleted topics of the same name whose positions a reader remembers.
+/// Maximum number of old positions that a reader remembers when its topic is repeatedly deleted and recreated.
 const FORMER_TOPICS_MAX: usize = 32;
 
-/// The position in the log of a deleted topic with the same name.
+/// The position that the reader had reached in a topic before the topic was deleted and recreated.
 #[derive(Debug)]
 struct FormerTopic {
     topic_id: Uuid,
@@ -71,14 +72,14 @@ pub(super) struct Reader {
     pub(super) processed: Option<(Offset, LeaderEpoch)>,
     /// The offset of the next record to fetch, not less than the position.
     pub(super) next_fetch: Offset,
-    /// The leader epoch for which the position was last checked.
+    /// The partition's leader epoch when the position was last checked for truncation.
     pub(super) checked_epoch: LeaderEpoch,
     pub(super) paused: bool,
     pub(super) fetching: Option<RequestId>,
     pub(super) retry_at: Instant,
     /// The follower that the leader has recommended, and until when to read from it (KIP-392).
     pub(super) preferred: Option<(i32, Instant)>,
-    /// Until when to read from the leader and ignore its recommendations.
+    /// Until this time, the reader fetches from the leader even if the leader recommends a follower.
     at_leader_until: Instant,
     /// The metadata version that is known to name a wrong leader. The reader fetches nothing until there is a newer
     /// version.
@@ -155,17 +156,17 @@ impl Reader {
         self.next_fetch = self.position;
     }
 
-    /// Whether some fetched records have a later leader epoch than the position.
+    /// Whether the last buffered batch has a higher leader epoch than the last consumed record.
     pub(super) fn has_fetched_later_epoch(&self) -> bool {
         let last = self.chunks.back().and_then(|chunk| chunk.batches.back());
         last.is_some_and(|batch| batch.header.leader_epoch > self.leader_epoch)
     }
 
-    /// Switches to the log of a new topic after the old one was deleted. Nothing known about the old log holds for the
-    /// new one. `read` is the position in the old log.
+    /// Resets the reader to `stage` because its topic was recreated with the id `topic_id`. `read` is the position
+    /// reached in the old topic.
     ///
-    /// A broker with old metadata can name the old topic again for a moment. So the reader remembers the positions and
-    /// continues there if a topic comes back.
+    /// A broker with stale metadata may briefly report the old topic id again. So the reader remembers its position for
+    /// each id, and resumes there if that id reappears.
     pub(super) fn topic_recreated(&mut self, topic_id: Uuid, stage: Stage, read: (Offset, LeaderEpoch)) {
         let mut former = std::mem::take(&mut self.former);
         if matches!(self.stage, Stage::Reading | Stage::Validating(_)) {
@@ -208,8 +209,8 @@ impl Reader {
         self.retry_at = now.after(pause);
     }
 
-    /// Reads from the leader for a while. Otherwise the leader would recommend the same follower again, which has just
-    /// failed.
+    /// Pins the reader to the leader for `retry_backoff_max`. Otherwise the leader would send it straight back to the
+    /// follower that has just failed.
     pub(super) fn stay_at_leader(&mut self, now: Instant, config: &ClientConfig) {
         self.preferred = None;
         self.at_leader_until = now.after(config.retry_backoff_max);
@@ -239,7 +240,7 @@ impl Reader {
         !self.paused && self.stage == Stage::Reading && self.is_ahead()
     }
 
-    /// Whether fetched records wait for the application.
+    /// Whether the reader has buffered records that the application has not taken yet.
     pub(super) fn is_ahead(&self) -> bool {
         self.records.is_some() || !self.chunks.is_empty()
     }
@@ -247,7 +248,8 @@ impl Reader {
     /// Adds the batches of a fetch response.
     ///
     /// # Errors
-    /// The bytes do not begin with a record batch for this position, or contain only earlier batches.
+    /// `records` is not empty but yields no usable batch: the data is corrupt, incomplete, or entirely before the fetch
+    /// offset.
     pub(super) fn fetched(
         &mut self,
         records: Bytes,
@@ -289,7 +291,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Refuses a batch with impossible offsets, since the checksum does not cover the base offset.
+    /// Returns `batch` if its offsets are plausible, and an error otherwise. This check is needed because the checksum
+    /// does not cover the base offset.
     ///
     /// A batch that starts after a gap and reaches the high watermark counts as corrupt. Accepting it would make the
     /// consumer skip all records in the gap. A batch without a gap is valid even beyond the high watermark, because
@@ -346,7 +349,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Opens the next batch for the application. Returns `false` if no more batches are buffered.
+    /// Makes the next buffered batch the current one, skipping batches that the application must not see. Returns
+    /// `false` if no batch is left.
     fn next_batch(&mut self, partition: &TopicPartition, config: &ConsumerConfig) -> Result<bool> {
         loop {
             let Some(chunk) = self.chunks.front_mut() else { return Ok(false) };
@@ -378,7 +382,8 @@ impl Reader {
     }
 }
 
-/// The records of a batch, `None` for control batches and aborted transactions.
+/// Returns the records of `batch`, or `None` if the batch must be skipped: a control batch or, under `ReadCommitted`,
+/// part of an aborted transaction.
 fn open(
     chunk: &mut Chunk,
     batch: &Batch,

@@ -1,5 +1,5 @@
-//! Finds partitions that were added after the consumer began to read their topic. A consumer that reads from the end
-//! reads such a partition from the beginning, since all its records are newer.
+//! Detects partitions that were added after the consumer began to read their topic. Such a partition is read from the
+//! beginning even if `offset_reset` is "latest", because all its records were written after the consumer started.
 //!
 //! In a group, the partition count seen by the earliest member applies. Members send their partition counts when they
 //! join, and the group's leader sends the lowest counts to all members with the assignment. So a new member also reads
@@ -23,7 +23,7 @@ impl TopicsSeen {
         self.0.retain(|topic, _| topics.contains(topic));
     }
 
-    /// Merges the partition counts of other members.
+    /// Merges in the per-topic partition counts of other members, keeping the lowest count for each topic.
     pub(super) fn join(&mut self, others: Seen) {
         for (topic, count) in others {
             let known = self.0.entry(topic).or_insert(count);
@@ -36,7 +36,7 @@ impl TopicsSeen {
         &self.0
     }
 
-    /// Adds the partition counts of new topics from the metadata.
+    /// Records the current partition count of each of `topics` that has no recorded count yet.
     pub(super) fn look(&mut self, topics: impl IntoIterator<Item = Arc<str>>, metadata: &Metadata) {
         for topic in topics {
             let Some(known) = metadata.topics.get(&topic).filter(|_| !self.0.contains_key(&topic)) else { continue };
@@ -51,8 +51,8 @@ impl TopicsSeen {
         }
     }
 
-    /// Whether the partition was added after the consumer or its group began to read the topic. `None` without metadata
-    /// of the topic.
+    /// Whether the partition was added after the consumer or its group began to read the topic. Returns `None` if no
+    /// partition count is recorded for the topic yet.
     pub(super) fn is_newer(&self, partition: &TopicPartition) -> Option<bool> {
         let count = self.0.get(&partition.topic)?;
         Some(usize::try_from(partition.partition).is_ok_and(|number| number >= *count))

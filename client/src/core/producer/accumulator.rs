@@ -1,4 +1,4 @@
-//! The buffered records by topic and partition, with a limit on their memory.
+//! Buffers the producer's records in per-partition batches, and enforces the memory limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const FIRST_BYTES: usize = 16 << 10;
 /// Upper bound of a Produce request's size without its batches.
 const REQUEST_BYTES: usize = 512;
 
-/// Identifies a partition by the index of its topic in the accumulator, and the partition index.
+/// Identifies a partition as `(index of its topic in the accumulator, partition number)`.
 pub(super) type Place = (usize, i32);
 
 /// Position of a record in the buffer.
@@ -54,7 +54,8 @@ struct TopicQueues {
 }
 
 impl TopicQueues {
-    /// Size of a batch that the topic probably accepts.
+    /// Estimates a batch size that brokers will accept for this topic. Returns `usize::MAX` until a batch has been
+    /// refused as too large.
     fn batch_bytes(&self) -> usize {
         if self.refused == 0 { usize::MAX } else { (self.refused / 2).max(self.taken) }
     }
@@ -199,7 +200,7 @@ impl Accumulator {
         }
     }
 
-    /// Returns the partition's key in the accumulator, if records were ever appended to it.
+    /// Returns the partition's key in the accumulator, or `None` if the accumulator has never seen the topic.
     pub(super) fn find(&self, topic: &str, partition: i32) -> Option<Place> {
         self.places.get(topic).map(|place| (*place, partition))
     }
@@ -224,12 +225,14 @@ impl Accumulator {
         self.topics.get(place.0)?.partitions.get(usize::try_from(place.1).ok()?)
     }
 
-    /// Frees the memory of a batch, or a part of one, that is acknowledged or given up.
+    /// Returns the memory charged to `batch` to the buffer's budget, once the batch has been acknowledged or has
+    /// failed.
     pub(super) fn release(&mut self, batch: &Batch) {
         self.used = self.used.saturating_sub(batch.charge);
     }
 
-    /// Stores the size of a batch that the topic at `place` has accepted or refused, as a limit for later ones.
+    /// Records that a broker accepted a batch of `bytes` (`taken` is true) or refused it as too large. Later batches of
+    /// the topic at `place` are sized accordingly.
     pub(super) fn learn(&mut self, place: Place, bytes: usize, taken: bool) {
         let Some(topic) = self.topics.get_mut(place.0) else { return };
         if taken {

@@ -32,8 +32,8 @@ impl Identities {
         self.enabled
     }
 
-    /// Bumps the producer epoch if `spent`, the id and epoch that a partition can no longer use, is still current. If
-    /// the epoch is at its maximum, the producer requests a new id.
+    /// Bumps the producer epoch because a partition can no longer use the id and epoch in `spent`. Does nothing unless
+    /// `spent` is the current identity. If the epochs are exhausted, drops the id so that a new id is requested.
     pub(super) fn raise(&mut self, spent: Option<Identity>) {
         if spent.is_none() || self.current != spent {
             return;
@@ -65,8 +65,8 @@ impl ProducerCore {
         self.calls.advance(now, &mut self.cluster);
     }
 
-    /// Handles the response with the producer id. If the cluster refuses the request, the producer fails permanently.
-    /// After a timeout, the next batch causes another request.
+    /// Handles the InitProducerId response. A non-retriable error fails the producer permanently. After a retriable
+    /// error, the id is requested again if any batch still needs it.
     pub(super) fn identified(&mut self, now: Instant, result: Result<ResponseKind>) {
         self.identities.asking = None;
         let identity = match result {

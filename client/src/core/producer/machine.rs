@@ -1,4 +1,5 @@
-//! The state of the producer: handles calls of the application, and does the work that is due.
+//! The producer's state machine: its state, the methods that the application calls, and the `advance` step that drives
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -40,7 +41,8 @@ pub struct ProducerCore {
     pub(super) events: VecDeque<ProducerEvent>,
     /// Batches that were split, until all their records have an outcome.
     pub(super) splits: BTreeMap<BatchId, Split>,
-    /// Results for the parts of split batches, kept while the batch's event is queued or is the one last polled.
+    /// Per-part results of completed split batches. An entry is dropped by the first `poll_event` call after the
+    /// batch's event was returned.
     pub(super) finished_splits: BTreeMap<BatchId, Vec<Part>>,
     last_split: Option<BatchId>,
 }
@@ -94,7 +96,7 @@ impl ProducerCore {
         self.accumulator.append(now.instant, &self.config, random, (record, timestamp), topic).map(Some)
     }
 
-    /// Returns the reason why the topic's metadata is not known, for the error of a timeout.
+    /// Returns why the metadata of `topic` is unavailable, if known. Callers use this as the cause in a timeout error.
     #[must_use]
     pub fn topic_error(&self, topic: &str) -> Option<ClientError> {
         let code = self.cluster.metadata.topics.get(topic).map(|topic| topic.error);
@@ -115,8 +117,8 @@ impl ProducerCore {
         }
     }
 
-    /// Sends all buffered records without further delay. [`ProducerEvent::Flushed`] with the returned number reports
-    /// the completion.
+    /// Makes all buffered records due for sending, regardless of `linger`. Returns a flush id, which
+    /// [`ProducerEvent::Flushed`] reports once each of these records has been acknowledged or has failed.
     pub fn flush(&mut self) -> u64 {
         self.next_flush += 1;
         self.flush_below = self.accumulator.next_batch();
@@ -130,13 +132,13 @@ impl ProducerCore {
         self.finished_splits.get(&batch).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the used bytes of the buffer.
+    /// Returns the number of buffer bytes in use.
     #[must_use]
     pub fn buffered_bytes(&self) -> usize {
         self.accumulator.used
     }
 
-    /// Gives up all records without an acknowledgement, and closes the connections.
+    /// Fails all unacknowledged records and closes the connections.
     pub fn close(&mut self, now: Now) {
         self.fail_everything(now.instant, &ClientError::Closed);
         self.cluster.stop(now.instant);

@@ -41,7 +41,7 @@ pub enum ProducerEvent {
     /// A batch was acknowledged or has failed. A split batch counts as failed if any of its records has failed. Until
     /// the next event, [`ProducerCore::parts`] returns the outcomes of its parts.
     Batch(BatchId, Result<Written>),
-    /// All records before this flush are acknowledged or given up.
+    /// The flush with this id is complete: every record appended before it has been acknowledged or has failed.
     Flushed(u64),
     /// The metadata has changed, or memory was freed. An `append` that had to wait may now succeed.
     Changed,

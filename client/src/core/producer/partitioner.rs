@@ -1,5 +1,6 @@
-//! Chooses the partition of a record. Records with a key use the same hash as the Java client. Others stay with one
-//! partition for a while, and prefer partitions with shorter queues (KIP-480, KIP-794).
+//! Chooses the partition of a record. Records with a key use the same hash as the Java client. Keyless records stick to
+//! one partition for a batch's worth of bytes, and the choice favours partitions with shorter queues (KIP-480,
+//! KIP-794).
 
 use crate::core::Random;
 
@@ -25,7 +26,7 @@ pub fn murmur2(data: &[u8]) -> u32 {
     hash ^ (hash >> 15)
 }
 
-/// Returns the partition of `key` out of `count`, or 0 if there are none.
+/// Hashes `key` to one of `count` partitions. Returns 0 if `count` is 0.
 #[must_use]
 pub fn partition_of_key(key: &[u8], count: usize) -> i32 {
     let positive = (murmur2(key) & 0x7fff_ffff) as usize;
@@ -73,12 +74,12 @@ impl Sticky {
         chosen
     }
 
-    /// Adds to the bytes that the chosen partition has received.
+    /// Counts `bytes` towards the threshold at which a new sticky partition is chosen.
     pub(super) fn used(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
-    /// Discards the chosen partition, so that the next call chooses another one.
+    /// Discards the chosen partition, so that the next call of `choose` picks again.
     pub(super) fn forget(&mut self) {
         self.current = None;
     }

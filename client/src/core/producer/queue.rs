@@ -1,15 +1,16 @@
 //! The batches of one partition that are waiting or in flight, and the sequence numbers that keep their order.
 //!
 //! Invariants, with idempotence (KIP-98):
-//! - Batches are acknowledged in the order of their ids. Each stamped batch has the sequence number that follows the
-//!   last one of its predecessor, and the leader refuses gaps.
-//! - The first batch with a new identity is alone in flight until it is acknowledged. A leader accepts any number from
-//!   an unknown producer, so it would accept the second batch without the first.
-//! - A batch that is sent again is alone in flight. The leader refuses its successors with
-//!   OUT_OF_ORDER_SEQUENCE_NUMBER. They wait behind it, and follow one by one.
-//! - When a stamped batch is given up, it is unknown whether the leader has used its numbers. The partition waits until
-//!   nothing is in flight, and restarts at 0 with another producer epoch (KIP-360). A batch that may have been written
-//!   keeps its stamp until the leader's response settles that. With another stamp it could be written twice.
+//! - Batches are acknowledged in id order. A batch is stamped with the producer id, epoch and next sequence number when
+//!   it is first sent, and the leader refuses gaps in the sequence.
+//! - The first batch with a new producer id or epoch is the only one in flight until it is acknowledged. A leader
+//!   accepts any sequence number from an unknown producer, so it could accept the second batch without the first.
+//! - A retried batch is the only one in flight. Later batches, which the leader refuses with
+//!   OUT_OF_ORDER_SEQUENCE_NUMBER, queue behind it and are resent one at a time.
+//! - When a stamped batch is given up, the leader may or may not have consumed its sequence numbers. The partition
+//!   waits until nothing is in flight, then restarts at sequence 0 with a new producer epoch (KIP-360). A batch that
+//!   may have been written keeps its stamp until the leader's response shows whether it was: restamping could duplicate
+//!   it.
 
 use std::collections::VecDeque;
 
@@ -86,7 +87,7 @@ impl Batch {
         matches!(self.contents, Contents::Open(_))
     }
 
-    /// Size of the encoded batch, or before sealing its size without compression.
+    /// Returns the batch's size in bytes: uncompressed while it is open, and compressed once it is sealed.
     pub(super) fn bytes(&self) -> usize {
         match &self.contents {
             Contents::Open(builder) => builder.bytes(),
@@ -108,7 +109,8 @@ impl Batch {
         }
     }
 
-    /// Creates a batch with some records of this one, starting at index `from`. They keep their sequence numbers.
+    /// Builds one part of a split batch from `records`, which start at index `from` in this batch and keep their
+    /// sequence numbers. `charge` is the part's share of the buffer memory.
     pub(super) fn part(&self, from: i32, records: &[Record], charge: usize) -> Self {
         let mut builder = BatchBuilder::with_capacity(0);
         for record in records {
@@ -207,7 +209,9 @@ impl PartitionQueue {
         self.in_flight.is_empty() || !idempotent || (self.known_to_leader && !retrying)
     }
 
-    /// Takes the first batch for sending, stamped with the producer id and epoch in `identity`.
+    /// Dequeues and encodes the first waiting batch. On its first attempt, the batch is stamped with `identity` and the
+    /// next sequence number. Returns `None` if no batch is waiting, or if batches with another producer id or epoch
+    /// must complete first.
     pub(super) fn take(&mut self, codec: Codec, identity: Option<Identity>) -> Option<Taken> {
         let head = self.waiting.front()?;
         if let (None, Some(identity)) = (head.stamp, identity)
@@ -239,33 +243,35 @@ impl PartitionQueue {
         self.in_flight.push_back(InFlight { batch: Some(batch), request, leader_epoch });
     }
 
-    /// Removes the batch sent in `request` from those in flight. The inner `None` is a batch that was given up before.
+    /// Removes the in-flight entry of `request` and returns its batch. Returns `None` if there is no such entry, and
+    /// `Some(None)` if the batch was given up while in flight.
     pub(super) fn landed(&mut self, request: RequestId) -> Option<Option<Batch>> {
         let at = self.in_flight.iter().position(|sent| sent.request == request)?;
         self.in_flight.remove(at).map(|sent| sent.batch)
     }
 
-    /// The leader has acknowledged a batch.
+    /// Records that the leader knows the current producer id and epoch, if the acknowledged `batch` carried them.
     pub(super) fn acknowledged(&mut self, batch: &Batch) {
         self.known_to_leader |= batch.stamp.is_some_and(|(identity, _)| self.identity == Some(identity));
     }
 
-    /// Whether a batch older than this one has not been acknowledged.
+    /// Whether a batch older than `than` is still waiting or in flight.
     pub(super) fn has_older(&self, than: &Batch) -> bool {
         let is_older = |batch: &Batch| batch.order() < than.order();
         let in_flight = self.in_flight.iter().any(|sent| sent.batch.as_ref().is_none_or(is_older));
         in_flight || self.waiting.iter().any(is_older)
     }
 
-    /// Puts a batch back into the queue, in its original order.
+    /// Puts `batch` back at its original position in the queue. The partition sends nothing before `retry_at`.
     pub(super) fn requeue(&mut self, batch: Batch, retry_at: Instant) {
         self.retry_at = self.retry_at.max(retry_at);
         let at = self.waiting.iter().position(|other| other.order() > batch.order()).unwrap_or(self.waiting.len());
         self.waiting.insert(at, batch);
     }
 
-    /// Handles a batch that has failed permanently. If it has the newest sequence numbers and was certainly not
-    /// written, the next batch reuses them. Otherwise the partition's sequence numbers must restart.
+    /// Updates the sequence state after `batch` has failed permanently. If it was the last batch numbered and was
+    /// certainly not written, the next batch reuses its sequence numbers. Otherwise the partition's sequence must
+    /// restart.
     pub(super) fn gave_up(&mut self, batch: &Batch) {
         let Some((identity, sequence)) = batch.stamp else { return };
         if self.identity != Some(identity) {
@@ -284,16 +290,18 @@ impl PartitionQueue {
         self.waiting.iter().any(|batch| batch.possibly_written)
     }
 
-    /// The leader has reported that the first batch was not written, and will no longer accept its sequence numbers. So
-    /// the batches after it were not written either, and all of them restart with new sequence numbers.
+    /// Marks `first` and all waiting batches as not written, and schedules a restart of their sequence numbers. Called
+    /// when the leader has rejected the producer id, epoch or sequence of `first`, which means that later batches were
+    /// not written either.
     pub(super) fn settle(&mut self, first: &mut Batch) {
         first.possibly_written = false;
         self.waiting.iter_mut().for_each(|batch| batch.possibly_written = false);
         self.needs_reset = true;
     }
 
-    /// Restarts the sequence numbers if that is necessary and possible: nothing may be in flight, and no waiting batch
-    /// may have been written. Returns the identity whose epoch can no longer be used.
+    /// Performs a pending restart of the sequence numbers, provided that nothing is in flight and no waiting batch is
+    /// possibly written. Returns the producer id and epoch that this partition must stop using, or `None` if it did not
+    /// restart.
     pub(super) fn reset(&mut self) -> Option<Identity> {
         if !self.needs_reset || !self.in_flight.is_empty() || self.is_unsettled() {
             return None;
@@ -304,8 +312,8 @@ impl PartitionQueue {
         self.identity.take()
     }
 
-    /// The partition has a new leader. Batches in flight to the old leader are requeued, although that broker may have
-    /// written them.
+    /// Requeues the in-flight batches that were sent to a leader older than `leader_epoch`. Marks them as possibly
+    /// written, because the old leader may have appended them.
     pub(super) fn abandon(&mut self, leader_epoch: LeaderEpoch) {
         let (old, current): (VecDeque<InFlight>, VecDeque<InFlight>) =
             self.in_flight.drain(..).partition(|sent| sent.leader_epoch < leader_epoch);
@@ -316,9 +324,9 @@ impl PartitionQueue {
         }
     }
 
-    /// The topic was deleted and created again. The old log is gone, and the new leader does not know this producer.
-    /// Batches in flight may have reached the new log, since requests may identify a topic by its name. So they keep
-    /// their sequence numbers.
+    /// Requeues all in-flight batches after the topic was deleted and recreated; the new leader does not know this
+    /// producer. The batches keep their sequence numbers, because a request that identified the topic by name may have
+    /// reached the new log.
     pub(super) fn topic_recreated(&mut self) {
         let in_flight = self.in_flight.iter().filter_map(|sent| sent.batch.as_ref());
         let unsettled = in_flight.chain(self.waiting.iter().filter(|batch| batch.possibly_written));
@@ -328,12 +336,13 @@ impl PartitionQueue {
         self.retry_at = Instant::ZERO;
     }
 
-    /// The leader has refused the sequence numbers of `first`, the first batch. If an earlier batch was given up, this
-    /// is expected: no batch from `first` on was written, and all of them restart with new sequence numbers.
+    /// Handles OUT_OF_ORDER_SEQUENCE_NUMBER for `first`, the oldest unacknowledged batch. Returns `None` if an earlier,
+    /// given-up batch explains the gap. Then neither `first` nor any later batch was written, and all can be retried
+    /// with new sequence numbers.
     ///
-    /// Otherwise the leader has lost acknowledged records, or the topic was recreated. Batches that were in flight may
-    /// then be in the new log, and sending them again could duplicate them. Returns the batches after `first` that must
-    /// be given up for that reason.
+    /// Otherwise the leader has lost acknowledged records, or the topic was recreated. In that case, removes and
+    /// returns the waiting batches that may have been written. The caller must fail them, because resending could
+    /// create duplicates.
     pub(super) fn out_of_order(&mut self, first: &mut Batch) -> Option<Vec<Batch>> {
         let gap = std::mem::replace(&mut self.needs_reset, true);
         if gap && self.last_unsettled.is_none_or(|last| last < first.id) {
@@ -377,7 +386,7 @@ impl PartitionQueue {
     }
 }
 
-/// Returns the sequence number `count` after `sequence`. It wraps from 2^31 - 1 to 0.
+/// Returns `sequence + count`, wrapping from 2^31 - 1 to 0.
 fn advance_sequence(sequence: i32, count: i32) -> i32 {
     let next = (i64::from(sequence) + i64::from(count)) % (i64::from(i32::MAX) + 1);
     i32::try_from(next).unwrap_or(0)

@@ -176,7 +176,8 @@ impl ProducerCore {
         for place in places {
             let topic = self.accumulator.topic(place);
             let row = rows.remove(&(topic.to_string(), place.1));
-            // Ignore the response if the partition has a new leader and the batch has returned to the queue.
+            // Skip this partition if its batch is no longer in flight, for example because a leader change has requeued
+            // it.
             let Some(landed) = self.accumulator.queue(place).and_then(|queue| queue.landed(id)) else { continue };
             let Some(batch) = landed else { continue };
             match row {
@@ -231,7 +232,8 @@ impl ProducerCore {
             _ if is_about_records(code) => self.refused_for_records(place, batch, row),
             ErrorCode::OutOfOrderSequenceNumber if idempotent => {
                 let Some(queue) = self.accumulator.queue(place) else { return };
-                // This error is expected while an older batch is unacknowledged, so retry after that batch.
+                // This error is expected while an older batch is unacknowledged, so requeue `batch` behind the older
+                // one.
                 if queue.has_older(&batch) {
                     return self.retry(now, place, batch, error);
                 }
@@ -254,8 +256,8 @@ impl ProducerCore {
                 self.retry(now, place, batch, error);
             }
             _ if error.is_retriable() => {
-                // A leader that resigns may return these errors for batches that it has appended, and the next leader
-                // may keep them.
+                // Despite these errors the batch may be in the log: a resigning leader may already have appended it,
+                // and the next leader may keep it.
                 batch.possibly_written |= matches!(
                     code,
                     ErrorCode::NotLeaderOrFollower
@@ -271,7 +273,8 @@ impl ProducerCore {
         }
     }
 
-    /// Handles a batch that gets no response and may have been written.
+    /// Handles a batch for which no response arrived: retries or fails it, depending on `error`. The batch counts as
+    /// possibly written unless it was never sent.
     fn lost(&mut self, now: Instant, place: Place, mut batch: Batch, error: ClientError) {
         let never_sent = matches!(error, ClientError::UnsupportedVersion { .. } | ClientError::State { .. });
         batch.possibly_written |= !never_sent;
@@ -306,7 +309,7 @@ impl ProducerCore {
         self.settled(&batch, Err(error));
     }
 
-    /// Puts the batches in flight to former leaders back into their queues.
+    /// Requeues the in-flight batches of partitions whose leader has changed.
     pub(super) fn abandon_moved(&mut self) {
         for moved in std::mem::take(&mut self.cluster.metadata.moved) {
             let epoch = self.cluster.metadata.leader(&moved.topic, moved.partition).map_or(-1, |(_, epoch)| epoch);
@@ -372,8 +375,8 @@ impl ProducerCore {
         let times = self.accumulator.active.iter().filter_map(|place| self.accumulator.peek(*place)).map(|queue| {
             let expiry = queue.oldest().map_or(Instant::NEVER, |oldest| oldest.after(self.config.delivery_timeout));
             let linger = queue.waiting.front().map_or(Instant::NEVER, |head| head.created.after(self.config.linger));
-            // Batches that are already due wait for a connection, a response or metadata. These events also call
-            // `advance`.
+            // Ignore times in the past: such a batch is waiting for a connection, a response or metadata, each of which
+            // triggers `advance` anyway.
             [queue.retry_at, linger].into_iter().filter(|at| *at > now).fold(expiry, Instant::min)
         });
         times.min().unwrap_or(Instant::NEVER)

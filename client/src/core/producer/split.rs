@@ -1,5 +1,6 @@
-//! Splits batches that a broker refuses because of some of their records. The producer sends smaller batches, until
-//! each refused record is alone. That record fails with an error that describes it, and the others are written.
+//! Splits a batch that a broker refuses as too large or for invalid records. The producer resends ever smaller parts
+//! until each offending record is in a batch of its own. Only those records fail, each with an error that describes the
+//! record; the rest are written.
 
 use std::ops::Range;
 
@@ -12,7 +13,7 @@ use super::{Part, ProducerCore, ProducerEvent, Written};
 use crate::error::{ClientError, Result};
 use crate::record::{BatchBuilder, Record, RecordFields};
 
-/// Maximum characters of a key in an error.
+/// Maximum number of characters of a record's key to quote in an error message.
 const KEY_SHOWN: usize = 40;
 
 /// Whether the error concerns only some records of the batch, so that the broker may accept the others.
@@ -27,7 +28,7 @@ pub(super) fn is_about_records(code: ErrorCode) -> bool {
 }
 
 impl ProducerCore {
-    /// Splits a batch that the broker has refused as a whole, or gives it up if it has only one record.
+    /// Splits a refused batch into smaller parts and requeues them. A batch with a single record fails instead.
     pub(super) fn refused_for_records(&mut self, place: Place, batch: Batch, row: &PartitionProduceResponse) {
         let code = ErrorCode::from_code(row.error_code);
         let records = batch.records();
@@ -93,7 +94,7 @@ pub(super) struct Split {
     parts: Vec<Part>,
 }
 
-/// Combines the outcomes of all parts into that of the whole batch.
+/// Combines the results of a split batch's parts into one result. The batch fails if any part has failed.
 fn join(parts: &[Part]) -> Result<Written> {
     let failed = parts.iter().find_map(|part| part.result.as_ref().err());
     if let Some(error) = failed {
@@ -113,8 +114,9 @@ fn join(parts: &[Part]) -> Result<Written> {
     Ok(Written { base_offset, ..first })
 }
 
-/// Returns the ranges into which a batch is split: around the records that the broker has reported as invalid, or else
-/// in the middle of its bytes.
+/// Returns the record index ranges into which to split a batch, given the `sizes` of its records. Each index in
+/// `named`, a record that the broker reported as invalid, gets its own range. Without such records, the batch is halved
+/// by bytes.
 fn split_ranges(sizes: &[usize], named: &[usize]) -> Vec<Range<usize>> {
     let mut bounds: Vec<usize> = named.iter().flat_map(|at| [*at, at + 1]).filter(|at| *at < sizes.len()).collect();
     if bounds.iter().all(|at| *at == 0) {
@@ -136,7 +138,7 @@ fn size(record: &Record) -> usize {
     BatchBuilder::upper_bound(&RecordFields { key, value, headers: &record.headers })
 }
 
-/// Describes a record for an error.
+/// Describes a record by its size and key, for an error message.
 fn name(record: &Record) -> String {
     let key = record.key.as_deref().map(|key| {
         let text = String::from_utf8_lossy(key);

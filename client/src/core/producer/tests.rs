@@ -156,7 +156,8 @@ fn flush_does_not_wait_for_linger() {
     assert!(std::iter::from_fn(|| core.poll_event()).any(|event| event == ProducerEvent::Flushed(flush)));
 }
 
-/// Returns a producer that the leader knows, with three batches in flight of one record each.
+/// Returns a producer with three single-record batches in flight, and their requests. Sets `known_to_leader`, without
+/// which only one batch could be in flight.
 fn three_in_flight(net: &mut Net) -> (ProducerCore, Vec<Sent>) {
     let mut config = config();
     config.linger = Duration::ZERO;

@@ -1,11 +1,12 @@
-//! Fetches from followers that the leader recommends (KIP-392).
+//! Tests of fetching from a follower that the leader recommends (KIP-392).
 
 use kafka_protocol::messages::RequestKind;
 
 use super::reading::reading;
 use super::*;
 
-/// A consumer in rack b with one partition, and its first fetch.
+/// Creates a consumer in rack "b" that reads one partition. Also returns the network and the consumer's first Fetch
+/// request.
 fn in_rack() -> (Net, ConsumerCore, Sent) {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut config = config();

@@ -27,7 +27,7 @@ pub(super) fn join_request(net: &mut Net) -> (Sent, m::JoinGroupRequest) {
     (sent, request)
 }
 
-/// Answers a join and a sync. The consumer is not the group's leader, and gets these partitions.
+/// Answers the pending JoinGroup and SyncGroup, making the consumer a non-leader member that owns `assigned`.
 pub(super) fn join(core: &mut ConsumerCore, net: &mut Net, generation: i32, assigned: &[TopicPartition]) {
     let (sent, request) = join_request(net);
     let response = m::JoinGroupResponse::default()
@@ -55,7 +55,7 @@ pub(super) fn answer_heartbeat(core: &mut ConsumerCore, net: &mut Net, code: Err
     net.run(core);
 }
 
-/// Answers a request for committed offsets. Partition 0 has `offset`, if any.
+/// Answers the pending OffsetFetch, if any, with `offset` for partition 0. `None` means that nothing is committed.
 pub(super) fn committed(core: &mut ConsumerCore, net: &mut Net, offset: Option<i64>) {
     let Some(sent) = net.next_of(ApiKey::OffsetFetch) else { return };
     let rows = offset
@@ -92,7 +92,7 @@ pub(super) fn next_rebalance(core: &mut ConsumerCore, net: &mut Net) -> Rebalanc
     rebalance
 }
 
-/// A member with partition 0 that reads from offset 3.
+/// Returns a group member that owns partition 0 and reads it from offset 3.
 pub(super) fn member(assignor: Assignor, net: &mut Net) -> ConsumerCore {
     let mut core = subscribed(group(assignor), net);
     join(&mut core, net, 1, &[partition(0)]);

@@ -1,4 +1,4 @@
-//! Tests of consumers that read from the end and of partitions that are added later.
+//! Tests of where a consumer with `OffsetReset::Latest` starts in a partition that was added later.
 
 use kafka_protocol::messages::RequestKind;
 
@@ -7,7 +7,8 @@ use super::*;
 use crate::config::Assignor;
 use crate::core::assignor::protocol;
 
-/// The timestamps of an offset lookup by partition: -2 means the earliest offset, -1 the latest.
+/// Returns the `(partition, timestamp)` pairs of the next ListOffsets request. Timestamp -2 asks for the earliest
+/// offset, -1 for the latest.
 fn asked(net: &mut Net) -> Vec<(i32, i64)> {
     let Some(sent) = net.next_of(ApiKey::ListOffsets) else { return Vec::new() };
     let RequestKind::ListOffsets(request) = &sent.request else { panic!("{sent:?}") };
@@ -45,7 +46,8 @@ fn a_topic_that_is_created_later_is_read_from_its_beginning() {
     assert_eq!(asked(&mut net), [(0, -2)]);
 }
 
-/// Joins a group that began to read the topic when it had `seen` partitions. Returns the lookups for partition 1.
+/// Joins a group that began to read the topic when the topic had `seen` partitions; `leader` makes this consumer the
+/// group's leader. Returns the ListOffsets timestamps that the consumer then requests for partition 1.
 fn join_one_that_saw(seen: usize, leader: bool) -> Vec<(i32, i64)> {
     let mut net = Net::new(&[("t", &[(1, 1), (1, 1)])]);
     let mut config = group(Assignor::Range);
@@ -70,8 +72,8 @@ fn join_one_that_saw(seen: usize, leader: bool) -> Vec<(i32, i64)> {
     let sent = net.next_of(ApiKey::SyncGroup).expect("a sync");
     let mut assignment = protocol::write_assignment_and_seen(&[partition(1)], &seen);
     if leader {
-        // As the group's leader, the consumer must send the counts to every member. Its own SyncGroup response omits
-        // them, because it has already learned them from JoinGroup.
+        // As the group's leader, the consumer must send the partition counts to every member. The test omits the counts
+        // from the SyncGroup response, because the leader must have learned them from JoinGroup.
         let RequestKind::SyncGroup(sync) = &sent.request else { panic!("{sent:?}") };
         let rows = sync.assignments.iter().map(|row| protocol::read_assignment_and_seen(row.assignment.clone()));
         assert!(rows.into_iter().all(|row| row.expect("readable").1 == seen), "all members get the same counts");

@@ -12,7 +12,8 @@ fn lead(core: &mut ConsumerCore, net: &mut Net, skip_assignment: bool) -> Sent {
     lead_with(core, net, skip_assignment, Vec::new())
 }
 
-/// Makes the consumer the leader. Another member subscribes to `others`, unless that is empty.
+/// Makes the consumer the group's leader and returns its SyncGroup request. If `others` is not empty, the group has a
+/// second member that subscribes to these topics.
 fn lead_with(core: &mut ConsumerCore, net: &mut Net, skip_assignment: bool, others: Vec<Arc<str>>) -> Sent {
     let (sent, request) = join_request(net);
     let member = |id: &str, metadata| {

@@ -1,4 +1,4 @@
-//! Positions, fetches, prefetching and corrupt batches.
+//! Tests of positions, fetches, prefetching and corrupt batches.
 
 use super::*;
 

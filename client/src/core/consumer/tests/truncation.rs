@@ -1,4 +1,4 @@
-//! Positions after a change of leaders, a truncation, or a topic that was deleted and created again.
+//! Tests of the consumer's position after a leader change, a log truncation, or the recreation of a topic.
 
 use kafka_protocol::messages::RequestKind;
 
@@ -55,7 +55,8 @@ fn a_recreated_topic_is_read_from_its_beginning() {
         assert_eq!(values(poll(&mut core, &mut net).expect("records")).len(), 2);
         let sent = net.next();
         assert_eq!(fetch_offsets(&sent), [(0, 12)]);
-        // Recreate the topic on the same broker. Its leader epoch restarts at 0, so only the new topic id reveals that.
+        // Recreate the topic on the same broker. Its leader epoch restarts at 0, so only the new topic id shows that
+        // the topic was recreated.
         (net.topics, net.recreated) = (vec![("t", vec![(1, 0)])], 1);
         net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::UnknownTopicId, Vec::new()));
         net.pass(&mut core, 300 * MILLI);

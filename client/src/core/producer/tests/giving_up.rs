@@ -1,5 +1,5 @@
-//! A randomised test with a leader that responds late or never. The producer gives up batches, and its report of each
-//! must match the log.
+//! A randomised test with a leader that responds late or never. Some batches time out, and the outcome that the
+//! producer reports for each batch must agree with the leader's log.
 
 use super::*;
 
