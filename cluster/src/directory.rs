@@ -1,4 +1,5 @@
-//! The metadata image and the partitions' views, which every connection of a broker reads without asking an actor.
+//! The metadata image and the partitions' read views. Client connections read both directly, without sending a message
+//! to an actor.
 
 mod hints;
 mod leaderless;
@@ -69,8 +70,8 @@ impl Directory {
         &self.leaderless
     }
 
-    /// Marks new partitions as leaderless, so that requests wait for their first election. Skips partitions that
-    /// already have a known leader, because nothing would end that wait.
+    /// Marks new partitions as leaderless, so that requests wait for their first election. Skips partitions whose
+    /// leader is already known: no later election would wake the requests.
     pub fn expect_leaders(&self, now: Instant, partitions: Vec<TopicPartition>) {
         let without = partitions.into_iter().filter(|partition| self.leader(partition).is_none());
         without.for_each(|partition| self.leaderless.begin(now, partition));
@@ -98,7 +99,7 @@ impl Directory {
         self.leaderless.end(partition)
     }
 
-    /// Whether `broker` is this broker, or has a session with it.
+    /// Whether `broker` is the local broker, or a peer with an established session.
     #[must_use]
     pub fn is_reachable(&self, broker: BrokerId) -> bool {
         self.image.load().local().broker == Some(broker) || self.hints.is_reachable(broker)

@@ -11,7 +11,7 @@ pub enum Mutation {
     IgnoreHistory,
     /// A session begins before the peer's process start is stored durably.
     UpBeforeDurable,
-    /// A connection that was dialed earlier replaces a later one.
+    /// A connection from an older attempt may replace the connection from a newer attempt.
     AcceptOldConnection,
     /// Replicas are not notified when messages are lost with a connection.
     ForgetQueued,
@@ -21,7 +21,7 @@ pub enum Mutation {
     AnswerTwice,
     /// A connection stays open although it has received nothing for the session timeout.
     KeepSilent,
-    /// Only complete frames reset the session timeout, however slowly a frame arrives.
+    /// Only complete frames reset the session timeout, so a frame that arrives slowly can end the session.
     IgnorePartialFrames,
     /// A broker whose own event loop lags does not extend the session timeout.
     IgnoreLag,

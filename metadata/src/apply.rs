@@ -1,7 +1,7 @@
 //! Applies metadata log entries to an image, with one function for each kind of change.
 //!
-//! `apply` succeeds for every entry that [`crate::plan`] has made on the same state. An error means that the log or
-//! this code is defective, and the broker stops.
+//! `apply` succeeds for every entry that [`crate::plan`] produced from the same image. An error therefore means a
+//! corrupt log or a bug, and the broker stops.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ pub fn apply(image: &mut Image, entry: &Entry) -> Result<(), ApplyError> {
 /// an entry from a later release may have fields that this release ignores.
 ///
 /// # Errors
-/// As [`apply`], and when this release cannot read the entry.
+/// In the same cases as [`apply`], and when this release cannot decode the entry.
 pub fn apply_encoded(image: &mut Image, encoded: &[u8]) -> Result<Entry, ApplyError> {
     let entry = Entry::decode(encoded)?;
     advance(image, &entry, encoded)?;
@@ -77,8 +77,8 @@ pub fn apply_encoded(image: &mut Image, encoded: &[u8]) -> Result<Entry, ApplyEr
 }
 
 fn advance(image: &mut Image, entry: &Entry, encoded: &[u8]) -> Result<(), ApplyError> {
-    // Forget the previous entry's proposer, which was allowed to skip the prepare phase in this slot. A `Proposed`
-    // change below sets the new proposer; an entry that a sole acceptor decided has none.
+    // Clear the previous entry's proposer: its right to skip the prepare phase ends with this entry. A `Proposed`
+    // change below records the new proposer. Entries decided by a sole acceptor have no such change.
     image.proposal = None;
     for change in &entry.changes {
         apply_change(image, change)?;
@@ -88,7 +88,7 @@ fn advance(image: &mut Image, entry: &Entry, encoded: &[u8]) -> Result<(), Apply
     Ok(())
 }
 
-/// Applies one change without advancing the epoch, as for the changes of a snapshot.
+/// Applies one change without advancing the epoch. Also used to load the changes of a snapshot.
 pub(crate) fn apply_change(image: &mut Image, change: &Change) -> Result<(), ApplyError> {
     match change {
         Change::Genesis { .. } if !image.cluster_id.is_empty() => Err(ApplyError::Genesis),
@@ -139,8 +139,8 @@ fn set_acceptors(image: &mut Image, acceptors: &[Acceptor]) -> Result<(), ApplyE
     Ok(())
 }
 
-/// Registers a broker. If an acceptor has the same broker id and another directory, the new directory replaces the old
-/// one: the proposer has checked that no process with the old directory is reachable.
+/// Registers a broker. If the broker is an acceptor and now has a different data directory, the acceptor list is
+/// updated to the new directory. The proposer has already checked that no process with the old directory is reachable.
 fn register(image: &mut Image, broker: &Broker) {
     let own = Acceptor { broker: broker.id, directory: broker.directory };
     if image.acceptors.is_empty() {

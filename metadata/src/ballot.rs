@@ -20,12 +20,12 @@ pub struct Ballot {
     pub by: Proposer,
 }
 
-/// The ballots that an acceptor has promised and accepted in one slot, the one after its last entry.
+/// An acceptor's Paxos state (promised ballot and accepted entry) for the first slot that it has not seen decided.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cell {
     /// The slot.
     pub slot: u64,
-    /// The lowest ballot that the acceptor still accepts; `None` for any.
+    /// The lowest ballot that the acceptor still accepts. `None` if it has made no promise and accepts any ballot.
     pub promised: Option<Ballot>,
     /// The last entry that the acceptor accepted, with its ballot.
     pub accepted: Option<(Ballot, Value)>,

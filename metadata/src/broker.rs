@@ -28,8 +28,8 @@ pub struct Broker {
     pub directory: DirectoryId,
     /// Counts the process starts on this data directory.
     pub incarnation: Incarnation,
-    /// Whether the broker hosts replicas or only witnesses. A broker that registers with another role keeps the
-    /// replicas and witnesses that it has.
+    /// Whether the broker hosts replicas or only witnesses. A change of role does not affect the replicas and witnesses
+    /// already assigned to the broker.
     #[serde(default, skip_serializing_if = "is_data")]
     pub role: BrokerRole,
 }

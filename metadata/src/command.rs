@@ -22,7 +22,7 @@ pub enum Command {
     RegisterBroker(Broker),
     /// Create an internal topic, unless it exists.
     EnsureInternalTopic {
-        /// The topic name. The command creates only topics in which the cluster keeps its own state.
+        /// The topic name. Only the names of the cluster's internal topics are accepted.
         name: String,
     },
     /// Begin or cancel reassignments of partitions (KIP-455). Each partition is accepted or refused on its own.
@@ -51,12 +51,13 @@ pub struct CreateTopics {
 pub struct NewTopic {
     /// The topic name, not validated yet.
     pub name: String,
-    /// Number of partitions; `-1` for the broker's `num.partitions`, and if `assignments` is given.
+    /// The number of partitions, or `-1` for the broker's `num.partitions`. Must be `-1` if `assignments` is given.
     pub partitions: i32,
-    /// Number of replicas; `-1` for the broker's `default.replication.factor`, and if `assignments` is given.
+    /// The number of replicas, or `-1` for the broker's `default.replication.factor`. Must be `-1` if `assignments` is
+    /// given.
     pub replication_factor: i16,
-    /// Replicas chosen by the client, by partition number in the order of the request. Empty if the cluster chooses
-    /// them.
+    /// The client's manual assignment, as (partition number, replicas) in request order. Empty if the cluster should
+    /// place the replicas.
     pub assignments: Vec<(i32, Vec<BrokerId>)>,
     /// Configuration by key. A null value is refused, as in Kafka.
     pub configs: Vec<(String, Option<String>)>,
@@ -174,7 +175,7 @@ pub enum ConfigResource {
 /// How a resource's configuration changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigOperation {
-    /// AlterConfigs: the values, in the order of the request, replace all that were set.
+    /// AlterConfigs: these key-value pairs, in request order, replace all existing overrides of the resource.
     Replace(Vec<(String, Option<String>)>),
     /// IncrementalAlterConfigs (KIP-339): one operation for each key, in the order of the request.
     Incremental(Vec<(String, ConfigOperationKind, Option<String>)>),

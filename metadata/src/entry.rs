@@ -47,8 +47,8 @@ pub enum Change {
     },
     /// Registers a broker, or replaces its registration.
     RegisterBroker(Broker),
-    /// Sets the number of each broker's last process start. A snapshot includes this change if the numbers cannot be
-    /// derived from the registrations.
+    /// Sets each broker's counter of process starts. A snapshot includes this change only if the counters cannot be
+    /// derived from the brokers' registrations.
     BrokerStarts(BTreeMap<BrokerId, u64>),
     /// Creates a topic.
     CreateTopic(TopicRecord),
@@ -231,7 +231,7 @@ impl Entry {
     /// Encodes the entry. Equal entries have equal bytes, since every map in them is ordered.
     ///
     /// # Errors
-    /// Never for an entry made by [`crate::plan`], although the signature of serialization allows errors.
+    /// If serialization fails, which cannot happen for an entry made by [`crate::plan`].
     pub fn encode(&self) -> Result<Vec<u8>, EntryError> {
         let envelopes = self.changes.iter().map(Change::to_envelope).collect::<Result<Vec<_>, _>>()?;
         Ok(serde_json::to_vec(&envelopes)?)
@@ -301,8 +301,8 @@ impl Change {
             _ if self.mentions_witness() => WITH_WITNESS,
             _ => VERSION,
         };
-        // Earlier releases may ignore three kinds of changes: proposals, if their broker decides alone; start numbers,
-        // if they do not use them; and group configuration, which has no effect on the groups that they serve.
+        // Older releases may skip three kinds of changes: `Proposed`, which a sole acceptor does not need;
+        // `BrokerStarts`, which those releases do not use; and `SetGroupConfig`, which does not affect classic groups.
         let required = !matches!(self, Self::Proposed(_) | Self::BrokerStarts(_) | Self::SetGroupConfig { .. });
         Ok(Envelope { kind: kind.to_owned(), version, min_reader: version, required, body })
     }

@@ -15,8 +15,8 @@ pub struct Acceptor {
     pub directory: DirectoryId,
 }
 
-/// One process of a broker. Incarnations count the starts of a data directory. They repeat after a disk was wiped, so
-/// the directory is part of the identity.
+/// Identifies one process of a broker. The directory id is included because incarnation numbers start over when the
+/// disk is wiped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Proposer {
     /// The broker.

@@ -43,7 +43,8 @@ pub struct Image {
     pub(crate) acceptors: Arc<[Acceptor]>,
     pub(crate) proposal: Option<Proposal>,
     pub(crate) brokers: Arc<BTreeMap<BrokerId, Broker>>,
-    /// The number of each broker's last registered process start, counted across all data directories that it has had.
+    /// For each broker, a counter that grows with every registered process start, even after a change of data
+    /// directory.
     pub(crate) starts: Arc<BTreeMap<BrokerId, u64>>,
     by_name: Shards<Named>,
     by_id: Shards<Identified>,
@@ -115,7 +116,7 @@ impl Image {
         &self.cluster_id
     }
 
-    /// The acceptors of the next entry; none before the cluster is founded and a broker is registered.
+    /// The acceptors that vote on the next entry. Empty until the first entry names them or a broker registers.
     #[must_use]
     pub fn acceptors(&self) -> &[Acceptor] {
         &self.acceptors
@@ -139,8 +140,8 @@ impl Image {
         self.brokers.get(&id)
     }
 
-    /// The number of the last registered process start of broker `id`. It grows with each start, even on a new data
-    /// directory, and is never used twice. An incarnation, in contrast, counts the starts of one directory.
+    /// Returns a number that identifies the last registered process of broker `id`, or `None` if it never registered.
+    /// The number grows with each restart. Unlike an incarnation, it does not start over on a new data directory.
     #[must_use]
     pub fn start_of(&self, id: BrokerId) -> Option<u64> {
         self.starts.get(&id).copied()

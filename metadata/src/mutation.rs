@@ -34,7 +34,7 @@ pub enum Mutation {
     AnswerBeforeDurable,
     /// M11: commands are planned again although the entry that holds them was chosen.
     ForgetOwnProposal,
-    /// M11: forwarded commands are committed although the proposal of their sender may be chosen.
+    /// M11: forwarded commands are committed even if their sender's own proposal of them might have been chosen.
     ForwardChosen,
     /// M11: a forwarded request that arrives twice is carried out twice.
     ForwardTwice,

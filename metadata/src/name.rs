@@ -20,8 +20,8 @@ pub fn is_internal(name: &str) -> bool {
     holds_state(name) || OTHERS_INTERNAL.contains(&name)
 }
 
-/// Whether the cluster keeps its own state in the topic. Such a topic cannot be deleted and has a configuration of its
-/// own.
+/// Whether the cluster keeps its own state in the topic. Such a topic cannot be deleted, and is created with special
+/// configuration defaults.
 #[must_use]
 pub(crate) fn holds_state(name: &str) -> bool {
     name == CONSUMER_OFFSETS
@@ -33,7 +33,7 @@ pub fn is_reserved(name: &str) -> bool {
     name == CLUSTER_METADATA
 }
 
-/// Checks a topic's name; the texts are those of Kafka's `Topic.validate`.
+/// Validates a topic name. The error messages match those of Kafka's `Topic.validate`.
 ///
 /// # Errors
 /// Describes what is wrong with the name.

@@ -59,7 +59,7 @@ impl ItemError {
     }
 }
 
-/// A topic that was created, or with `validate_only` would be.
+/// A topic that was created, or that would have been if `validate_only` were not set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedTopic {
     /// The topic id; the nil UUID with `validate_only`.

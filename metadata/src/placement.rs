@@ -21,12 +21,13 @@ pub struct Placement {
     pub seed: u64,
 }
 
-/// Places partitions on the brokers of `image` that hold data. The preferred leaders of consecutive partitions are on
-/// consecutive brokers; the other replicas follow on the next brokers, with a shift that grows by one each round, on
-/// alternating racks.
+/// Assigns the replicas of new partitions to the data brokers of `image`. The brokers are ordered so that racks
+/// alternate, and preferred leaders are assigned round-robin. Followers go on the brokers after the leader, at an
+/// offset that grows by one with each pass over the brokers.
 ///
-/// An unreachable broker gets a replica only when there are too few others, and then it is not the preferred leader. An
-/// even number of replicas gets a witness if a broker can hold it. The result depends on the arguments alone.
+/// An unreachable broker gets a replica only if too few brokers are reachable, and is then listed last so that it is
+/// not the preferred leader. A partition with an even number of replicas gets a witness if a broker can host one. The
+/// result is deterministic.
 #[must_use]
 pub fn place(image: &Image, placement: Placement) -> Vec<Assignment> {
     let wanted = usize::try_from(placement.replication_factor).unwrap_or(0);
@@ -55,7 +56,7 @@ pub fn place(image: &Image, placement: Placement) -> Vec<Assignment> {
     (first..first + count).map(assignment).collect()
 }
 
-/// Whether the broker may hold replicas, which have records.
+/// Whether the broker may host replicas. A witness-only broker may not.
 #[mutation(ReplicaOnWitness => true)]
 fn may_hold_replicas(broker: &Broker) -> bool {
     broker.holds_data()
@@ -88,15 +89,16 @@ impl<'a> Witnesses<'a> {
         Self { image, dedicated: dedicated_brokers(image), others }
     }
 
-    /// An assignment of these replicas, with a witness if their number is even: otherwise the loss of one broker could
-    /// take half of the voters. `turn` spreads the witnesses of different partitions over the brokers; a rack without a
-    /// replica is preferred.
+    /// Builds an assignment of `replicas`. An even number of replicas gets a witness as a tie-breaking voter,
+    /// preferably in a rack without a replica. Otherwise, losing one broker could mean losing half of the voters.
+    /// `turn` is a counter that spreads the witnesses of different partitions over the brokers.
     pub(crate) fn beside(&self, replicas: Vec<BrokerId>, turn: usize) -> Assignment {
         let witness = self.choose(&replicas, &replicas, turn);
         Assignment { witness, ..Assignment::new(replicas) }
     }
 
-    /// Chooses a broker for the witness if these replicas need one. The brokers in `taken` are excluded.
+    /// Chooses a broker for the witness, excluding the brokers in `taken`. `turn` rotates the choice. Returns `None` if
+    /// the number of `replicas` is odd, or no broker is eligible.
     pub(crate) fn choose(&self, replicas: &[BrokerId], taken: &[BrokerId], turn: usize) -> Option<BrokerId> {
         let racks: Vec<Option<&str>> =
             replicas.iter().filter_map(|id| self.image.broker(*id)).map(|broker| broker.rack.as_deref()).collect();
@@ -134,7 +136,7 @@ fn is_free(broker: BrokerId, taken: &[BrokerId]) -> bool {
     !taken.contains(&broker)
 }
 
-/// Whether a witness in this rack survives the loss of any of the replicas' `racks`.
+/// Whether `rack` differs from all of the replicas' `racks`. A broker without a rack always counts as different.
 #[mutation(WitnessInAnyRack => true)]
 fn is_apart(rack: Option<&str>, racks: &[Option<&str>]) -> bool {
     rack.is_none() || !racks.contains(&rack)
@@ -146,8 +148,8 @@ fn in_turn(brokers: &[Racked<'_>], turn: usize) -> Option<BrokerId> {
     brokers.get(turn % brokers.len().max(1)).map(|(id, _)| *id)
 }
 
-/// Picks the broker for the next follower: the first one not chosen yet, after skipping `shift` brokers that follow the
-/// leader. A broker on a rack without a replica is preferred.
+/// Picks the broker for the next follower. The search through `order` starts after index `leader`, skips `shift`
+/// brokers, and takes the first broker that is not in `chosen`. A rack without a replica is preferred.
 fn follower(order: &[Racked<'_>], leader: usize, shift: usize, chosen: &[BrokerId]) -> BrokerId {
     let brokers = order.len();
     // List all brokers except the leader, rotated by `shift`, so that no shift can land on the leader.

@@ -1,4 +1,5 @@
-//! Reassignments (KIP-455): the brokers that a partition has, the target, and the brokers that may hold data meanwhile.
+//! The state of a partition reassignment (KIP-455): its target, and brokers that may still hold data from earlier
+//! targets.
 //!
 //! The metadata log only names the target. The partition's leader adds and removes voters until they match the target.
 //! The leader's broker then reports completion, and only then does the target become the assignment (rule R15).
@@ -20,7 +21,8 @@ pub struct Reassignment {
     /// The target broker of the witness.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<BrokerId>,
-    /// Brokers of earlier targets that may still have a replica. Neither the assignment nor the target names them.
+    /// Brokers that may still have a replica from an earlier, superseded target, and are in neither the assignment nor
+    /// the current target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<BrokerId>,
     /// Brokers of earlier targets that may still be a witness.

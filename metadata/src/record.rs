@@ -73,7 +73,8 @@ pub enum ReplayError {
         /// The cluster id that the data directory belongs to.
         directory: String,
     },
-    /// The data directory belongs to a broker with another id. Under the configured id its replicas would not be found.
+    /// The data directory is registered under a different broker id. A broker that ran with the configured id would not
+    /// find the replicas stored in this directory.
     #[error("the data directory belongs to broker {registered}, but node.id is {configured}")]
     OtherBroker {
         /// The broker that has registered with the directory.
@@ -104,7 +105,7 @@ pub enum ReplayError {
 pub struct Restored {
     /// The image after the last entry.
     pub image: Image,
-    /// The entries after the snapshot, as they were written, each with the hash chain after it.
+    /// The encoded entries that follow the snapshot, each with the chain hash at its epoch.
     pub tail: Vec<(Value, ChainHash)>,
     /// The ballots that this acceptor has promised and accepted for the open slot.
     pub cell: Option<Cell>,
@@ -165,7 +166,7 @@ struct PartBody<'a> {
 /// Encodes `entry` as a journal record. `after` is the image with the entry applied.
 ///
 /// # Errors
-/// Never for an entry made by [`crate::plan`], although the signature of serialization allows errors.
+/// If serialization fails, which cannot happen for an entry made by [`crate::plan`].
 pub fn entry_record(entry: &Entry, after: &Image) -> Result<Vec<u8>, EntryError> {
     encoded_entry_record(&entry.encode()?, after)
 }
@@ -187,10 +188,10 @@ pub(crate) fn cell_record(cell: &Cell) -> Result<Vec<u8>, EntryError> {
     Ok(serde_json::to_vec(&Record::Cell(body))?)
 }
 
-/// The records of a snapshot of `image`. A journal of these records replays to an equal image.
+/// Encodes a snapshot of `image` as journal records. Replaying these records restores an equal image.
 ///
 /// # Errors
-/// Never for an image made by [`crate::apply()`], although the signature of serialization allows errors.
+/// If serialization fails, which cannot happen for an image made by [`crate::apply()`].
 pub fn snapshot_records(image: &Image) -> Result<Vec<Vec<u8>>, EntryError> {
     let mut parts: Vec<Vec<u8>> = Vec::new();
     let mut pending = Entry::default();
@@ -363,8 +364,8 @@ impl Replay {
     /// which the metadata log resumes.
     ///
     /// # Errors
-    /// As [`Replay::finish`], and when the journal belongs to another cluster, or the broker's directory to another
-    /// broker.
+    /// In the same cases as [`Replay::finish`]. Also if the journal belongs to another cluster, or if the data
+    /// directory is registered under another broker id.
     pub fn restore_for(self, cluster_id: &str, broker: &Broker) -> Result<Restored, ReplayError> {
         let restored = self.restore()?;
         let image = &restored.image;

@@ -1,4 +1,4 @@
-//! A copy-on-write set split into shards. Clones share each shard until one of them changes it.
+//! A copy-on-write set, split into shards. Clones of the set share the shards, and a write copies only one shard.
 //!
 //! Every change of the metadata makes a new image while readers continue with the old one. With a single tree, creating
 //! the n-th topic would copy n elements. With shards it copies `n / SHARDS` elements, and references the other shards.
@@ -62,7 +62,7 @@ impl<T: Ord + Clone> Shards<T> {
     }
 }
 
-/// FNV-1a: the same on every machine and in every release.
+/// Computes the FNV-1a hash of `bytes`, which is the same on every machine and in every release.
 pub(crate) fn hash(bytes: impl Iterator<Item = u8>) -> u64 {
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }

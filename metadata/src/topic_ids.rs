@@ -6,7 +6,7 @@ use uuid::{Builder, Uuid};
 
 /// Generates topic ids. The same seed gives the same ids, and without the seed they are unpredictable.
 ///
-/// The host draws a seed of 128 random bits at each start, so that the ids of two starts never repeat.
+/// The host draws a new 128-bit random seed at each start, so that ids do not repeat after a restart.
 #[derive(Debug, Clone)]
 pub struct TopicIds {
     seed: u128,
@@ -20,8 +20,8 @@ impl TopicIds {
         Self { seed, drawn: 0 }
     }
 
-    /// The next id: a version 4 UUID. Written in base64url, as Kafka writes ids, it does not begin with a dash, which
-    /// command lines would take for an option.
+    /// Returns the next topic id, a version 4 UUID. Skips ids whose base64url form (Kafka's notation) begins with a
+    /// dash, because a command line would mistake them for an option.
     pub fn draw(&mut self) -> TopicId {
         loop {
             self.drawn += 1;

@@ -1,4 +1,5 @@
-//! After each of many random commands the invariants of the image hold, and the journal replays to the same image.
+//! Applies random commands, and checks that the image's invariants hold after each, and that replaying the journal
+//! restores the same image.
 
 use millrace_metadata::{
     AlterReassignments, Broker, BrokerRole, Command, CommandResult, ConfigOperation, ConfigOperationKind,
@@ -112,7 +113,7 @@ fn local() -> Local {
     Local { broker: Some(BrokerId(1)), ..Local::default() }
 }
 
-/// The report that completes a reassignment in progress, if there is one.
+/// Builds the command that completes one of the reassignments in progress. Returns `None` if none is in progress.
 fn reached(image: &Image) -> Option<Command> {
     let topic = image.topics().find(|topic| topic.is_reassigned())?;
     let (partition, known) = (0..).zip(&topic.partitions).find(|(_, known)| known.reassignment.is_some())?;
@@ -121,8 +122,8 @@ fn reached(image: &Image) -> Option<Command> {
     Some(Command::FinishReassignment(FinishReassignment { topic: topic.id, partition, epoch, voters }))
 }
 
-/// Whether the number of results fits a command with `items` items. Topic commands may return fewer results, because
-/// duplicate topics share one.
+/// Whether `result` has the expected number of outcomes for a command with `items` items. Topic commands may return
+/// fewer, because a topic that is named twice gets a single outcome.
 fn answered(result: &CommandResult, items: usize) -> bool {
     let results = match result {
         CommandResult::CreatedTopics(results) => results.len(),

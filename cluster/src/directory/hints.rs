@@ -35,7 +35,7 @@ impl Hints {
         Self { entries: RwLock::default(), reachable: RwLock::default(), lost: RwLock::default(), generation }
     }
 
-    /// The hint for a partition. Its leader may be unreachable.
+    /// Returns the partition's hint, even if the leader that it names is unreachable.
     #[must_use]
     pub fn get(&self, partition: &TopicPartition) -> Option<Hint> {
         self.entries.read().get(partition).cloned()

@@ -1,8 +1,8 @@
 //! The partitions that currently have no leader, and the requests that wait for one.
 //!
-//! After `LEADER_NOT_AVAILABLE`, common clients pause for 0.1 to 5 seconds, but an election takes milliseconds. So a
-//! request for a leader waits for an election in progress. Requests do not wait for a partition that has long been
-//! leaderless: it may lack a majority, and would slow down every client.
+//! After `LEADER_NOT_AVAILABLE`, common clients pause for 0.1 to 5 seconds, but an election takes milliseconds. So the
+//! broker delays its response to a leader lookup while an election is in progress. It does not do so for a partition
+//! that has long been leaderless: that partition may lack a majority, and waiting would slow down every client.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -59,8 +59,8 @@ struct State {
     open: BTreeMap<TopicPartition, Election>,
     order: VecDeque<(Instant, TopicPartition)>,
     given_up: BTreeSet<TopicPartition>,
-    /// Brokers whose connection has ended. All requests for leaders wait until it is known which partitions lost their
-    /// leader.
+    /// Peers whose connection has just closed. Every leader lookup waits until it is known whether these peers are
+    /// still reachable.
     disconnected: BTreeMap<BrokerId, Election>,
     waiting: usize,
 }
@@ -125,8 +125,9 @@ impl Leaderless {
         now.as_micros() < self.until.load(Ordering::Acquire)
     }
 
-    /// Makes the request `from` wait if one of the requested partitions is electing a leader, and returns the deadline.
-    /// Once woken, the caller must call this again for the remaining partitions.
+    /// Registers the request `from` as waiting if a partition in `asked` is electing a leader, or a peer has just
+    /// disconnected. Returns the deadline of the wait, or `None` if the request should be answered now. A request waits
+    /// for one election at a time, so the caller must call this again when woken.
     #[must_use]
     pub fn wait(&self, now: Instant, asked: &LeaderQuery, from: ReplyTo) -> Option<Instant> {
         if !self.is_any(now) {
@@ -158,8 +159,8 @@ impl State {
             lasts
         });
         while let Some((until, partition)) = self.order.pop_front_if(|(until, _)| *until <= now) {
-            // `order` also keeps the deadlines of finished elections. Expire the partition's current election only if
-            // this deadline is its own.
+            // `order` also keeps the deadlines of finished elections. Ignore such a stale deadline, so that it does not
+            // expire a later election of the same partition.
             if self.open.get(&partition).is_some_and(|election| election.until == until) {
                 self.waiting -= self.open.remove(&partition).map_or(0, |election| election.waiting.len());
                 if self.given_up.len() >= MAX_GIVEN_UP {

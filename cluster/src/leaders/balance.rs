@@ -1,8 +1,8 @@
-//! Returns leadership to the preferred leader, as Kafka's controller does with `auto.leader.rebalance.enable`.
+//! Moves leadership back to the preferred leader, as Kafka's controller does with `auto.leader.rebalance.enable`.
 //!
-//! The preferred leader is the first replica of the assignment, or of the target during a reassignment. After it has
-//! been an in-sync follower for a while, it asks the leader to hand over. All brokers derive the same goal from the
-//! assignment, so they need no coordination (`docs/internals/leaders.md`).
+//! The preferred leader is the first replica of the assignment, or of the target during a reassignment. Once that
+//! replica has been an in-sync follower for a while, it asks the current leader to hand over. All brokers derive the
+//! same preferred leader from the assignment, so they need no coordination (`docs/internals/leaders.md`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(super) struct Balance {
     me: BrokerId,
     /// How long a replica must be in sync before it requests a transfer. `None` disables rebalancing.
     delay: Option<Duration>,
-    /// For each partition whose preferred leader is this broker: the time at which it became an in-sync follower.
+    /// For each partition that this broker should lead: when a check first found this broker an in-sync follower.
     since: BTreeMap<TopicPartition, Instant>,
     next: Instant,
 }

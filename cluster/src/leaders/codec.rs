@@ -15,7 +15,7 @@ const MIN_ENTRY_LEN: usize = 16 + 4 + 1 + 4;
 const LEADS: u8 = 1;
 const COMPLETE: u8 = 1;
 
-/// The sender's leadership of one partition.
+/// States whether the sender leads a partition, and in which epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Entry {
     /// The sender leads the partition.

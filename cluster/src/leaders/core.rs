@@ -1,4 +1,5 @@
-//! The core of the leader table: it announces local leaders to reachable brokers, and publishes their announcements.
+//! The core of the leader table. It tells reachable peers which partitions this broker leads, and publishes the peers'
+//! announcements in the directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,10 +21,11 @@ use crate::directory::{Directory, Hint};
 /// The maximum number of leadership entries stored per peer. Further entries are ignored.
 const MAX_REMOTE: usize = 1_000_000;
 
-/// How long an unreachable broker stays in the broker list of Metadata responses, without partitions.
+/// How long Metadata responses keep an unreachable broker in their broker list. It is not named as a leader meanwhile.
 ///
-/// librdkafka drops a broker that is missing from a response. A partition that the same response moves away from that
-/// broker then has no broker for up to a second. This delay lets clients move their partitions first.
+/// librdkafka drops a broker that is missing from a response. If the same response also names a new leader for one of
+/// that broker's partitions, librdkafka leaves the partition without a broker for up to a second. This delay lets
+/// clients switch to the new leaders first.
 const LISTED_AFTER_LOSS: Duration = Duration::from_secs(5);
 
 /// The partitions that one peer has announced that it leads.
@@ -46,7 +48,7 @@ pub struct Leaders {
     /// One stream of updates for each reachable broker.
     senders: BTreeMap<BrokerId, Sender>,
     next_stream: u64,
-    /// Brokers that recently became unreachable, and when each leaves the broker list.
+    /// Brokers that recently became unreachable, each with the time at which Metadata responses stop listing it.
     lost: BTreeMap<BrokerId, Instant>,
     elections: Elections,
     balance: Balance,
@@ -54,8 +56,8 @@ pub struct Leaders {
 }
 
 impl Leaders {
-    /// Creates the leader table of broker `me`, which publishes to `directory`. Where the broker is the preferred
-    /// leader, it requests leadership after being in sync for `patience`. `None` disables these requests.
+    /// Creates the leader table of broker `me`, which publishes to `directory`. `patience` is how long the broker must
+    /// be in sync before it asks to lead a partition whose preferred leader it is. `None` disables these requests.
     #[must_use]
     pub fn new(me: BrokerId, directory: Arc<Directory>, patience: Option<Duration>) -> Self {
         Self {
@@ -72,8 +74,8 @@ impl Leaders {
         }
     }
 
-    /// Reads the local replica's view, and announces to the peers if this broker has gained or lost the partition's
-    /// leadership, or now leads with another epoch or other in-sync replicas.
+    /// Handles a change in the local replica's view. Notifies the peers if this broker has gained or lost the
+    /// partition's leadership, or still leads but the epoch or the in-sync replicas have changed.
     fn view(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
         let view = self.directory.partition(&partition);
         let led = view.as_ref().and_then(|view| view.leader_epoch().map(|epoch| (epoch, view.in_sync_brokers())));
@@ -244,8 +246,8 @@ impl Leaders {
         self.owned.len()
     }
 
-    /// Answers the requests that waited for the partition's current leader: lookups that wait for any leader, and
-    /// ElectLeaders calls that asked for this particular one.
+    /// If the partition has a leader, answers the waiting leader lookups, and the ElectLeaders calls that asked for
+    /// this leader. Otherwise marks the partition as leaderless, unless it was deleted.
     fn settle(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<LeadersEffect>) {
         let waiting = self.directory.settle(now, &partition).into_iter();
         out.extend(waiting.map(|to| LeadersEffect::Elected { to, error: ErrorCode::None }));
@@ -254,7 +256,7 @@ impl Leaders {
         }
     }
 
-    /// Makes the local replica hand leadership over, if it leads and the successor is in sync.
+    /// Tells the local replica to hand leadership over to broker `to`, if the replica leads and `to` is in sync.
     fn transfer(&self, partition: TopicPartition, to: BrokerId, out: &mut Vec<LeadersEffect>) {
         let Some(view) = self.directory.partition(&partition).filter(|view| view.leader_epoch().is_some()) else {
             return;

@@ -7,7 +7,8 @@ use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
 
 use super::event::LeadersEffect;
 
-/// The maximum number of waiting election calls. One request may name all partitions, and each partition is a call.
+/// The maximum number of waiting calls. It is large because an ElectLeaders request makes one call per partition, and
+/// may name all partitions.
 pub const MAX_ELECTIONS: usize = 100_000;
 
 /// The ElectLeaders calls that wait for a leadership transfer.
@@ -22,7 +23,7 @@ pub(super) struct Elections {
 
 impl Elections {
     /// Makes the call `from` wait until broker `to` leads the partition. Returns `false` if too many calls are waiting,
-    /// or this one already is.
+    /// or `from` is already registered.
     pub(super) fn wait(&mut self, from: ReplyTo, partition: TopicPartition, to: BrokerId, deadline: Instant) -> bool {
         if self.calls.len() >= MAX_ELECTIONS || self.calls.contains_key(&from) {
             return false;

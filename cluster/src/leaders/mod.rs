@@ -5,8 +5,9 @@
 //! does not depend on them: a wrong hint costs a client one `NOT_LEADER_OR_FOLLOWER`. The messages are in
 //! `docs/peer_protocol.md`, "Leader hints".
 //!
-//! [`Leaders`] is the core. It publishes [`Hints`] in the directory, where connections read them without a message to
-//! an actor. It also forwards preferred leader elections to the current leader, and requests them for this broker.
+//! [`Leaders`] is the core. It publishes [`Hints`] in the directory, where connections read them directly. It also
+//! forwards requests for a preferred leader election to the current leader, and asks for leadership where this broker
+//! is the preferred leader.
 //!
 //! Requests for a partition that has just lost its leader wait in [`Leaderless`].
 //!
@@ -18,9 +19,9 @@
 //! 2. Forward the effects of the sessions in order, as [`LeadersEvent::Reachable`], [`LeadersEvent::Unreachable`] and
 //!    [`LeadersEvent::Plane`].
 //! 3. Deliver a connection's call for an election as [`LeadersEvent::Elect`]. [`LeadersEffect::Elected`] answers it.
-//! 4. Call [`Leaderless::begin`] when the metadata store announces new partitions. With duty 1, call
-//!    [`Directory::settle`](crate::Directory::settle) before the answers of the replica's step become visible, and
-//!    answer the requests that it returns.
+//! 4. Call [`Leaderless::begin`] when the metadata store announces new partitions. Whenever a view changes (item 1),
+//!    call [`Directory::settle`](crate::Directory::settle) before delivering the answers from that step of the replica.
+//!    Answer the requests that `settle` returns.
 //! 5. Pass [`LeadersEffect::Send`] to the sessions. Pass [`LeadersEffect::Hint`] and [`LeadersEffect::Transfer`] to the
 //!    replica, if it is still hosted.
 

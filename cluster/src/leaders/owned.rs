@@ -1,5 +1,5 @@
-//! The leadership entries that this broker announces: partitions that it leads, and lost leaderships that a peer may
-//! not know of yet.
+//! The leadership entries that this broker announces: one for each partition that it leads, and one for each partition
+//! that it has stopped leading, until the peers have acknowledged the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! The stream of updates to one broker: all entries when the session begins, then each change.
 //!
-//! Both are sent the same way, as entries in the order of their versions, starting at 0. The number of updates in
-//! flight is bounded, so a slow receiver gets fewer and larger updates.
+//! The initial list and later changes use one mechanism: entries are sent in version order, starting from version 0.
+//! The number of updates in flight is bounded, so a slow receiver gets fewer and larger updates.
 
 use std::collections::VecDeque;
 
@@ -28,7 +28,7 @@ pub(super) struct Sender {
     /// Whether the initial list of the partitions that this broker leads has been sent in full.
     complete: bool,
     next: u64,
-    /// Unacknowledged updates: the number of each, and the last version that it covers.
+    /// The unacknowledged updates, as (update number, version of its last entry).
     in_flight: VecDeque<(u64, u64)>,
 }
 

@@ -420,7 +420,7 @@ fn tables_agree_when_sessions_hold() {
     }
 }
 
-/// Fires the timer of broker `at` at these times, in milliseconds, and delivers the resulting messages.
+/// Fires the timer of broker `at` at each of `moments` (in milliseconds), and delivers the resulting messages.
 fn rebalance(net: &mut Net, at: i32, moments: impl IntoIterator<Item = u64>) {
     for ms in moments {
         net.step_at(ms, at, LeadersEvent::Timer);
@@ -505,8 +505,8 @@ fn a_waiting_request_is_answered_when_a_leader_is_known() {
     net.part(1, 3);
     net.part(1, 4);
     assert!(wait(&net, 3, 2).is_some() && wait(&net, 4, 3).is_some());
-    // Broker 4 reconnects to the old leader, broker 1, which ends its wait. The request on broker 3 keeps waiting until
-    // broker 2 announces that it is the new leader.
+    // The request on broker 4 is answered when broker 4 reconnects to the old leader, broker 1. The request on broker 3
+    // keeps waiting until broker 2 announces that it is the new leader.
     net.join(1, 4);
     assert_eq!(net.sides[&4].elected, [(3, ErrorCode::None)]);
     net.view(2, 0, (6, Some(2)), &[2]);

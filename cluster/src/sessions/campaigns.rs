@@ -1,8 +1,8 @@
-//! Limits concurrent elections after the loss of a broker: thousands of candidates at once would time each other out.
+//! Limits concurrent elections after the loss of a broker. Thousands at once would be so slow that they time out.
 //!
-//! A replica that learns that its leader is unreachable waits for its rank delay, which staggers the voters of one
-//! partition, and then campaigns. To stagger the partitions too, the sessions notify replicas in groups called slices,
-//! the most important partitions first. A slice ends when all its partitions have a leader, or when it times out.
+//! A replica whose leader is unreachable campaigns after a delay that depends on its rank, which staggers the voters of
+//! one partition. To stagger the partitions too, the session layer notifies replicas in groups called slices, the most
+//! important partitions first. A slice ends when all its partitions have a leader, or when it times out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -12,7 +12,8 @@ use millrace_types::{Instant, TopicPartition};
 
 use crate::sessions::settings::PeerSettings;
 
-/// How long the elections of one slice may hold up the next slice. Partitions that lack a majority would never finish.
+/// How long one slice (group of elections) may delay the next. Without a limit, a partition that lacks a majority would
+/// block its slice forever.
 const SLICE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Schedules this broker's elections in slices: groups of partitions that campaign together.

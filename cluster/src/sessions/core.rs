@@ -1,4 +1,5 @@
-//! The core of the sessions: it routes each event to the state of one peer, of all peers, or of the local replicas.
+//! The core of the session layer. It dispatches each event to one peer, to all peers, or to the table of local
+//! replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,8 +29,8 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Creates the sessions of `local` with `brokers`. `seen` holds the peers' process starts that the write-ahead log
-    /// has stored. `seed` randomizes the pauses between dials.
+    /// Creates the session state for each of `brokers` other than `local`. `seen` holds the peers' last known process
+    /// starts, read from the write-ahead log. `seed` randomizes the pauses between dials.
     #[must_use]
     pub fn new(
         local: &LocalBroker,
@@ -120,8 +121,8 @@ impl Sessions {
         out.extend(later);
     }
 
-    /// Builds "not leader" responses to fetches for replicas that this broker does not host. The session stays up, so
-    /// the follower has no other way to learn that its leader is gone.
+    /// Builds "not leader" responses to fetches for replicas that this broker does not host. Removing a replica does
+    /// not end the session, so without a response the follower would never learn that its leader is gone.
     fn refuse_fetches(&self, from: ReplicaInstance, messages: &[PeerMessage]) -> Vec<PeerMessage> {
         let unhosted =
             messages.iter().filter(|message| message.to == self.me && !self.replicas.contains(message.partition));

@@ -65,8 +65,8 @@ pub enum SessionsEvent {
     /// How far the host's event loop is running behind. The host reports this about once per keepalive interval, and
     /// before it delivers an overdue `Timer` event.
     Lag(Duration),
-    /// The timer of the latest `Timer` effect has fired. The host has delivered all input up to the given time, so
-    /// timeouts are checked against that time.
+    /// The timer of the latest `Timer` effect has fired. The value is the time up to which the host has delivered all
+    /// received input. Timeouts are checked against this value, not against the current time.
     Timer(Instant),
 }
 
@@ -98,8 +98,8 @@ pub enum PeerEvent {
         /// The frame, without its length prefix.
         frame: Bytes,
     },
-    /// Bytes have arrived, which shows that the peer is alive: a part of a frame, or a keepalive (only the first
-    /// keepalive must be delivered as a `Frame`). The host may delay this report until just before the next event.
+    /// Part of a frame or a keepalive has arrived, which shows that the peer is alive. The host may delay this report
+    /// until just before the next event. A connection's first keepalive must be delivered as a `Frame` instead.
     Progress {
         /// The connection.
         connection: LinkId,
@@ -174,8 +174,9 @@ pub enum SessionsEffect {
         /// The process start to store. It replaces the one stored for the same data directory.
         seen: Remembered,
     },
-    /// Record in the write-ahead log, after all earlier writes, that a peer has stored this broker's current process
-    /// start. Hellos to that peer must list this start after a restart. The core does not wait for the write.
+    /// Append a note to the write-ahead log that a peer has stored this broker's current process start. After a
+    /// restart, hellos to the peer must still list this start. The note is written after all earlier writes; the core
+    /// does not wait for it.
     Reported {
         /// The peer.
         broker: BrokerId,
@@ -207,7 +208,7 @@ pub enum SessionsEffect {
     Reachable(ReplicaInstance),
     /// Notify the metadata store and the leader table that a peer has become unreachable.
     Unreachable(BrokerId),
-    /// Report a refused hello. It needs an operator's attention if [`Refusal::needs_operator`].
+    /// Report a refused hello. [`Refusal::needs_operator`] tells whether an operator must act.
     Refused {
         /// The peer.
         broker: BrokerId,
@@ -232,8 +233,8 @@ pub enum SocketEffect {
         /// The number of the connection attempt.
         attempt: u64,
     },
-    /// Write the frame after all earlier ones, and report progress as `Written`. At most the send window plus one frame
-    /// is outstanding.
+    /// Write the frame after all earlier frames, and report progress as `Written`. The core keeps the unwritten bytes
+    /// within the send window plus one frame.
     Write {
         /// The connection.
         connection: LinkId,

@@ -1,4 +1,4 @@
-//! Holds back the notification that a leader is unreachable until its partition may campaign.
+//! Staggers elections: a replica is told that its leader is unreachable only when its turn to campaign has come.
 
 use std::collections::BTreeMap;
 
@@ -52,8 +52,8 @@ impl LostLeaders {
         self.take(late)
     }
 
-    /// Stops tracking a partition that has a leader or was removed. Returns its notification if that was still held
-    /// back.
+    /// Stops tracking a partition that has a new leader or was removed. Returns the partition's `Down` notification if
+    /// it has not been delivered yet.
     pub(super) fn done(&mut self, partition: TopicPartition) -> Option<News> {
         self.campaigns.done(partition);
         self.take(vec![partition]).pop().map(|(_, news)| news)

@@ -112,8 +112,8 @@ impl LocalReplicas {
         }
     }
 
-    /// Makes the affected followers of `broker` fetch again. A witness has no view that names its leader, so it always
-    /// counts as a follower.
+    /// Tells the local replicas that follow `broker` to fetch again, in the partitions that `is_affected` selects. A
+    /// witness has no read view, so its leader is unknown here and it is assumed to follow `broker`.
     pub(super) fn refetch(
         &self,
         broker: BrokerId,

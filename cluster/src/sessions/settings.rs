@@ -22,7 +22,8 @@ pub struct LocalBroker {
     pub broker: BrokerId,
     /// The id of the broker's data directory.
     pub directory: DirectoryId,
-    /// The most recent process starts of the directory, oldest first. The last is this process, and must be durable.
+    /// The most recent process starts on the data directory, oldest first. The last is the start of this process, which
+    /// must already be stored durably.
     pub starts: Vec<Start>,
     /// For each peer, the newest process start of this data directory that the peer is known to have stored.
     pub reported: BTreeMap<BrokerId, Start>,
@@ -58,8 +59,9 @@ pub struct PeerSettings {
     pub frame_bytes: usize,
     /// The maximum number of messages in a frame, at most [`super::MAX_MESSAGES`].
     pub frame_messages: usize,
-    /// The memory limit of a connection's send queue, including records. A single message may exceed it. It must fit
-    /// several messages of each shared partition, or the session would end whenever all partitions send at once.
+    /// The memory limit of a connection's send queue, including records. A single message may exceed the limit. The
+    /// queue must hold several messages for each partition that both brokers host, or the session would end whenever
+    /// all partitions send at once.
     pub queue_bytes: usize,
     /// The number of partitions whose elections begin together when a peer becomes unreachable, at least 1.
     pub slice: usize,

@@ -89,7 +89,8 @@ struct Pair {
     sides: BTreeMap<i32, Side>,
     mail: VecDeque<(i32, SessionsEvent)>,
     timers: BTreeMap<i32, Instant>,
-    /// The last connection id of broker 1. Its ids are even, and broker 2 uses the next odd id for the other end.
+    /// The last connection id given to broker 1. Broker 1's end of a connection has an even id `n`, and broker 2's end
+    /// has `n + 1`.
     links: u64,
     refused: Vec<Refusal>,
 }

@@ -7,13 +7,13 @@ use super::broker_key;
 use super::key::ConfigError;
 use super::layers::Layers;
 
-/// The start configuration of a broker. All keys and values are valid.
+/// The startup configuration of a broker. All keys and values are valid.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BrokerConfig {
     values: BTreeMap<String, String>,
 }
 
-/// All errors in a start configuration.
+/// All errors in a startup configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct BrokerConfigErrors(pub Vec<ConfigError>);
 
@@ -30,7 +30,7 @@ impl fmt::Display for BrokerConfigErrors {
 }
 
 impl BrokerConfig {
-    /// Checks the values of a start configuration.
+    /// Validates key-value pairs and builds a startup configuration from them.
     ///
     /// # Errors
     /// Returns all unknown keys, invalid values and contradictions.
@@ -43,7 +43,8 @@ impl BrokerConfig {
         if errors.is_empty() { Ok(config) } else { Err(BrokerConfigErrors(errors)) }
     }
 
-    /// Builds a configuration from the valid values, and returns it with the errors for the invalid ones.
+    /// Builds a configuration from `values`, skipping each unknown key and invalid value. Also returns an error for
+    /// each skipped pair, and for settings that conflict.
     pub fn gather<K, V>(values: impl IntoIterator<Item = (K, V)>) -> (Self, Vec<ConfigError>)
     where
         K: Into<String>,
@@ -95,13 +96,14 @@ impl BrokerConfig {
         self.values.get(name).map(String::as_str)
     }
 
-    /// Returns the startup value of the key `name`: the configured value, or else the default. `None` for a null.
+    /// Returns the startup value of the key `name`: the configured value, or else the default. Returns `None` if the
+    /// key has neither.
     #[must_use]
     pub fn value(&self, name: &str) -> Option<String> {
         self.layers().broker_value(name)
     }
 
-    /// Returns the startup value of a numeric key; 0 for a null.
+    /// Returns the startup value of a numeric key, or 0 if the key is unset and has no default.
     #[must_use]
     pub fn number(&self, name: &str) -> i64 {
         self.layers().broker_number(name)

@@ -25,8 +25,8 @@ const fn short(min: i64, default: i64) -> Kind {
     Kind::Short(Number { default: Some(default), min, max: SHORT })
 }
 
-/// The value of `replica.selector.class` with which consumers read from their own rack. It is the name of Kafka's
-/// class.
+/// The value of `replica.selector.class` that lets consumers fetch from a replica in their own rack. It is the name of
+/// the Java class that does this in Kafka.
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// Every key of a broker's process, sorted by name.

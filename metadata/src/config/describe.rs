@@ -11,7 +11,7 @@ use super::{CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS, broker_keys};
 pub struct Described {
     /// The key.
     pub key: &'static Key,
-    /// The value in effect; `None` for a null or a secret.
+    /// The effective value. `None` if the key has no value or is sensitive.
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: Source,
@@ -26,7 +26,7 @@ pub struct Described {
 pub struct DescribedSynonym {
     /// The key or synonym.
     pub name: &'static str,
-    /// The value, in the unit of the key or synonym that is set; `None` for a secret.
+    /// The value, in the unit of the key `name`. `None` if the key is sensitive.
     pub value: Option<String>,
     /// The configuration layer that the value comes from.
     pub source: Source,

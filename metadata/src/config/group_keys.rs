@@ -1,5 +1,5 @@
-//! The keys of a group (KIP-848, KIP-932, KIP-1071). They belong to group protocols that are not supported. In a
-//! classic group, the members determine the timeouts, as in Kafka.
+//! Per-group configuration keys (KIP-848, KIP-932, KIP-1071). They can be set but have no effect, because their group
+//! protocols are not supported. In a classic group, the members choose the timeouts, as in Kafka.
 
 use super::key::{Key, Kind, Scope, Synonym, Unit, Valid, range};
 

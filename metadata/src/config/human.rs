@@ -1,11 +1,11 @@
-//! Values as people type them, such as `7d`, `512 MiB`, `1_000`, `ZSTD` and `yes`. Configuration files and the command
-//! line accept them. On the wire a value has only Kafka's form.
+//! Parses human-friendly values such as `7d`, `512 MiB`, `1_000`, `ZSTD` and `yes`. Configuration files and the command
+//! line accept these forms; Kafka protocol requests accept only Kafka's own syntax.
 
 use super::key::{ConfigError, Key, Kind, Unit, Valid, list};
 
 impl Key {
-    /// Converts a value to Kafka's form: a number in the key's unit, `true` or `false`, a word in its official
-    /// spelling. Any other text is returned unchanged, and [`Key::normalize`] decides whether it is valid.
+    /// Converts a human-friendly value to Kafka's syntax, for example `1s` to `1000` for a key in milliseconds, `yes`
+    /// to `true`, and `ZSTD` to `zstd`. Other text is returned unchanged, for [`Key::normalize`] to validate.
     ///
     /// # Errors
     /// When a number is ambiguous, or not a whole number of the key's units.

@@ -1,5 +1,5 @@
-//! Kafka's broker keys that Millrace does not have, each with an explanation. The same explanation is used for
-//! configuration files and for client requests.
+//! The Kafka broker keys that have no effect in Millrace, each with the reason. Users see the same reason whether they
+//! set the key in a configuration file or in a request.
 
 use super::broker_key;
 

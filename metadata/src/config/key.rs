@@ -1,4 +1,4 @@
-//! A configuration key, and the check of its values.
+//! The definition of a configuration key, and the validation of its values.
 
 /// One configuration key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub struct Synonym {
     pub factor: i64,
 }
 
-/// The type of a key, with its default and its valid values. The default `None` is Kafka's null.
+/// The type of a key, with its default and its valid values. A default of `None` means unset (null in Kafka).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// `true` or `false`.
@@ -51,8 +51,7 @@ pub enum Kind {
     Short(Number),
     /// A 32-bit number.
     Int(Number),
-    /// A 32-bit number within the range. The default is also valid, although it is a special value (such as -1) outside
-    /// of the range.
+    /// A 32-bit number that is either within the range or equal to the default, a sentinel such as -1.
     IntOrDefault(Number),
     /// A 64-bit number.
     Long(Number),
@@ -200,7 +199,7 @@ impl Key {
         self
     }
 
-    /// The default; `None` for Kafka's null.
+    /// Returns the default value as text, or `None` if the key has no default (null in Kafka).
     #[must_use]
     pub fn default_text(&self) -> Option<String> {
         match self.kind {
@@ -213,7 +212,7 @@ impl Key {
         }
     }
 
-    /// Whether the value is a list, to which elements can be appended and from which they can be subtracted (KIP-339).
+    /// Whether the value is a list, and so supports the `APPEND` and `SUBTRACT` operations (KIP-339).
     #[must_use]
     pub const fn is_list(&self) -> bool {
         matches!(self.kind, Kind::List(..))
@@ -225,7 +224,7 @@ impl Key {
         !matches!(self.scope, Scope::Broker(Update::ReadOnly))
     }
 
-    /// The value in its normal form, without surrounding spaces, which Kafka ignores.
+    /// Validates `value` and returns its canonical form. Surrounding whitespace is ignored, as in Kafka.
     ///
     /// # Errors
     /// When the value is invalid or not supported.
@@ -330,14 +329,14 @@ impl Key {
     }
 }
 
-/// The milliseconds in `after:<milliseconds>`.
+/// Parses `after:<milliseconds>` and returns the milliseconds.
 pub(crate) fn after(text: &str) -> Option<u32> {
     text.strip_prefix("after:")?.parse().ok()
 }
 
 const REPLICAS: &str = "Value must be * or a list of replicas as partition:broker,partition:broker";
 
-/// The partition and the broker in `partition:broker`.
+/// Parses `partition:broker` into its two numbers.
 fn replica(text: &str) -> Option<(u32, u32)> {
     let (partition, broker) = text.split_once(':')?;
     Some((partition.trim().parse().ok()?, broker.trim().parse().ok()?))
@@ -376,7 +375,7 @@ pub(super) const fn range(default: i64, min: i64, max: i64) -> Number {
     Number { default: Some(default), min, max }
 }
 
-/// A number whose default is Kafka's null.
+/// A number with a range but no default (null in Kafka).
 pub(super) const fn optional(min: i64, max: i64) -> Number {
     Number { default: None, min, max }
 }

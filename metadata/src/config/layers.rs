@@ -37,7 +37,7 @@ pub enum Source {
     Group = 8,
 }
 
-/// A value that was found for a key, with the layer and the key or synonym that has it.
+/// One possible value of a key, with the layer in which it is set and the name (key or synonym) that it is set under.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     /// The key or synonym that is set.
@@ -68,8 +68,8 @@ impl<'a> Layers<'a> {
         Self { broker: dynamic.brokers.get(&broker), default: &dynamic.default, fixed }
     }
 
-    /// All values found for the keys `names`, the one in effect first. Within a layer, the order of `names` is the
-    /// precedence.
+    /// Returns the values of the keys `names` from all layers, highest precedence first. Within a layer, earlier names
+    /// take precedence.
     fn candidates(&self, names: &[Synonym]) -> Vec<Candidate> {
         let keys: Vec<(&'static Key, i64)> =
             names.iter().filter_map(|name| Some((broker_key(name.key)?, name.factor))).collect();
@@ -95,7 +95,8 @@ impl<'a> Layers<'a> {
         }
     }
 
-    /// All values found for a broker key, the one in effect first; empty for a null.
+    /// Returns the values of a broker key and its synonyms from all layers, highest precedence first. The list is empty
+    /// if none of them is set or has a default.
     #[must_use]
     pub fn broker_candidates(&self, key: &Key) -> Vec<Candidate> {
         let own = Synonym { key: key.name, factor: 1 };
@@ -134,7 +135,7 @@ impl<'a> Layers<'a> {
         self.topic_value(overrides, name).and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
-    /// Returns the effective value of a numeric broker key; 0 for a null.
+    /// Returns the effective value of a numeric broker key, or 0 if the key is unset and has no default.
     #[must_use]
     pub fn broker_number(&self, name: &str) -> i64 {
         self.broker_value(name).and_then(|text| text.parse().ok()).unwrap_or(0)
@@ -148,7 +149,7 @@ impl<'a> Layers<'a> {
 }
 
 impl Candidate {
-    /// The value in the unit of the requested key. A negative number means "no limit" in every unit.
+    /// Converts the value to the unit of the requested key. Negative numbers mean "no limit" and are not scaled.
     #[must_use]
     pub fn scaled(&self) -> String {
         match self.value.parse::<i64>() {

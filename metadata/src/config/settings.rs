@@ -19,7 +19,7 @@ pub struct TopicSettings {
     pub zstd_level: i32,
     /// How long a deleted segment's file is kept before it is removed, in milliseconds.
     pub file_delete_delay_ms: i64,
-    /// Records after which the log is flushed; with 1, records are acknowledged after the flush.
+    /// The number of records that triggers a flush. With 1, records are flushed before they are acknowledged.
     pub flush_messages: i64,
     /// Milliseconds for which records may wait for a flush.
     pub flush_ms: i64,
@@ -27,9 +27,9 @@ pub struct TopicSettings {
     pub index_interval_bytes: i32,
     /// The largest record batch in bytes.
     pub max_message_bytes: i32,
-    /// Milliseconds by which a timestamp may be after the broker's clock.
+    /// How far a record's timestamp may be ahead of the broker's clock, in milliseconds.
     pub timestamp_after_max_ms: i64,
-    /// Milliseconds by which a timestamp may be before the broker's clock.
+    /// How far a record's timestamp may be behind the broker's clock, in milliseconds.
     pub timestamp_before_max_ms: i64,
     /// Source of the timestamps of records.
     pub timestamp_type: TimestampType,
@@ -41,13 +41,13 @@ pub struct TopicSettings {
     pub unclean_recovery: UncleanRecovery,
     /// Whether the file of a segment is allocated with its full size at once.
     pub preallocate: bool,
-    /// Bytes of a partition above which its oldest segments are deleted; -1 for no limit.
+    /// The partition size in bytes above which the oldest segments are deleted; -1 for no limit.
     pub retention_bytes: i64,
     /// Milliseconds after which a segment is deleted; -1 for no limit.
     pub retention_ms: i64,
     /// Bytes at which a segment is sealed.
     pub segment_bytes: i32,
-    /// Bytes of an offset index at which its segment is sealed.
+    /// The maximum size of a segment's offset index in bytes. The segment is sealed when its index is full.
     pub segment_index_bytes: i32,
     /// Upper limit, in milliseconds, of the random time that is subtracted from `segment_ms`.
     pub segment_jitter_ms: i64,

@@ -16,7 +16,7 @@ const fn int(min: i64, default: i64) -> Kind {
     Kind::Int(Number { default: Some(default), min, max: INT })
 }
 
-/// The codecs of a topic, and `producer` to keep the codec of the producer.
+/// The values of `compression.type`. `producer` keeps the codec that the producer used.
 pub(super) const CODECS: Valid = Valid::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]);
 /// The sources of a record's timestamp.
 pub(super) const TIMESTAMP_TYPES: Valid = Valid::OneOf(&["CreateTime", "LogAppendTime"]);

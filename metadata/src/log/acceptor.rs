@@ -103,7 +103,7 @@ impl Log {
         self.send_promise(from.broker, Message::Promise { slot, ballot, accepted });
     }
 
-    /// Sends a promise when it is durable (M3).
+    /// Sends a `Promise` message once the promised ballot is durable in the journal (M3).
     #[mutation(PromiseBeforeDurable => self.send(to, promise))]
     fn send_promise(&mut self, to: BrokerId, promise: Message) {
         self.send_when_durable(to, promise);
@@ -138,14 +138,14 @@ impl Log {
         self.promised().filter(|promised| *promised > ballot)
     }
 
-    /// Sends an acceptance when it is durable (M3).
+    /// Sends an `Accepted` message once the accepted entry is durable in the journal (M3).
     #[mutation(AcceptBeforeDurable => self.send(to, acceptance))]
     fn send_acceptance(&mut self, to: BrokerId, acceptance: Message) {
         self.send_when_durable(to, acceptance);
     }
 
-    /// Whether the entry can be applied to the latest image. An invalid entry would halt every broker once it is
-    /// chosen.
+    /// Whether the entry can be applied to the latest image. Acceptors check this first, because an invalid entry would
+    /// halt every broker if it were chosen.
     fn applies(&self, value: &Value) -> bool {
         // The entry must be a bare JSON list. The journal would drop surrounding whitespace, so the entry's hash would
         // differ after a restart.
@@ -161,8 +161,8 @@ fn is_acceptor(process: Proposer, acceptor: Acceptor) -> bool {
     process.acceptor() == acceptor
 }
 
-/// How many of `brokers` must agree to found a cluster: all of them. After a disk was wiped, a majority could found a
-/// second cluster (M8).
+/// Returns how many of `brokers` must agree to found a cluster: all of them. If a majority were enough, brokers with
+/// empty disks could found a second cluster (M8).
 #[mutation(FoundByMajority => majority(brokers))]
 pub(super) fn founding_quorum(brokers: usize) -> usize {
     brokers

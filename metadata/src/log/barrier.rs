@@ -1,5 +1,5 @@
-//! The read barrier: a quorum check that this broker's image is up to date. A command is refused only after this check
-//! (M9).
+//! The read barrier: a quorum check that this broker's image is up to date. Commands that change nothing, such as
+//! rejected ones, are answered only after this check, because their result could come from a stale image (M9).
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ impl Log {
         self.begin_stage(Stage::Barrier { id: self.number, open: BTreeSet::new(), undecided: BTreeSet::new() });
     }
 
-    /// Answers another broker that asks, for its read barrier, whether `slot` is still undecided.
+    /// Handles a read barrier query: tells `from` this broker's epoch, and whether it has accepted an entry in `slot`.
     pub(super) fn on_query(&mut self, from: Proposer, id: u64, slot: u64) {
         let applied = self.head.epoch();
         if slot != applied + 1 {
@@ -33,8 +33,8 @@ impl Log {
         }
     }
 
-    /// Whether this acceptor has accepted an entry in the next slot, so that the entry may be chosen. An acceptance
-    /// that is not durable yet counts too, because it may become durable in the meantime.
+    /// Whether this acceptor has accepted an entry in the next slot, in which case that entry might already be chosen.
+    /// An acceptance that is still being written counts too, because it can become durable at any moment.
     #[mutation(BarrierIgnoresAccepted => false)]
     fn has_accepted(&self) -> bool {
         self.cell.as_ref().is_some_and(|cell| cell.accepted.is_some())

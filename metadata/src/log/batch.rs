@@ -1,4 +1,4 @@
-//! The queued commands, and the batch of them that is proposed in the open slot.
+//! Turns queued commands into a batch to propose in the next slot, and answers them.
 
 use std::collections::VecDeque;
 
@@ -61,7 +61,7 @@ pub(super) struct PendingAnswer {
     results: Vec<CommandResult>,
 }
 
-/// Requests that were validated and turned into log entries, each against the image that the previous one left.
+/// Requests that were validated and turned into log entries. Each request sees the changes of the requests before it.
 struct PlannedBatch {
     /// Each request with its results, and the length of `entries` after it was planned.
     requests: Vec<(Request, Vec<CommandResult>, usize)>,
@@ -101,7 +101,8 @@ impl Log {
         true
     }
 
-    /// Encodes `changes` as an entry, tagged with a new proposal number of this process.
+    /// Encodes `changes` as an entry with a new proposal number, and returns the number and the bytes. If encoding
+    /// fails, halts the log and returns `None` for the bytes.
     pub(super) fn encode(&mut self, changes: Vec<Change>) -> (u64, Option<Value>) {
         self.number += 1;
         let proposal = Proposal { by: self.me, number: self.number };
@@ -139,8 +140,8 @@ impl Log {
         Some(batch)
     }
 
-    /// Adds a request to the batch, or hands the request back if the batch is full. Returns `None` and halts the log if
-    /// the planned changes cannot be applied, which is a bug.
+    /// Plans `request` and adds it to `batch`. Returns `Some(None)` on success, and `Some(Some(request))` if the batch
+    /// has no room. Returns `None` and halts the log if the planned changes cannot be applied, which is a bug.
     fn plan_request(&mut self, batch: &mut PlannedBatch, request: Request) -> Option<Option<Request>> {
         let mut after = batch.after.clone();
         let mut changes = Vec::new();
@@ -201,8 +202,8 @@ impl Log {
         plan(&image.with_unreachable(unreachable), &mut self.ids, command)
     }
 
-    /// Whether registering `broker` would replace the `known` broker while that one is still reachable with a different
-    /// data directory (M13).
+    /// Whether the new registration `broker` would take the broker id from a live process: `known`, the current
+    /// registration, has a different data directory and is still reachable (M13).
     #[mutation(RegisterOverLiving => false)]
     fn is_replaced_alive(&self, known: &Broker, broker: &Broker) -> bool {
         known.directory != broker.directory && self.is_reachable(known)
@@ -269,8 +270,8 @@ impl Log {
         }
     }
 
-    /// Whether the process that forwarded commands can still get their answer. A later process of its broker numbers
-    /// its requests from the start again, and would match the answer to the wrong request (M11).
+    /// Whether this broker still has a session with `process`, which forwarded the commands. The answer must not go to
+    /// a restarted broker, which reuses request ids and would match it to the wrong request (M11).
     #[mutation(AnswerLaterProcess => true)]
     fn awaits_forwarded(&self, process: Proposer) -> bool {
         self.sessions.has(process)
@@ -295,8 +296,8 @@ impl Log {
         }
     }
 
-    /// Answers the requests in the batch that have timed out. A proposal that already contains their changes still
-    /// continues.
+    /// Answers the requests in the batch that have timed out. Their changes stay in the proposal, and may still take
+    /// effect.
     pub(super) fn expire_batch(&mut self) {
         let Some(batch) = &mut self.batch else { return };
         let now = self.now;

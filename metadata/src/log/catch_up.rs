@@ -70,7 +70,8 @@ impl Log {
         }
     }
 
-    /// Sends the entries after the epoch `after`, or the first part of a snapshot.
+    /// Sends broker `to` the entries after epoch `after`, or the first part of a snapshot if those entries are no
+    /// longer in memory. If there are no such entries yet, sends this broker's status.
     pub(super) fn serve(&mut self, to: BrokerId, after: u64) {
         let head = self.head.epoch();
         if after >= head {
@@ -87,7 +88,7 @@ impl Log {
         self.serve_part(to, 0);
     }
 
-    /// Sends the entries after the epoch `after`. Returns false if they are not kept any more.
+    /// Sends broker `to` the entries after epoch `after`. Returns `false` if they are no longer in memory.
     fn serve_entries(&mut self, to: BrokerId, after: u64) -> bool {
         let entries = self.tail.after(after, self.head.epoch(), self.settings.message_bytes);
         let Some((values, hash)) = entries else { return false };
@@ -101,24 +102,24 @@ impl Log {
         true
     }
 
-    /// Sends a lagging acceptor its missing entries, then repeats the current round's request. An acceptor that needs a
-    /// snapshot fetches it itself. In that case the request is not repeated at once, or the two brokers would exchange
-    /// the same request and answer in a tight loop.
+    /// Sends a lagging acceptor its missing entries, then repeats the current round's request. Does nothing if the
+    /// acceptor needs a snapshot, which it fetches on its own: repeating the request would only get another `Behind`,
+    /// in a tight loop.
     pub(super) fn on_behind(&mut self, from: Proposer, applied: u64) {
         if applied < self.head.epoch() && self.serve_entries(from.broker, applied) {
             self.ask(from.broker);
         }
     }
 
-    /// Whether the entry of `epoch` may be sent to other brokers. A sole acceptor's entry is not chosen until it is
-    /// durable (M12).
+    /// Whether the entry of `epoch` is durable here, and so may be sent to other brokers. If this broker is the sole
+    /// acceptor, an entry does not count as chosen before that (M12).
     #[mutation(ShareBeforeDurable => true)]
     fn may_share(&self, epoch: u64) -> bool {
         epoch <= self.durable.epoch()
     }
 
-    /// Whether the entries that follow the served snapshot are no longer kept in memory. A broker that loads this
-    /// snapshot could not catch up from there.
+    /// Whether the snapshot cached for other brokers is too old: the entries after it are no longer in memory, so a
+    /// broker that loaded it could not catch up from there.
     fn is_served_outdated(&self) -> bool {
         let epoch = self.catch_up.served.as_ref().map_or(0, |(epoch, _)| *epoch);
         epoch < self.durable.epoch() && self.tail.hash(epoch + 1).is_none()

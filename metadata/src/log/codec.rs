@@ -13,10 +13,11 @@ use super::message::Message;
 /// The largest message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
 
-/// The largest entry that is proposed to others, in bytes. It fits into every message that carries an entry.
+/// The maximum size in bytes of an entry proposed to other brokers. It leaves room for the other fields of a message.
 pub(super) const MAX_VALUE_BYTES: usize = MAX_MESSAGE_BYTES - 4096;
 
-/// The maximum size of forwarded commands in bytes. Their results have to fit into a message as well.
+/// The maximum size of forwarded commands in bytes. It is well below the message limit, because the results must fit
+/// into one message too.
 const MAX_FORWARD_BYTES: usize = 256 * 1024;
 
 const LAYOUT: u8 = 1;

@@ -66,7 +66,7 @@ pub struct Log {
     pub(super) catch_up: CatchUp,
     /// The last sequence number that this process gave to a proposal, a barrier query or a forwarded request.
     pub(super) number: u64,
-    /// Whether the registration of this process waits in the queue or for its decision.
+    /// Whether this process has submitted its registration and still waits for the result.
     pub(super) registering: bool,
     /// The earliest time at which this broker may try to register again.
     pub(super) register_at: Instant,
@@ -148,7 +148,8 @@ impl Log {
         self.is_registered()
     }
 
-    /// Whether this broker is registered with its directory, by this process or an earlier one.
+    /// Whether the durable image lists this broker with its current data directory, even if an earlier process made
+    /// that registration.
     #[must_use]
     pub fn is_registered_directory(&self) -> bool {
         self.durable.broker(self.me.broker).is_some_and(|broker| broker.directory == self.me.directory)
@@ -160,7 +161,7 @@ impl Log {
         self.queue.len()
     }
 
-    /// The epoch that this broker and every reachable one have applied durably.
+    /// Returns the highest epoch that this broker and all reachable brokers are known to have applied durably.
     #[must_use]
     pub fn applied_everywhere(&self) -> u64 {
         let own = self.durable.epoch();
@@ -238,7 +239,8 @@ impl Log {
         }
     }
 
-    /// Delivers the loopback messages, and begins any work that the state allows after the event.
+    /// Runs after each event: delivers the messages that this broker has sent to itself, then starts any proposal,
+    /// catch-up fetch or journal write that has become possible.
     fn make_progress(&mut self) {
         loop {
             while let Some(message) = self.loopback.pop_front() {
@@ -256,8 +258,8 @@ impl Log {
         }
     }
 
-    /// Begins the next piece of work, if none is in progress: founding, registration or a batch. Returns whether it has
-    /// begun one.
+    /// If the proposer is idle, starts founding the cluster, registering this broker, or committing a batch of
+    /// commands. Returns whether it started anything.
     fn start_next(&mut self) -> bool {
         if self.is_writing_entries() || self.learn_own_cell() {
             return false;
@@ -302,7 +304,7 @@ impl Log {
         }
     }
 
-    /// Sends a message to a reachable broker or to this one.
+    /// Sends a message to broker `to`, which may be this broker. The message is dropped if `to` is unreachable.
     pub(super) fn send(&mut self, to: BrokerId, message: Message) {
         if to == self.me.broker {
             self.loopback.push_back(message);

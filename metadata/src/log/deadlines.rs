@@ -7,8 +7,8 @@ use super::core::Log;
 use super::proposer::Stage;
 
 impl Log {
-    /// When [`super::Event::Timer`] is due. [`Instant::NEVER`] for the only broker of a cluster while it has nothing to
-    /// do.
+    /// Returns when the host must deliver the next [`super::Event::Timer`]. Returns [`Instant::NEVER`] if the log has
+    /// halted, or is idle in a single-broker cluster.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         if self.halted.is_some() {

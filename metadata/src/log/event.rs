@@ -53,8 +53,8 @@ pub enum Event {
 /// Work for the host of the log.
 #[derive(Debug, Clone)]
 pub enum Effect {
-    /// Append the records to the journal and flush it. Then replace the journal's content by the snapshot, if there is
-    /// one. The effect succeeds even if only the snapshot fails.
+    /// Append `records` to the journal and flush it. Then, if `snapshot` is set, replace the journal's content with the
+    /// snapshot. Report success if the records are durable, even if writing the snapshot fails.
     Persist {
         /// Identifies the effect in the event that completes it.
         token: u64,
@@ -110,7 +110,8 @@ pub enum Halt {
     /// A write or a flush has failed.
     #[error("writing the metadata journal failed")]
     Poisoned,
-    /// A chosen entry cannot be read or applied here: a later release has written it, or the state differs.
+    /// This broker cannot decode or apply a chosen entry. Either a later release wrote the entry, or this broker's
+    /// image has diverged from the proposer's.
     #[error("metadata entry {epoch} cannot be applied: {reason}")]
     Entry {
         /// The entry's epoch.
@@ -118,7 +119,7 @@ pub enum Halt {
         /// Why the entry cannot be read or applied.
         reason: String,
     },
-    /// The hash chain of another broker differs at an epoch that both have.
+    /// This broker and another have different hashes for the same epoch, so their metadata has diverged.
     #[error("the hash of metadata epoch {epoch} is {own} on this broker and {other} on {from}")]
     Hash {
         /// The metadata epoch at which the hashes differ.

@@ -13,8 +13,8 @@ use super::message::Message;
 use super::proposer::Stage;
 
 impl Log {
-    /// Forwards the batch to the proposer `to` if that process is reachable. Commands that were forwarded to this
-    /// broker are not forwarded again.
+    /// Forwards the batch's commands to the competing proposer `to`. Returns `false` if that is not possible, for
+    /// example because `to` is unreachable, or the commands are too large or were themselves forwarded to this broker.
     pub(super) fn forward_to(&mut self, to: Proposer) -> bool {
         let reachable = to != self.me && self.sessions.has(to);
         let Some(batch) = &self.batch else { return false };
@@ -53,9 +53,9 @@ impl Log {
         self.queue.push_back(Request { origin: Origin::Forwarded { from, id, slot, number }, commands, deadline });
     }
 
-    /// Whether the request's commands may be proposed in the next slot. The sender of forwarded commands has already
-    /// proposed them in some slot, and they must not be chosen twice. So this broker may propose them only in that same
-    /// slot, or once a different entry was chosen there (M11).
+    /// Whether the request's commands may be proposed in the next slot. Local commands always may. Forwarded commands
+    /// were already proposed by their sender in `slot`, and must not be chosen twice. They may be proposed only if
+    /// `slot` is still the next slot, or if a different entry is known to have been chosen in `slot` (M11).
     #[mutation(ForwardChosen => true)]
     pub(super) fn may_propose(&self, request: &Request) -> bool {
         let Origin::Forwarded { from, slot, number, .. } = request.origin else { return true };

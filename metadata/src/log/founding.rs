@@ -18,8 +18,8 @@ use super::event::Halt;
 const FOUNDER_DELAY: Duration = Duration::from_millis(50);
 
 impl Log {
-    /// Starts founding the cluster if the cluster file makes this broker an acceptor, and the other founders report
-    /// empty logs. Returns whether founding has started.
+    /// Starts founding the cluster (deciding its first entry) if this broker is one of the initial acceptors, and all
+    /// brokers that must agree report empty logs. Returns whether founding has started.
     pub(super) fn found_cluster(&mut self) -> bool {
         if self.now < self.register_at {
             return false;
@@ -49,7 +49,8 @@ impl Log {
         true
     }
 
-    /// Founds the cluster and registers this broker, the only acceptor, in one entry.
+    /// Founds a cluster whose only acceptor is this broker. A single entry holds `Genesis` and the broker's
+    /// registration.
     fn found_alone(&mut self) {
         let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors: Vec::new() };
         let entry = Entry::new(vec![genesis, Change::RegisterBroker(self.registration.clone())]);
@@ -62,7 +63,8 @@ impl Log {
         self.decide_alone(vec![(request, vec![CommandResult::Registered], 1)], vec![entry]);
     }
 
-    /// Encodes the cluster's first entry. It lists each acceptor with the data directory from which its promise came.
+    /// Encodes the cluster's first entry, with `acceptors` as the initial acceptors. Returns `None` and halts the log
+    /// if encoding fails.
     pub(super) fn genesis(&mut self, acceptors: Vec<Acceptor>) -> Option<Value> {
         let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors };
         self.encode(vec![genesis]).1

@@ -20,12 +20,13 @@ use super::message::Message;
 #[derive(Debug, Default)]
 struct Write {
     records: Vec<Vec<u8>>,
-    /// A snapshot that replaces everything before it.
+    /// A snapshot from another broker, which replaces the journal's whole content.
     replace: Option<Vec<Vec<u8>>>,
     entries: Vec<Entry>,
     /// The image after the last entry of this write.
     image: Option<Image>,
-    /// The acceptor's promised and accepted ballots after this write, if the write changes them.
+    /// The acceptor's Paxos state after this write. `None` if the write leaves it unchanged, `Some(None)` if the write
+    /// clears it.
     cell: Option<Option<Cell>>,
     /// Messages to send once this write is durable.
     messages: Vec<(BrokerId, Message)>,
@@ -48,8 +49,8 @@ impl Journal {
         Self { cell, unsnapshotted, ..Self::default() }
     }
 
-    /// Returns the queued write to which new records are added. A snapshot from another broker never shares a write
-    /// with records.
+    /// Returns the queued write to which new records are added. Starts a new write if none is queued, or if the last
+    /// one installs a snapshot from another broker.
     fn last(&mut self) -> &mut Write {
         if self.pending.back().is_none_or(|write| write.replace.is_some()) {
             self.pending.push_back(Write::default());
@@ -99,8 +100,8 @@ impl Log {
         }
     }
 
-    /// Writes a chosen entry, or one that a sole acceptor decides by writing it. The slot's promised and accepted
-    /// ballots stay valid until the entry is durable, so no separate record clears them (M6).
+    /// Queues the journal record of a decided entry. `after` is the image with the entry applied. No record is written
+    /// to clear the slot's promised and accepted ballots, because they must survive until the entry is durable (M6).
     #[mutation(ForgetCellEarly => {
         self.cell = self.cell.take().map(|cell| Cell { promised: None, accepted: None, ..cell });
         self.write_cell();
@@ -110,7 +111,7 @@ impl Log {
         self.journal.add_entry(record, entry, after);
     }
 
-    /// Sends a message when everything written so far is durable.
+    /// Sends a message once all journal writes queued so far are durable.
     pub(super) fn send_when_durable(&mut self, to: BrokerId, message: Message) {
         let write = self.journal.pending.back_mut().or(self.journal.in_progress.as_mut());
         match write {
@@ -182,8 +183,8 @@ impl Log {
             return;
         }
         self.journal.pending.clear();
-        // A sole acceptor decides an entry by writing it, so its commands have definitely failed. With other acceptors
-        // the entry stays chosen and they will send it again, so report a timeout (outcome unknown).
+        // A sole acceptor decides an entry by writing it, so the commands have definitely failed. With several
+        // acceptors, the entry stays chosen and this broker will fetch it again, so report a timeout (outcome unknown).
         let failure = if self.is_sole() { storage_failed() } else { timed_out() };
         self.head = self.durable.clone();
         self.tail.truncate(self.durable.epoch());

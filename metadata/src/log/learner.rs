@@ -44,8 +44,8 @@ impl Log {
         }
     }
 
-    /// If this broker is the only acceptor and has accepted an entry, applies that entry once the acceptance is
-    /// durable, which makes it chosen. Returns whether there is such an entry, durable or not.
+    /// Handles an accepted entry when this broker is the only acceptor: the entry is chosen, and applied here, as soon
+    /// as the acceptance is durable. Returns `true` if there is such an entry, even if it is not durable yet.
     pub(super) fn learn_own_cell(&mut self) -> bool {
         let accepted = self.cell.as_ref().and_then(|cell| cell.accepted.clone());
         let Some((ballot, value)) = accepted.filter(|_| self.is_sole()) else { return false };
@@ -112,9 +112,9 @@ impl Log {
         self.on_fetch_answered(from);
     }
 
-    /// Compares the hash chain of another broker at an epoch that both have, and stops the log if it differs. Then
-    /// either `apply` gave two states for one entry, or two entries were chosen, and going on would spread the
-    /// inconsistency (M14).
+    /// Halts the log if the hash `other`, which the peer `from` reports for `epoch`, differs from this broker's hash. A
+    /// mismatch means that `apply` is not deterministic or that two entries were chosen for one slot. Continuing would
+    /// spread the inconsistency (M14).
     pub(super) fn check_hash(&mut self, from: Proposer, epoch: u64, other: ChainHash) {
         let own = if epoch == self.head.epoch() { Some(self.head.hash()) } else { self.tail.hash(epoch) };
         if let Some(own) = own.filter(|own| *own != other) {
@@ -139,7 +139,7 @@ impl Log {
         }
     }
 
-    /// Sends the durable epoch of this broker to every reachable one.
+    /// Sends this broker's durable epoch and its hash to all reachable brokers.
     pub(super) fn broadcast_status(&mut self) {
         if self.members.is_alone() {
             return;

@@ -45,7 +45,8 @@ impl Members {
         self.brokers.len() == 1
     }
 
-    /// The brokers that found the cluster, and the first acceptors: one, three or five, those with the lowest ids.
+    /// Returns the initial acceptors, which found the cluster: the one, three or five brokers with the lowest ids,
+    /// depending on the cluster's size.
     #[must_use]
     pub fn acceptors(&self) -> Vec<BrokerId> {
         let wanted = match self.brokers.len() {
@@ -56,8 +57,9 @@ impl Members {
         self.brokers.keys().copied().take(wanted).collect()
     }
 
-    /// The brokers that must report an empty log before the cluster is founded. With two brokers, both must, although
-    /// only one is an acceptor. If the acceptor's disk was wiped, only the other broker knows that the cluster exists.
+    /// Returns the brokers that must report an empty log before the cluster is founded, normally the acceptors. In a
+    /// two-broker cluster the non-acceptor is included: if the sole acceptor's disk was wiped, only the non-acceptor
+    /// knows that the cluster already exists.
     #[must_use]
     pub(crate) fn must_agree_to_found(&self) -> Vec<BrokerId> {
         let acceptors = self.acceptors();

@@ -112,7 +112,7 @@ pub enum Message {
         /// The content of this part of the snapshot.
         bytes: Value,
     },
-    /// Asks the receiver to commit commands, since its higher ballot blocks the sender's.
+    /// Asks the receiver to commit commands on the sender's behalf, because the receiver holds a higher ballot.
     Forward {
         /// The request id, which increases with each request of the sending process.
         id: u64,

@@ -1,9 +1,9 @@
-//! The metadata log without a leader: one Paxos decree for each metadata epoch.
+//! The leaderless metadata log: one instance of single-decree Paxos for each metadata epoch.
 //!
-//! [`Log`] is a deterministic state machine with one input, [`Log::step`]: an event in, effects out. Slot *s* decides
-//! the entry of epoch *s*. Its acceptors are those that the state of epoch *s - 1* names, and any broker that reaches a
-//! majority of them can commit. The rules M1 to M14, each with the failure that it prevents, are in
-//! `docs/internals/metadata_log.md`. The bytes of the messages are in `docs/metadata_protocol.md`.
+//! [`Log`] is a deterministic state machine: [`Log::step`] takes an event and returns effects. Slot *s* decides the
+//! entry of epoch *s*, and the image at epoch *s - 1* lists the slot's acceptors. Any broker that reaches a majority of
+//! these acceptors can commit. The rules M1 to M14, each with the failure that it prevents, are in
+//! `docs/internals/metadata_log.md`. The wire format is in `docs/metadata_protocol.md`.
 //!
 //! # The host's duties
 //!

@@ -1,4 +1,4 @@
-//! Helpers that only mutations need. Only tests compile them.
+//! Helpers for mutations (rules that tests break on purpose). Compiled only for tests.
 
 use crate::entry::{Change, Entry};
 use crate::identity::Acceptor;
@@ -6,8 +6,8 @@ use crate::identity::Acceptor;
 use super::core::Log;
 
 impl Log {
-    /// Returns the acceptors as they were before the last entry. Falls back to the current acceptors if the entries
-    /// kept in memory do not list them.
+    /// Returns the acceptors as they were before the last entry. Falls back to the current acceptors if the entry that
+    /// set the earlier list is no longer in memory.
     pub(super) fn acceptors_before_head(&self) -> Vec<Acceptor> {
         let head = self.head.epoch();
         if self.acceptors_set_by(head).is_none() {

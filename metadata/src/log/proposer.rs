@@ -1,4 +1,4 @@
-//! The proposer: it decides one batch at a time, in the slot after the head (M4, M5).
+//! The Paxos proposer. It proposes one batch at a time, in the first undecided slot (M4, M5).
 //!
 //! The process remembers the ballots that it used in a slot even after the round ends. A full disk can roll the broker
 //! back to that slot, and a ballot must never be reused for a different entry.
@@ -14,7 +14,7 @@ use crate::identity::Proposer;
 use super::core::Log;
 use super::message::Message;
 
-/// The promises of a round by acceptor: the process that has promised, and the entry that it has accepted last.
+/// The promises received in a round. Maps each acceptor to its process, and to the entry that it last accepted, if any.
 type Promises = BTreeMap<BrokerId, (Proposer, Option<(Ballot, Value)>)>;
 
 /// The stage of the proposer's round.
@@ -27,10 +27,10 @@ pub(super) enum Stage {
     Preparing { ballot: Ballot, promises: Promises },
     /// Waits for acceptances.
     Accepting { ballot: Ballot, value: Value, accepted: BTreeSet<BrokerId> },
-    /// Waits for a read barrier: a majority must confirm that it has accepted nothing in the slot (M9). `undecided` are
-    /// acceptors that have accepted something.
+    /// Waits for a read barrier: a majority must confirm that it has accepted nothing in the slot (M9). `open` holds
+    /// the acceptors that have confirmed this, and `undecided` the acceptors that have accepted an entry.
     Barrier { id: u64, open: BTreeSet<BrokerId>, undecided: BTreeSet<BrokerId> },
-    /// Waits for the proposer to which the batch was forwarded to commit it (M11).
+    /// The batch was forwarded to the proposer `to`; waits for its answer (M11).
     Forwarded { to: Proposer, id: u64, until: Instant },
     /// Waits for the end of a delay that lets another proposer finish.
     BackingOff { until: Instant },
@@ -51,8 +51,8 @@ pub(super) struct Round {
 }
 
 impl Log {
-    /// Starts a Paxos round for the batch's entry. Without an entry of its own, as in a read barrier, the proposer
-    /// completes any entry that the acceptors report as accepted.
+    /// Starts a Paxos round for the batch's entry. If there is no entry to propose, as in a read barrier, the round
+    /// still decides any entry that an acceptor reports as accepted.
     pub(super) fn start_round(&mut self) {
         let value = self.batch.as_ref().and_then(|batch| batch.value.clone());
         let slot = self.head.epoch() + 1;
@@ -198,8 +198,8 @@ impl Log {
         }
     }
 
-    /// Gives way to the proposer of a higher ballot: forwards the batch to that proposer, or else backs off so that it
-    /// can finish.
+    /// Yields to the competing proposer with the highest ballot. Forwards the batch to the competitor if possible, and
+    /// otherwise backs off to let the competitor finish.
     fn step_back(&mut self) {
         let Some(highest) = self.round.nacks.values().max().copied() else { return };
         self.round.highest = self.round.highest.max(highest.n);
@@ -229,8 +229,8 @@ impl Log {
     }
 }
 
-/// The accepted entry of the highest ballot among the promises. It may have been chosen, so the proposer must propose
-/// it in place of its own (M4).
+/// Returns the entry that was accepted with the highest ballot among `promises`, or `None` if no acceptor reported an
+/// entry. This entry might already be chosen, so the proposer must propose it instead of its own (M4).
 #[mutation(AdoptAnyAccepted => {
     accepted_entries(promises).min_by_key(|(ballot, _)| *ballot).map(|(_, entry)| entry.clone())
 })]

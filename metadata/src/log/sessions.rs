@@ -33,8 +33,8 @@ impl Session {
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     live: BTreeMap<BrokerId, Session>,
-    /// By broker, the last process whose session has ended and the number of its last forwarded request. The process
-    /// may reconnect, and a duplicate of an old request may then arrive.
+    /// For each broker, the process of its last ended session and the id of the last request that this process
+    /// forwarded. Kept to detect duplicate requests if the same process reconnects.
     ended: BTreeMap<BrokerId, (Proposer, u64)>,
 }
 
@@ -80,7 +80,8 @@ impl Sessions {
         (farthest.1.reaches > epoch).then_some(*farthest.0)
     }
 
-    /// The lowest epoch that a reachable broker has applied durably; 0 while one has not reported yet.
+    /// Returns the lowest durably applied epoch among the reachable peers, or `None` if no peer is reachable. A peer
+    /// that has not reported yet counts as 0.
     pub(super) fn least_applied(&self) -> Option<u64> {
         self.live.values().map(|session| session.applied.unwrap_or(0)).min()
     }

@@ -12,7 +12,7 @@ pub struct Settings {
     pub backoff_max: Duration,
     /// How long the proposer waits for an answer before it asks again. Doubles each time, up to `backoff_max`.
     pub resend: Duration,
-    /// The longest time between two reports of a broker's epoch to the others.
+    /// The maximum interval between the `Status` messages in which a broker reports its epoch to its peers.
     pub status: Duration,
     /// How long a command waits for its decision.
     pub commit_timeout: Duration,
@@ -28,8 +28,8 @@ pub struct Settings {
     pub max_batch_commands: usize,
     /// Size of a batch, in bytes, at which no further command is added.
     pub max_batch_bytes: usize,
-    /// The largest entry, in bytes, that a sole acceptor may write. An entry proposed to others has to fit into a
-    /// message.
+    /// The largest entry, in bytes, that a sole acceptor may write. With several acceptors, the message size limits an
+    /// entry instead.
     pub max_entry_bytes: usize,
     /// The maximum size of the entries or the snapshot part in one message, in bytes.
     pub message_bytes: usize,

@@ -54,14 +54,16 @@ impl Tail {
         Some(self.get(epoch)?.1)
     }
 
-    /// The identity of the proposal that was chosen for `epoch`; the outer `None` when the entry is not kept.
+    /// Returns the proposal that was chosen for `epoch`. Returns `None` if the entry is not in memory, and `Some(None)`
+    /// if the entry names no proposal.
     pub(super) fn proposal(&self, epoch: u64) -> Option<Option<Proposal>> {
         let (value, _) = self.get(epoch)?;
         Some(Entry::decode(value).ok().and_then(|entry| entry.proposal()))
     }
 
-    /// The entries after the epoch `after` up to `last`, as many as fit into `limit` bytes, and the hash chain after
-    /// them. `None` when there is no such entry, when the first one is not kept, or when it alone exceeds the limit.
+    /// Returns as many entries of the epochs `after + 1..=last` as fit into `limit` bytes, and the chain hash at the
+    /// last entry returned. Returns `None` if the range is empty, or its first entry is not in memory or exceeds
+    /// `limit`.
     pub(super) fn after(&self, after: u64, last: u64, limit: usize) -> Option<(Vec<Value>, ChainHash)> {
         let mut values = Vec::new();
         let mut size = 0;

@@ -1,4 +1,4 @@
-//! `SetAcceptors`: the acceptors of the metadata log from the next entry on.
+//! `SetAcceptors`: replaces the acceptors of the metadata log, with effect from the next entry.
 
 use millrace_types::ErrorCode;
 
@@ -8,7 +8,8 @@ use crate::identity::Acceptor;
 use crate::image::Image;
 use crate::outcome::CommandResult;
 
-/// Every acceptor has to be a registered broker with its registered directory. Any other could never vote.
+/// Plans a change of acceptors. Refuses an empty list, and any acceptor that does not match a registered broker and its
+/// data directory, because such an acceptor could never vote.
 pub(super) fn plan(image: &Image, mut acceptors: Vec<Acceptor>) -> Planned {
     acceptors.sort_unstable();
     acceptors.dedup();

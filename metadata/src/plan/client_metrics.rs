@@ -26,8 +26,8 @@ const MAX_VALUE_LEN: usize = 4 * 1024;
 /// The longest name of a subscription in bytes.
 const MAX_NAME_LEN: usize = 249;
 
-/// Plans the configuration change of the subscription `name`; `None` if nothing changes. A subscription exists as long
-/// as at least one key is set.
+/// Plans the configuration change of the subscription `name`; `None` if nothing changes. A subscription exists while at
+/// least one key is set. `subscriptions` counts the existing subscriptions, and is incremented for a new one.
 pub(super) fn plan(
     image: &Image,
     name: &str,
@@ -60,8 +60,8 @@ pub(super) fn plan(
 /// Checks the whole configuration of a subscription and normalizes its values.
 ///
 /// # Errors
-/// As in Kafka, `INVALID_REQUEST` for an unknown key and for a number out of range, `INVALID_CONFIG` for a value of
-/// another type.
+/// As in Kafka: `INVALID_REQUEST` for an unknown key or a number out of range, and `INVALID_CONFIG` for any other
+/// invalid value.
 fn check(wanted: Configs) -> Result<Configs, ItemError> {
     let mut checked = Configs::new();
     for (name, value) in wanted {

@@ -140,8 +140,8 @@ impl Draft<'_> {
     }
 }
 
-/// The configuration of the new topic. An internal topic that stores cluster state has its own defaults, which the
-/// request can override.
+/// Validates and returns the configuration overrides of the new topic. `__consumer_offsets` starts from its own
+/// defaults, which the request can override.
 fn configs(topic: &NewTopic, image: &Image) -> Result<BTreeMap<String, String>, ItemError> {
     let nulls: Vec<&str> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str()).collect();
@@ -156,7 +156,7 @@ fn configs(topic: &NewTopic, image: &Image) -> Result<BTreeMap<String, String>, 
     topic_config::check(&topic.name, overrides, image)
 }
 
-/// The replicas that the client has chosen, in order of the partitions.
+/// Validates the client's manual replica assignment, and returns it in partition order, with witnesses where needed.
 fn manual(image: &Image, topic: &NewTopic) -> Result<Vec<Assignment>, ItemError> {
     let request = |text: &str| Err(ItemError::new(ErrorCode::InvalidRequest, text));
     if topic.replication_factor != -1 {

@@ -1,4 +1,4 @@
-//! Applies an alteration to the configuration of a resource of any kind.
+//! Applies an AlterConfigs or IncrementalAlterConfigs operation to the configuration of any kind of resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::outcome::ItemError;
 /// The keys that are set, with their values.
 pub(super) type Configs = BTreeMap<String, String>;
 
-/// The configuration of a resource after the operation.
+/// Returns the configuration that results from applying `operation` to `current`. `key_of` looks up a key's definition.
 pub(super) fn changed(
     current: &Configs,
     operation: &ConfigOperation,

@@ -1,5 +1,5 @@
-//! The configuration of groups (KIP-848). It is stored and shown, but belongs to group protocols that are not
-//! supported.
+//! Plans changes to group configuration (KIP-848). The values are stored and can be described, but have no effect,
+//! because their group protocols are not supported.
 
 use millrace_types::ErrorCode;
 
@@ -15,8 +15,8 @@ const MAX_GROUPS: usize = 10_000;
 /// The longest name of a group in bytes.
 const MAX_NAME_LEN: usize = 1_024;
 
-/// Plans the configuration change of the group `name`; `None` when nothing changes. `groups` is the number of groups
-/// with a configuration, including those of the same command.
+/// Plans the configuration change of the group `name`; `None` if nothing changes. `groups` counts the groups that have
+/// a configuration, and is incremented if this group had none.
 pub(super) fn plan(
     image: &Image,
     name: &str,

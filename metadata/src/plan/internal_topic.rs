@@ -54,7 +54,8 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
     Planned::new(vec![Change::CreateTopic(record)], result)
 }
 
-/// The configuration with which Kafka creates `__consumer_offsets`, and the segment size from `defaults`, if given.
+/// Returns the overrides with which `__consumer_offsets` is created, as in Kafka. They include `segment.bytes` only if
+/// `defaults` is given.
 pub(super) fn configs(defaults: Option<&Defaults>) -> BTreeMap<String, String> {
     let mut configs = BTreeMap::from([
         ("cleanup.policy".to_owned(), "compact".to_owned()),

@@ -5,8 +5,8 @@ use millrace_types::{BrokerId, ErrorCode};
 use crate::image::Image;
 use crate::outcome::ItemError;
 
-/// Checks the replicas of one partition: registered brokers that hold data, none twice, and `factor` of them if it is
-/// given.
+/// Validates a partition's manually assigned replicas. They must be distinct, registered data brokers. If `factor` is
+/// given, there must be exactly that many.
 pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], factor: Option<usize>) -> Result<(), ItemError> {
     let error = |text: String| {
         Err(ItemError::new(ErrorCode::InvalidReplicaAssignment, format!("The manual partition assignment {text}")))

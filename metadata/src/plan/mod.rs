@@ -1,7 +1,7 @@
-//! Checks a command against an image, and returns the entry to log with the result to answer once it is durable.
+//! Validates a command against an image. Returns the entry to log, and the result to send once that entry is durable.
 //!
-//! The rules and the error messages are those of Kafka's controller, because tools match them. Each item of a command
-//! is accepted or refused on its own. The accepted items become one entry, so a command takes one epoch.
+//! The rules and error messages are those of Kafka's controller, because tools depend on the message text. Each item of
+//! a command is accepted or refused on its own. The accepted items become one entry, so a command takes one epoch.
 
 mod acceptors;
 mod client_metrics;
@@ -50,8 +50,8 @@ impl Planned {
     }
 }
 
-/// Checks `command` against `image`. New topics get their ids from `ids`. The result depends on the arguments alone,
-/// and the entry can be applied to `image` without an error.
+/// Validates `command` against `image`, and returns the entry to log and the command's result. New topics get their ids
+/// from `ids`. Planning is deterministic, and applying the returned entry to `image` never fails.
 #[must_use]
 pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
     match command {

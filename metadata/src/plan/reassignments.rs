@@ -77,9 +77,8 @@ fn find<'a>(image: &'a Image, wanted: &ReassignPartition) -> Outcome<(&'a Topic,
     Ok((topic, known))
 }
 
-/// Chooses the witness for the target replicas, keeping the current witness if possible. A broker that may hold records
-/// of the partition cannot become the witness, since it would first have to forget its acknowledgements of these
-/// records.
+/// Chooses the witness for the target `replicas`, keeping the current witness if possible. Brokers that might still
+/// have a replica are excluded: a witness stores no records, so they would have to retract their acknowledgements.
 fn witness(witnesses: &Witnesses<'_>, known: &Assignment, replicas: &[BrokerId], partition: i32) -> Option<BrokerId> {
     let mut taken = replicas.to_vec();
     taken.extend(known.involved().filter(|id| known.has_replica(*id)));
@@ -116,8 +115,8 @@ fn is_current(target: &Reassignment, epoch: u64) -> bool {
     target.epoch == epoch
 }
 
-/// Whether the voters are the brokers of the target, each with the directory that it has registered, and no others
-/// (R15).
+/// Whether `voters` are exactly the reassignment's target brokers, each with its registered data directory (R15).
+/// `directories` lists the registered directories in the order of the target.
 #[mutation(BelieveLateTarget => true)]
 fn is_reached(known: &Assignment, directories: &[DirectoryId], voters: &BTreeMap<BrokerId, DirectoryId>) -> bool {
     let mut target = known.target_hosts().zip(directories);

@@ -11,8 +11,8 @@ use crate::image::Image;
 use crate::name::holds_state;
 use crate::outcome::{CommandResult, ItemError};
 
-/// The maximum total size in bytes of the reasons in one error message. Older versions of the response allow strings of
-/// 32 KiB.
+/// The maximum length in bytes of the error message that explains unsupported keys. It must stay below 32 KiB, the
+/// limit for strings in older response versions.
 const REASONS_MAX: usize = 8 << 10;
 
 pub(super) fn plan(image: &Image, request: SetConfigs) -> Planned {
@@ -93,9 +93,9 @@ fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> R
     Ok((overrides != *current).then_some(Change::SetBrokerConfig { broker: id, overrides }))
 }
 
-/// Refuses Kafka configuration keys that this broker does not implement, all in one error. A configuration file may
-/// contain them, because the broker warns at startup. A response cannot carry a warning, so success would suggest that
-/// the keys took effect.
+/// Refuses the operation if it sets Kafka keys that this broker does not implement, naming them all in one error. In a
+/// configuration file such keys only cause a warning at startup. A response cannot carry a warning, so success would
+/// suggest that the keys took effect.
 fn refuse_keys_without_effect(operation: &ConfigOperation) -> Result<(), ItemError> {
     let explain = |key: &String| Some(format!("{key} has no effect here: {}.", why_no_effect(key)?));
     let reasons: Vec<String> = match operation {
@@ -113,8 +113,8 @@ fn refuse_keys_without_effect(operation: &ConfigOperation) -> Result<(), ItemErr
     Err(ItemError::new(ErrorCode::InvalidConfig, text))
 }
 
-/// Checks a value of the dynamic configuration of brokers. Like Kafka, it answers INVALID_REQUEST for an invalid one
-/// (KAFKA-13609).
+/// Validates and normalizes a dynamic broker setting. As in Kafka, an invalid value gets `INVALID_REQUEST` rather than
+/// `INVALID_CONFIG` (KAFKA-13609).
 fn broker_value(key: &str, value: &str) -> Result<String, ItemError> {
     let Some(row) = broker_key(key) else {
         return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown broker config name: {key}")));

@@ -159,7 +159,8 @@ fn an_entry_that_cannot_be_applied_is_refused() {
     assert!(matches!(error, ReplayError::Apply { number: 4, source: ApplyError::Genesis }), "{error}");
 }
 
-/// This release ignores a field that a later release has added, but the hash covers it.
+/// The entry has a field (`region`) and an optional change (`Hint`) that this release does not know. Replay ignores
+/// both, but the hash must still cover their bytes.
 #[test]
 fn the_hash_chain_covers_the_bytes_as_they_were_written() {
     let changes = r#"[{"kind":"Genesis","version":2,"minReader":1,"required":true,"body":{"clusterId":"c","region":"x"}},{"kind":"Hint","version":1,"minReader":1,"required":false,"body":null}]"#;

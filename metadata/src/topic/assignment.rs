@@ -14,17 +14,16 @@ pub struct Assignment {
     /// The broker that hosts the witness, the tie-breaking voter for an even number of replicas. It has no replica and
     /// stores no records.
     pub witness: Option<BrokerId>,
-    /// The data directories of the replicas' brokers, then that of the witness, at the time when the partition was
-    /// created or its last reassignment was completed. They identify the first voters: a broker whose disk was wiped
-    /// since then has another directory, and is not one of them. Empty for a single replica that is not being
-    /// reassigned.
+    /// The data directory ids of the replicas and then the witness, recorded when the partition was created or its last
+    /// reassignment completed. They identify the initial voters, so a broker whose disk has since been wiped does not
+    /// count as one. Empty for a single replica that is not being reassigned.
     pub directories: Vec<DirectoryId>,
     /// The reassignment in progress. Until it is completed, `replicas` and `witness` keep their old values.
     pub reassignment: Option<Reassignment>,
 }
 
-/// The encoded form of an assignment: a list of brokers in entries; in snapshots also the directories and the
-/// reassignment in progress.
+/// The serialized form of an assignment: a plain list of brokers, or an object if the assignment also has a witness,
+/// directory ids or a reassignment in progress.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum AssignmentForm {

@@ -48,20 +48,21 @@ impl Topic {
         self.partitions.get(usize::try_from(number).ok()?)
     }
 
-    /// The number of replicas of the first partition, which Kafka reports as that of the topic.
+    /// Returns the topic's replication factor. As in Kafka, this is the number of replicas of the first partition.
     #[must_use]
     pub fn replication_factor(&self) -> i16 {
         let count = self.partitions.first().map_or(0, |first| first.replicas.len());
         i16::try_from(count).unwrap_or(i16::MAX)
     }
 
-    /// The partitions that have, or during a reassignment may have, a replica on `broker`, in order of their numbers.
+    /// Returns the partitions with a replica on `broker`, in ascending order. Includes replicas that a reassignment is
+    /// adding or removing.
     pub fn partitions_on(&self, broker: BrokerId) -> impl Iterator<Item = TopicPartition> + '_ {
         self.partitions_where(move |assignment| assignment.has_replica(broker))
     }
 
-    /// The partitions that have, or during a reassignment may have, their witness on `broker`, in order of their
-    /// numbers.
+    /// Returns the partitions with a witness on `broker`, in ascending order. Includes witnesses that a reassignment is
+    /// adding or removing.
     pub fn witnessed_on(&self, broker: BrokerId) -> impl Iterator<Item = TopicPartition> + '_ {
         self.partitions_where(move |assignment| assignment.has_witness(broker))
     }

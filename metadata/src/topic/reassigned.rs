@@ -27,22 +27,22 @@ impl Assignment {
         self.target_replicas().iter().copied().chain(self.target_witness())
     }
 
-    /// The brokers that have or may have a replica, in Kafka's order: first those of the target, then by id those that
-    /// the reassignment removes.
+    /// Returns the replica list as Kafka reports it: the target replicas, followed by the replicas that a reassignment
+    /// is removing, sorted by id.
     #[must_use]
     pub fn present_replicas(&self) -> Cow<'_, [BrokerId]> {
         let (target, removing) = (self.target_replicas(), self.removing());
         if removing.is_empty() { Cow::Borrowed(target) } else { Cow::Owned([target, &removing].concat()) }
     }
 
-    /// The brokers that get a replica by the reassignment, ordered by id.
+    /// Returns the brokers to which the reassignment adds a replica, sorted by id.
     #[must_use]
     pub fn adding(&self) -> Vec<BrokerId> {
         let added = self.target_replicas().iter().filter(|id| !self.replicas.contains(id));
         added.copied().collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// The brokers that lose their replica by the reassignment, ordered by id.
+    /// Returns the brokers from which the reassignment removes a replica, sorted by id.
     #[must_use]
     pub fn removing(&self) -> Vec<BrokerId> {
         let Some(in_progress) = &self.reassignment else { return Vec::new() };
@@ -51,7 +51,7 @@ impl Assignment {
         removed.copied().collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Whether the broker has, or during the reassignment may have, a replica.
+    /// Whether `broker` hosts a replica, including one that a reassignment is adding or removing.
     #[must_use]
     pub fn has_replica(&self, broker: BrokerId) -> bool {
         let moving = self.reassignment.as_ref();
@@ -59,8 +59,8 @@ impl Assignment {
             || moving.is_some_and(|one| one.replicas.contains(&broker) || one.leaving.contains(&broker))
     }
 
-    /// Whether the broker is, or during the reassignment may be, the witness. A witness that gets a replica is no
-    /// longer one.
+    /// Whether `broker` hosts a witness, including one that a reassignment is adding or removing. Always `false` if the
+    /// broker also has, or is getting, a replica.
     #[must_use]
     pub fn has_witness(&self, broker: BrokerId) -> bool {
         let moving = self.reassignment.as_ref();
@@ -69,7 +69,8 @@ impl Assignment {
         named && !self.has_replica(broker)
     }
 
-    /// Every broker that has, or during the reassignment may have, a replica or the witness.
+    /// Returns all brokers with a replica or a witness, including brokers that a reassignment is adding or removing. A
+    /// broker may appear twice.
     pub fn involved(&self) -> impl Iterator<Item = BrokerId> + '_ {
         let moving = self.reassignment.iter().flat_map(|one| {
             one.replicas.iter().chain(&one.witness).chain(&one.leaving).chain(&one.leaving_witnesses).copied()
@@ -77,8 +78,8 @@ impl Assignment {
         self.hosts().chain(moving)
     }
 
-    /// Returns the assignment with a new reassignment target, set at `epoch`. `registered` holds the directory ids of
-    /// the assigned brokers. They are used if the assignment has none, as with a single replica.
+    /// Returns the assignment with a new reassignment target, set at `epoch`. `registered` holds the registered
+    /// directory ids of the current brokers, for an assignment that stores no directory ids (a single replica).
     pub(crate) fn retargeted(&self, target: &PartitionTarget, epoch: u64, registered: Vec<DirectoryId>) -> Self {
         let PartitionTarget { replicas, witness, .. } = target;
         let named = |id: &BrokerId| replicas.contains(id);

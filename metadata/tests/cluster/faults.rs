@@ -1,4 +1,4 @@
-//! The faults, the commands of clients, and the checks after the faults.
+//! Injects faults and client commands into the simulated cluster, and checks the cluster after the faults end.
 
 use millrace_metadata::{
     Acceptor, Command, ConfigOperation, ConfigResource, CreateTopics, DeleteTopics, NewTopic, ResourceChange,
@@ -53,7 +53,7 @@ impl World {
         self.step(host, Event::Commit { ticket, command });
     }
 
-    /// Makes a random set of brokers the acceptors.
+    /// Builds a command that makes a random set of brokers the acceptors.
     fn set_acceptors(&mut self) -> Command {
         let wanted = self.dice.pick(&[1, 3, 3, 3, 5]).min(self.hosts.len());
         let mut chosen: Vec<usize> = (0..self.hosts.len()).collect();

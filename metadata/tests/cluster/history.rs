@@ -110,7 +110,8 @@ impl History {
         self.rest = now;
     }
 
-    /// A command sent after the faults that has no answer, or only a timeout.
+    /// Describes the first command that was sent after the faults ended, but is unanswered or has timed out. Returns
+    /// `None` if there is no such command.
     pub(crate) fn late(&self) -> Option<String> {
         let asked = self.asked.iter().filter(|(_, asked)| asked.at >= self.rest);
         asked

@@ -88,7 +88,7 @@ impl Host {
         (image, entries)
     }
 
-    /// Ends the process. Any prefix of the write in progress may be on the disk.
+    /// Crashes the process. A write in progress may reach the disk fully, in part or not at all.
     pub(crate) fn crash(&mut self, dice: &mut Dice) {
         self.log = None;
         self.sessions.clear();

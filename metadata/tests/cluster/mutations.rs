@@ -72,7 +72,8 @@ fn stories_notice_their_mutations() {
     }
 }
 
-/// Takes minutes in a debug build: `cargo test --release -p millrace-metadata --test cluster -- --ignored`.
+/// Checks that each mutation marked `Seeds` makes a seeded run fail. This takes minutes in a debug build, so run it
+/// with `cargo test --release -p millrace-metadata --test cluster -- --ignored`.
 #[test]
 #[ignore = "takes minutes"]
 fn seeds_notice_their_mutations() {

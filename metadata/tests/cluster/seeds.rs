@@ -14,7 +14,7 @@ pub(crate) fn run(seed: u64, profile: Option<Profile>) -> World {
     world
 }
 
-/// The trace of a seed.
+/// Runs `seed` with tracing on, and returns the run's options and the last lines of its trace.
 pub(crate) fn trace(seed: u64, profile: Option<Profile>) -> String {
     let mut world = World::new(Plan::draw(seed, profile));
     world.keeps_trace = true;
@@ -68,7 +68,7 @@ fn a_seed_runs_the_same_way_each_time() {
     }
 }
 
-/// Checks the coverage of the seeded runs, because they prove nothing about a case that they never reach.
+/// Checks that the seeded runs reach each case listed below. Passing runs prove nothing about a case that never occurs.
 #[test]
 fn seeds_reach_every_interesting_case() {
     let seen: BTreeSet<&str> = (0..90).flat_map(|seed| run(seed, None).seen).collect();

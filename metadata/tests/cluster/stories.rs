@@ -1,5 +1,5 @@
-//! Scripted scenarios (stories), each of which leads to a failure unless a rule prevents it. Each returns the violated
-//! invariant, if any.
+//! Scripted scenarios (stories). Each sets up the failure that one rule of the metadata log is meant to prevent, and
+//! returns an error if an invariant is violated.
 
 use millrace_metadata::{Broker, Command};
 use millrace_types::DirectoryId;

@@ -207,7 +207,7 @@ impl World {
         self.step(host, Event::Start);
     }
 
-    /// Begins and ends the sessions that a real broker's session layer would have begun or ended by this time.
+    /// Simulates the session layer: begins and ends sessions according to which brokers run and can reach each other.
     fn update_sessions(&mut self) {
         for host in 0..self.hosts.len() {
             for other in 0..self.hosts.len() {

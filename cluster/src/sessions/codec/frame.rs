@@ -16,7 +16,7 @@ pub const LENGTH_LEN: usize = 4;
 /// The maximum size of a frame without its length prefix. The largest record batch fits.
 pub const MAX_FRAME: usize = 128 << 20;
 const _: () = assert!(MAX_BATCH + (1 << 20) < MAX_FRAME, "a response with the longest batch fits in a frame");
-/// The maximum number of messages in a frame. Decoded messages take several times their wire size in memory.
+/// The maximum number of messages in a frame. It bounds memory: a decoded message is several times its wire size.
 pub const MAX_MESSAGES: usize = 65_536;
 /// The maximum size of a connection's first frame. It is small because the sender is still unidentified.
 pub const MAX_FIRST_FRAME: usize = 4 << 10;
@@ -54,7 +54,7 @@ pub enum Plane {
     Leaders,
 }
 
-/// A message that belongs to no partition. It uses the control connection.
+/// A message for the metadata store or the leader table rather than a replica. It uses the control connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlaneMessage {
     /// The receiving subsystem.
@@ -87,7 +87,7 @@ impl PlaneMessage {
     }
 }
 
-/// The reason why a frame is invalid. Its connection must be closed.
+/// The reason why a frame is invalid. The connection that delivered the frame must be closed.
 #[derive(Debug, Clone, Copy, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PeerWireError {
@@ -129,7 +129,8 @@ pub enum PeerWireError {
     Trailing(usize),
 }
 
-/// Returns the number of bytes that follow a length prefix. `greeted` is whether the connection has received a hello.
+/// Parses a length prefix and returns the frame's size in bytes. `greeted` is whether the connection has received a
+/// hello; until then a smaller limit applies.
 ///
 /// # Errors
 /// The length is out of range.
@@ -191,7 +192,7 @@ pub fn refused_frame(refusal: Refusal) -> Bytes {
     finish(out)
 }
 
-/// Encodes a keepalive with its length prefix. The host sends keepalives without the core.
+/// Encodes a keepalive with its length prefix. The host calls this directly; the core does not send keepalives.
 #[must_use]
 pub fn keepalive_frame(tick: u64) -> Bytes {
     let mut out = begin(Kind::KEEPALIVE);

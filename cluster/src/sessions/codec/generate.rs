@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{Hello, PeerMessage, Refusal, Start};
 use crate::frame::Frame;
 
-/// The number of message kinds. Each body of a fetch response counts as a kind.
+/// The number of message kinds to generate. Each `FetchBody` variant of a fetch response counts as a kind.
 pub(crate) const KINDS: u64 = 13;
 
 /// A random number, biased towards small and very large values.
@@ -135,7 +135,7 @@ fn fetch_response(dice: &mut Dice, body: FetchBody) -> FetchResponse {
     }
 }
 
-/// Random chunks in place of record batches, which the codec does not parse.
+/// Generates arbitrary bytes to stand in for record batches. The codec does not parse records.
 fn records(dice: &mut Dice) -> Frame {
     let mut records = Frame::new();
     for _ in 0..dice.roll(4) {

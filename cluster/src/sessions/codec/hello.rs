@@ -1,4 +1,4 @@
-//! The hello, which identifies the sender of a connection, and the reasons to refuse it.
+//! The hello (the first frame of a connection, which identifies its sender), and the reasons to refuse a hello.
 
 use bytes::{BufMut, BytesMut};
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
@@ -45,8 +45,8 @@ pub struct Hello {
     pub shard: u8,
     /// The number of partition shards, which excludes the control and catch-up shards. The dialing broker chooses it.
     pub shards: u8,
-    /// The number of the connection attempt, counted per shard and incarnation of the dialer. The answering hello
-    /// repeats it.
+    /// The number of this connection attempt. The dialing process counts its attempts per shard, and the accepting
+    /// broker echoes the number in its own hello.
     pub attempt: u64,
 }
 

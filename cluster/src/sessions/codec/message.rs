@@ -21,11 +21,11 @@ const KEY_LEN: usize = 20;
 pub struct PeerMessage {
     /// The partition.
     pub partition: TopicPartition,
-    /// The directory of the receiving replica. The connection implies its broker.
+    /// The data directory id of the receiving replica. The broker id is not sent, because the connection determines it.
     pub to: DirectoryId,
-    /// The Raft message. The spans of a fetch response are not sent: the receiver derives them from the records.
+    /// The Raft message. A fetch response's `spans` field is not sent: the receiver derives it from the records.
     pub message: Message,
-    /// Records of a fetch or repair response, whole batches; empty for every other message.
+    /// The record batches of a fetch or repair response. Empty for every other message.
     pub records: Frame,
 }
 

@@ -35,13 +35,14 @@ impl Peer {
         }
     }
 
-    /// The time at which the rate limit allows the shard's next frame. `NEVER` if no message waits for the limit.
+    /// Returns the time at which the rate limit allows the shard's next frame. Returns `NEVER` if the shard has no rate
+    /// limit, its queue is empty, or its send window is full.
     pub(super) fn quota_ready(&self, shard: u8) -> Instant {
         let waits = |link: &super::link::Link| !link.queue.is_empty() && link.unwritten < self.settings.window;
         if self.has_rate(shard) && self.links.last().is_some_and(waits) { self.quota.ready() } else { Instant::NEVER }
     }
 
-    /// Only the catch-up shard has a rate limit. It leaves bandwidth for the followers that are not far behind.
+    /// Whether the shard is rate-limited. Only the catch-up shard is, to leave bandwidth for up-to-date followers.
     #[mutation(IgnoreQuota => false)]
     fn has_rate(&self, shard: u8) -> bool {
         shard == self.catch_up_shard()

@@ -66,8 +66,8 @@ impl Peer {
         }
     }
 
-    /// Whether the shard has seen this connection attempt or a later one. An earlier connection never replaces a later
-    /// one (P3).
+    /// Whether the shard has already seen the hello's attempt number or a higher one. An older connection must never
+    /// replace a newer one (rule P3 in `docs/peer_protocol.md`).
     #[mutation(AcceptOldConnection => false)]
     fn has_later_connection(&self, hello: &Hello) -> bool {
         let latest = self.links.get(usize::from(hello.shard)).map_or(u64::MAX, |link| link.attempt);
@@ -84,7 +84,8 @@ impl Peer {
         match checked.and_then(|()| self.admit(now, hello, out)) {
             Ok(remote) => {
                 self.remember(remote, out);
-                // If the peer has restarted, `admit` has closed this connection, unless it is the control connection.
+                // Check that the link still has this connection. When `admit` finds that the peer has restarted, it
+                // closes all connections except the control connection.
                 if let Some(link) = self.link(shard).filter(|link| link.connection() == Some(connection)) {
                     link.state = LinkState::Waiting { connection, until };
                 }
@@ -135,8 +136,8 @@ impl Peer {
             if busy && known.directory != remote.directory {
                 return Err(Refusal::Taken);
             }
-            // If this broker dials, it keeps a control connection that still waits for the peer's hello: the restarted
-            // peer answers on that connection.
+            // The dialing broker keeps its control connection if that is in mid-handshake, because the restarted peer's
+            // hello arrives on it.
             let keep = if self.dials() { Some(CONTROL) } else { None };
             self.end_session(now, "the peer has restarted", keep, out);
             if !self.dials() {
@@ -163,7 +164,7 @@ impl Peer {
         self.end_cloned(now, hello, reason, out);
     }
 
-    /// Ends the session if a second process claims the peer's identity, which means that its disk was copied. Neither
+    /// Ends the session if the hello was refused because two processes run on copies of the peer's disk. Neither
     /// process is trusted.
     fn end_cloned(&mut self, now: Instant, hello: &Hello, reason: Refusal, out: &mut Output<'_>) {
         let same = self.remote.is_some_and(|remote| remote.directory == hello.directory);

@@ -1,8 +1,8 @@
 //! Tracks the newest known process start on each data directory of a peer, to detect and refuse restored or copied
 //! disks.
 //!
-//! The incarnation alone is not enough: a restored disk exceeds any incarnation after enough restarts. So each start
-//! also has a random nonce, and a hello must contain the stored start.
+//! Comparing incarnations is not enough: after enough restarts, a restored disk has a higher incarnation than the
+//! stored one. So each start also has a random nonce, and a hello must list the stored start with its nonce.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ struct Known {
     start: Start,
     /// The token of the WAL write that stores this process start. `None` once the write is durable.
     pending: Option<u64>,
-    /// Whether two processes have claimed to be this start.
+    /// Whether two processes have presented this incarnation with different nonces, which means a copied disk.
     cloned: bool,
 }
 
@@ -74,8 +74,8 @@ impl KnownStarts {
         }
     }
 
-    /// Whether the peer's process start is stored durably. A session must wait for that, or this broker could crash and
-    /// then accept an older state of the peer's disk.
+    /// Whether the peer's process start is stored durably. No session may begin earlier: after a crash, this broker
+    /// would have forgotten the start, and would accept an older copy of the peer's disk.
     #[mutation(UpBeforeDurable => true)]
     pub(crate) fn is_durable(&self, directory: DirectoryId, start: Start) -> bool {
         let durable = |known: &Known| known.start == start && known.pending.is_none();

@@ -39,7 +39,7 @@ pub(crate) struct Link {
     pub(crate) unwritten: usize,
     /// The time at which the last bytes arrived on the open connection.
     pub(crate) last_received: Instant,
-    /// The time since which this shard has been disconnected while the session is up.
+    /// When this shard lost its connection, or when the session began if the shard has not connected since.
     pub(crate) missing_since: Instant,
     /// Whether messages may have been lost since replicas were last asked to fetch again.
     pub(crate) lost: bool,

@@ -76,8 +76,8 @@ impl Health {
         self.lag = lag.max(self.lag / 2);
     }
 
-    /// How long a connection may be silent: the session timeout, plus another session timeout for each keepalive
-    /// interval of event loop lag.
+    /// Returns how long a connection may be silent: `session_timeout * (1 + lag / keepalive)`, but at most `SCALE_MAX`
+    /// times the session timeout.
     pub(crate) fn timeout(&self, settings: &PeerSettings) -> Duration {
         let (timeout, interval) = (settings.session_timeout, micros(settings.keepalive).max(1));
         let extra = u128::from(micros(timeout)) * u128::from(micros(self.lag)) / u128::from(interval);

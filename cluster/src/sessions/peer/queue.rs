@@ -1,8 +1,8 @@
 //! The send queue of a connection. The control shard sends metadata messages and leader hints first, then votes,
 //! fetches and acknowledgements. The other shards send responses with their records.
 //!
-//! So two messages of a partition can be reordered only if one is a response. Replicas tolerate that: a response names
-//! the position and epoch (R5), or the repair request, that it answers.
+//! Two messages of a partition can therefore be reordered only if at least one is a response. Replicas tolerate this,
+//! because a response identifies its request: a fetch by position and epoch (rule R5), a repair by token.
 
 use std::collections::VecDeque;
 
@@ -64,9 +64,9 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether `length` more bytes would exceed the queue's memory limit. The number of messages has no limit, because
-    /// every partition sends one when a session begins. With many partitions, such a limit would end each session as
-    /// soon as it began.
+    /// Whether `length` more bytes would exceed the queue's memory limit. An empty queue is never full. The message
+    /// count is not limited: every partition sends a message when a session begins, so with many partitions a count
+    /// limit would end each new session at once.
     #[mutation(QueueWithoutBound => false)]
     #[mutation(BoundByNumber => self.len() >= 65_536)]
     fn is_full_for(&self, length: usize, settings: &PeerSettings) -> bool {
@@ -74,7 +74,8 @@ impl Queue {
         !self.is_empty() && takes > settings.queue_bytes
     }
 
-    /// Moves messages into `batch` up to the frame limits, but at least one. Returns `None` if none is queued.
+    /// Moves queued messages into `batch` until the frame's size or count limit is reached. The first message is taken
+    /// even if it is too large. Returns `None` if no message is queued.
     pub(crate) fn fill(&mut self, mut batch: Batch, settings: &PeerSettings) -> Option<Batch> {
         let (mut count, mut bytes) = (0, 0);
         while let Some(message) = self.messages.front() {

@@ -1,9 +1,9 @@
-//! Tracks the fetch responses with records in flight on a connection, to suppress duplicates.
+//! Suppresses duplicate fetch responses, by tracking which responses with records are in flight on a connection.
 //!
-//! A leader reminds a follower that has not fetched for a while (R17), and the follower repeats its fetch. On a slow
-//! network the first response is then still in flight. A duplicate would delay the next response and cause another
-//! reminder, so the same records would be sent over and over. Dropping it is safe: either the first response arrives,
-//! or its loss is reported (P7) and the follower fetches again.
+//! A leader sends a reminder to a follower that has not fetched for a while (rule R17), and the follower repeats its
+//! fetch. On a slow network the first response may still be in flight. A duplicate would delay the next response and
+//! cause another reminder, so the same records would be sent over and over. Dropping the duplicate is safe: either the
+//! first response arrives, or its loss is reported (rule P7) and the follower fetches again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -28,7 +28,8 @@ pub(crate) struct FetchKey {
     incarnation: Incarnation,
 }
 
-/// Returns the follower and its fetch, if the message is a fetch response with records.
+/// For a fetch response with records, returns the receiving follower and the key of the fetch that is answered. Returns
+/// `None` for any other message.
 pub(crate) fn fetch_key(message: &PeerMessage) -> Option<(Follower, FetchKey)> {
     match &message.message {
         Message::FetchResponse(response) if !message.records.is_empty() => {
@@ -39,7 +40,8 @@ pub(crate) fn fetch_key(message: &PeerMessage) -> Option<(Follower, FetchKey)> {
     }
 }
 
-/// The responses of one connection, each tracked from being queued until some time after it was written.
+/// The fetch responses in flight on one connection. A response counts as in flight from when it is queued until one
+/// session timeout after it was written to the socket.
 #[derive(Debug, Default)]
 pub(crate) struct Responses {
     /// The latest response to each follower: its message number, and the fetch that it answers.
@@ -71,7 +73,7 @@ impl Responses {
         }
     }
 
-    /// Records that a frame of `bytes` was passed to the socket, while `left` messages remain queued.
+    /// Records that a frame of length `bytes` was passed to the socket. `left` is the number of messages still queued.
     pub(crate) fn wrote(&mut self, bytes: usize, left: usize) {
         self.written += bytes as u64;
         self.frames.push_back((self.written, self.number.saturating_sub(left as u64)));

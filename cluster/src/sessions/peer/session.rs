@@ -15,7 +15,7 @@ use crate::sessions::codec::{PeerFrame, decode};
 use crate::sessions::event::{LinkId, SessionsEffect, SocketEffect};
 
 impl Peer {
-    /// Starts the dials that are due, and continues the handshakes that no longer have to wait.
+    /// Starts the dials that are due, and resumes each handshake in state `Waiting` that `may_answer` now allows.
     pub(super) fn proceed(&mut self, now: Instant, out: &mut Output<'_>) {
         for shard in 0..=self.catch_up_shard() {
             let Some(link) = self.links.get(usize::from(shard)) else { continue };
@@ -72,8 +72,9 @@ impl Peer {
         self.write_queued(now, shard, out);
     }
 
-    /// Notes in the write-ahead log that the peer has stored this broker's current process start. The new session
-    /// proves that, because a peer stores the start before it completes the handshake. Later hellos must list it.
+    /// Notes in the write-ahead log that the peer has stored this broker's current process start, so that hellos after
+    /// a restart still list this start. Called when a session begins: a peer always stores the start before it
+    /// completes the handshake.
     fn record_reported_start(&mut self, out: &mut Output<'_>) {
         let Some(start) = self.local.starts.last().copied() else { return };
         if self.local.reported.insert(self.broker, start) != Some(start) {
@@ -95,8 +96,8 @@ impl Peer {
         self.record_reported_start(out);
     }
 
-    /// Resets a shard whose connection has ended or, with `close`, must be closed. An open connection loses its queued
-    /// messages. Losing the control connection ends the session.
+    /// Resets a shard after its connection has failed. `close` is whether the host still has to close the socket. If
+    /// the connection was open, its queued messages are dropped. Losing the control connection ends the session.
     pub(super) fn lose(&mut self, now: Instant, shard: u8, why: &'static str, close: bool, out: &mut Output<'_>) {
         let dials = self.dials();
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
@@ -121,7 +122,8 @@ impl Peer {
         }
     }
 
-    /// Ends the session and closes all connections, except that of shard `keep` if it awaits the peer's hello.
+    /// Ends the session and closes all connections. The connection of shard `keep` is spared if it is still waiting for
+    /// the peer's hello.
     pub(super) fn end_session(&mut self, now: Instant, why: &'static str, keep: Option<u8>, out: &mut Output<'_>) {
         if std::mem::take(&mut self.up) {
             tracing::info!(broker = %self.broker, why, "session ended");
@@ -143,8 +145,8 @@ impl Peer {
         }
     }
 
-    /// Delays the next dial after a refused hello. The cause of a refusal usually lasts longer than that of a
-    /// connection reset.
+    /// Delays the next dial after a refused hello. The delay is longer than the normal backoff, because the cause of a
+    /// refusal usually persists.
     pub(super) fn pause(&mut self, now: Instant, shard: u8) {
         let pause = self.jitter.refused(&self.settings);
         if let Some(link) = self.link(shard)
@@ -210,8 +212,8 @@ impl Peer {
         }
     }
 
-    /// Closes connections that had timed out at `delivered_until`. The host may still hold input that arrived after
-    /// that time.
+    /// Closes the connections that have timed out. Timeouts are checked against `delivered_until` rather than `now`,
+    /// because the host may not yet have delivered input that arrived later.
     pub(super) fn expire(&mut self, now: Instant, delivered_until: Instant, out: &mut Output<'_>) {
         let timeout = self.health.timeout(&self.settings);
         for shard in 0..=self.catch_up_shard() {

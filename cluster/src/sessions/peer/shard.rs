@@ -29,7 +29,7 @@ pub(super) struct Lost {
 }
 
 impl Lost {
-    /// Whether the partition may have lost a message. The catch-up shard carries every partition.
+    /// Whether this shard carries messages of `partition`. The catch-up shard carries messages of every partition.
     #[must_use]
     pub(super) fn covers(self, partition: TopicPartition) -> bool {
         self.shard > self.shards || shard_of(partition, self.shards) == self.shard

@@ -50,7 +50,8 @@ pub struct PeerStatus {
     pub overflows: u64,
 }
 
-/// The state kept for one other broker. It lives as long as the process, because attempt numbers must never restart.
+/// The state kept for one peer. It outlives sessions, because the numbers of connection attempts must keep growing
+/// while this process runs.
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(super) local: LocalBroker,
@@ -160,7 +161,7 @@ impl Peer {
         self.remote.filter(|_| self.up).map(|remote| self.replica(remote))
     }
 
-    /// Whether this broker dials and the other accepts: the one with the smaller id dials.
+    /// Whether this broker opens the connections to the peer. Of two brokers, the one with the smaller id dials.
     pub(crate) fn dials(&self) -> bool {
         self.local.broker < self.broker
     }
@@ -282,7 +283,8 @@ impl Peer {
         links.min().unwrap_or(Instant::NEVER)
     }
 
-    /// The time at which to dial the shard. Shards other than control are dialed only while the session is up.
+    /// Returns when to dial the shard: at `again`, the end of its backoff. Returns `NEVER` if the peer is the dialer,
+    /// or if the session is down and this is not the control shard.
     pub(super) fn due(&self, shard: u8, again: Instant) -> Instant {
         if self.dials() && (shard == CONTROL || self.up) { again } else { Instant::NEVER }
     }
@@ -304,14 +306,15 @@ impl Peer {
     }
 }
 
-/// Votes, fetches and acknowledgements use the control connection, so that they never wait behind records.
+/// Whether the message goes on the control connection. All but fetch and repair responses do, so that votes, fetches
+/// and acknowledgements never wait behind records.
 #[mutation(ShareControl => false)]
 fn uses_control(message: &Message) -> bool {
     !is_response(message)
 }
 
-/// Adds the process start by which the peer `broker` last knew this broker to the front of `local.starts`, if it has
-/// aged out of that list. The peer refuses a hello without that start, however many restarts ago it was.
+/// Makes sure that `local.starts` includes the process start that the peer `broker` has stored for this broker. The
+/// list holds only recent starts, but the peer refuses a hello that omits the stored start, however old it is.
 fn prepend_reported_start(local: &mut LocalBroker, broker: BrokerId) {
     let oldest = local.starts.first().map_or(0, |start| start.incarnation);
     let reported = local.reported.get(&broker).filter(|reported| reported.incarnation < oldest);

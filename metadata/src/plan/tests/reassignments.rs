@@ -48,7 +48,7 @@ fn reached(cluster: &Cluster) -> FinishReassignment {
     }
 }
 
-/// Checks that a snapshot keeps the assignment with its reassignment.
+/// Checks that the assignment, including a reassignment in progress, survives writing and replaying a snapshot.
 fn assert_kept(cluster: &Cluster) {
     let mut replay = Replay::new(Local { broker: Some(BrokerId(1)), ..Local::default() });
     crate::snapshot_records(&cluster.image).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
@@ -102,8 +102,8 @@ fn invalid_reassignments_are_refused_with_the_codes_of_kafka() {
     let codes: Vec<_> = outcomes.into_iter().map(|outcome| outcome.err().map(|error| error.code)).collect();
     let unknown = Some(ErrorCode::UnknownTopicOrPartition);
     assert_eq!(codes, [unknown, unknown, unknown, None, None]);
-    // With `allow_factor_change` off, two replicas are refused: they are compared with the target of the reassignment
-    // in progress, `[3]`, which has one.
+    // The reassignment in progress has the target `[3]`, so the replication factor counts as 1. With
+    // `allow_factor_change` off, a new target with two replicas is refused.
     let refused = alter(&mut cluster, vec![to(Some(&[1, 2]))], false).remove(0).unwrap_err();
     assert_eq!(
         (refused.code, &*refused.message),

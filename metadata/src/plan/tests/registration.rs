@@ -56,8 +56,8 @@ fn other_topics_are_not_created_as_internal_ones() {
     assert!(cluster.image.topic("mine").is_none());
 }
 
-/// Clients treat Kafka's transaction and share group topics as internal. This cluster keeps no state in them, so they
-/// behave like ordinary topics.
+/// Kafka's transaction and share group topics are flagged as internal. Millrace keeps no state in them, so clients can
+/// create, change and delete them like ordinary topics.
 #[test]
 fn clients_can_create_change_and_delete_unused_internal_topics() {
     for name in ["__transaction_state", "__share_group_state"] {

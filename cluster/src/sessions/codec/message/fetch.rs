@@ -53,8 +53,8 @@ pub(super) fn read_ack(fields: &mut Fields) -> Result<Ack, PeerWireError> {
     })
 }
 
-/// Writes a fetch response, ending with the length of its records but not the records themselves. Returns whether
-/// records follow.
+/// Writes a fetch response without its records; `records` is their size in bytes. Returns whether the caller must
+/// append the records.
 pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, records: usize) -> bool {
     out.put_u8(Kind::FETCH_RESPONSE);
     let has = (response.leader.is_some(), response.commit.is_some(), response.configuration.is_some());
@@ -106,7 +106,7 @@ fn write_body(out: &mut BytesMut, body: &FetchBody, records: usize) -> bool {
     false
 }
 
-/// Reads the response, and its records as a slice of the frame.
+/// Reads a fetch response. Its records are returned in `records`, as a slice of the received frame.
 pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<FetchResponse, PeerWireError> {
     let flags = fields.flags(0b1111, "flags of a fetch response")?;
     Ok(FetchResponse {

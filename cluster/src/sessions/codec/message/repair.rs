@@ -23,7 +23,7 @@ pub(super) fn read_request(fields: &mut Fields) -> Result<RepairRequest, PeerWir
     })
 }
 
-/// Writes a repair response, ending with the length of its records but not the records themselves.
+/// Writes a repair response without its records, which the caller appends. `records` is their size in bytes.
 pub(super) fn write_response(out: &mut BytesMut, response: RepairResponse, records: usize) {
     out.put_u8(Kind::REPAIR_RESPONSE);
     out.put_u64(response.token);
@@ -31,7 +31,7 @@ pub(super) fn write_response(out: &mut BytesMut, response: RepairResponse, recor
     put_count(out, records);
 }
 
-/// Reads the response, and its records as a slice of the frame.
+/// Reads a repair response. Its records are returned in `records`, as a slice of the received frame.
 pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<RepairResponse, PeerWireError> {
     let response = RepairResponse { token: fields.u64("token")?, from: fields.offset("first offset")? };
     let length = fields.count(1, "records")?;

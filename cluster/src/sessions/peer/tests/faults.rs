@@ -72,8 +72,8 @@ impl World {
         self.connections[connection].mute[end] = true;
     }
 
-    /// Kills a process and schedules a restart, on a new disk if `wiped`. Without `resets` the machine fails, so the
-    /// peer sees no connection reset.
+    /// Kills a process and schedules a restart, on an empty disk if `wiped` is set. If `resets` is false, the peer sees
+    /// no connection reset, as when the whole machine fails.
     fn crash(&mut self, side: usize, resets: bool, wiped: bool) {
         let living = self.living(side);
         if living.is_empty() || self.restarts >= RESTARTS_MAX {

@@ -117,7 +117,7 @@ pub(crate) struct Process {
     pub(crate) sent: [i64; SLOTS],
     /// The value of `sent` when the replicas were last notified of a possible loss.
     pub(crate) notified: [i64; SLOTS],
-    /// By sending process, the sequence number of the last message received for each partition and message class.
+    /// For each sending process, the last sequence number received from it, per partition and message class.
     pub(crate) received: BTreeMap<usize, [i64; SLOTS]>,
     /// For each partition and message class, whether a possible loss was reported since the last message arrived. Only
     /// then may messages be missing.
@@ -171,7 +171,8 @@ impl Process {
         *self.history.last().expect("it has started")
     }
 
-    /// Records that the replicas were notified of a possible loss in the selected slots.
+    /// Records that the replicas were told of a possible message loss, for each slot (one message class of one
+    /// partition) that `is_affected` selects.
     pub(crate) fn notify(&mut self, is_affected: impl Fn(usize) -> bool) {
         for slot in (0..SLOTS).filter(|slot| is_affected(*slot)) {
             self.notified[slot] = self.sent[slot];
@@ -211,7 +212,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
     PeerMessage { partition: partition(slot), to: DirectoryId::from_u128(1), message, records }
 }
 
-/// Extracts the slot, the sender and the sequence number from a test message.
+/// Decodes a test message into its slot (partition and message class), sending process and sequence number.
 pub(crate) fn read(message: &PeerMessage) -> (usize, usize, i64) {
     let (class, serial, sender) = match &message.message {
         Message::Fetch(fetch) => (CONTROL, fetch.high_watermark, fetch.log_start),

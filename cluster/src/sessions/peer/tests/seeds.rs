@@ -61,7 +61,8 @@ fn a_seed_runs_the_same_way_each_time() {
     }
 }
 
-/// The first seed that detects the mutation, and the invariant that it violates.
+/// Returns the first seed whose run fails with `mutation` enabled, and the name of the violated invariant. Returns
+/// `None` if all runs pass.
 fn noticed(mutation: Mutation, profile: Profile) -> Option<(u64, &'static str)> {
     (0..MUTATION_SEEDS).find_map(|seed| {
         let broken = std::panic::catch_unwind(|| with_broken(Some(mutation), || run(seed, Some(profile)).violation));

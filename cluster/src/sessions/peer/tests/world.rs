@@ -203,7 +203,7 @@ impl World {
         }
     }
 
-    /// Connects a dial to a random live process of the other side, or refuses it if there is none.
+    /// Connects `process` to a random live process of the other side. The dial is refused if none is alive.
     fn dial(&mut self, process: usize, shard: u8, attempt: u64) {
         let other = 1 - self.processes[process].side;
         let living: Vec<usize> = (0..self.processes.len())
@@ -227,7 +227,7 @@ impl World {
         }
     }
 
-    /// Picks the arrival time of data sent to `end` now. It is never before that of earlier data.
+    /// Picks a random arrival time for data sent to `end` now, such that the data never overtakes earlier data.
     fn arrival(&mut self, connection: usize, end: usize) -> u64 {
         let delay = 1 + self.dice.roll(self.plan.delay);
         let Some(process) = self.connections[connection].ends[end] else { return self.now + delay };

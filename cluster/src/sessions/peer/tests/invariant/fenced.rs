@@ -1,5 +1,5 @@
-//! Checks that a session is never established with an older process of the peer, or with a copied or restored disk. The
-//! peer's history must contain the last accepted process start.
+//! Checks that a session is never established with an outdated process of the peer, or with a process that runs on a
+//! copied or restored disk.
 
 use millrace_raft::ReplicaInstance;
 
@@ -7,8 +7,9 @@ use crate::sessions::codec::PeerMessage;
 use crate::sessions::peer::tests::process::{broker, read};
 use crate::sessions::peer::tests::world::World;
 
-/// Checks a new session with `from`: that process must exist, and the history of its disk must contain the process
-/// start that was accepted for the previous session.
+/// Checks that the peer `from`, with which `process` has just begun a session, is a process of the simulation and does
+/// not run on a rolled-back disk. If there was an earlier session with the same data directory, the peer's list of
+/// process starts must include the process of that session.
 pub(crate) fn session(world: &mut World, process: usize, from: ReplicaInstance) {
     let (side, disk) = (world.processes[process].side, world.processes[process].disk);
     let accepted = world.disks[disk].accepted.get(&from.key.directory).copied();

@@ -1,4 +1,4 @@
-//! Sessions begin and end alternately, and a silent connection is closed in time.
+//! Checks that session-up and session-down events alternate, and that a silent connection is closed in time.
 
 use millrace_types::Instant;
 
@@ -16,8 +16,8 @@ pub(crate) fn is_past(world: &mut World, process: usize, last_received: Instant)
     }
 }
 
-/// Checks that no open connection stays silent for longer than the session timeout. A connection counts as open once it
-/// has received the hello and one more frame.
+/// Checks that no open connection stays silent for longer than the session timeout, or four times as long if the
+/// process has ever lagged. A connection counts as open once it has received the hello and one more frame.
 pub(crate) fn silence(world: &mut World) {
     let mut found = None;
     for (number, connection) in world.connections.iter().enumerate() {

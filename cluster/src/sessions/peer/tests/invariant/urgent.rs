@@ -1,4 +1,5 @@
-//! Votes, fetches and acknowledgements never share a connection with records, which would delay them in every buffer.
+//! Checks that votes, fetches and acknowledgements never share a connection with records, where they would have to
+//! queue behind the records.
 
 use crate::frame::Frame;
 use crate::sessions::LinkId;
