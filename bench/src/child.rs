@@ -1,4 +1,4 @@
-//! Signals and errors for the broker processes that this tool has started.
+//! Helpers to signal the broker processes that this tool has started, and to wrap their I/O errors.
 
 use std::io;
 use std::process::Child;
@@ -18,7 +18,7 @@ pub(crate) fn signal(broker: impl Into<i32>, process: &Child, signal: Signal) ->
     kill_process(pid, signal).map_err(|error| failed(broker, "signal")(error.into()))
 }
 
-/// Returns a function that turns an I/O error of an operation on a broker into a [`BenchError`].
+/// Returns a closure for `map_err` that wraps an I/O error in a [`BenchError`] naming `broker` and `operation`.
 pub(crate) fn failed(broker: impl Into<i32>, operation: &'static str) -> impl FnOnce(io::Error) -> BenchError {
     let broker = broker.into();
     move |source| BenchError::Io { address: format!("broker {broker}"), operation, source }

@@ -1,4 +1,4 @@
-//! The load generator's clock, in nanoseconds since its first use, and functions that wait for a time.
+//! The load generator's monotonic clock, which counts nanoseconds from its first use, and sleep functions.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -35,7 +35,7 @@ pub(crate) fn unix_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The times of a run, in nanoseconds of the clock. Only the part after the warm-up is measured.
+/// The schedule of a run, as `now_ns` timestamps. Only the part after the warm-up is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Window {
     /// When the load starts.

@@ -53,7 +53,8 @@ const fn b_first(round: u32) -> bool {
     round % 2 == 1
 }
 
-/// Runs the workload against both clusters. Returns the recorded runs by round, A before B in each.
+/// Runs the workload against both clusters. Returns the results, without warm-up runs, as A, B, A, B, ..., whichever
+/// cluster ran first in a round.
 pub(crate) fn run(compare: &Compare) -> Result<Vec<RunResult>, BenchError> {
     let a = target(&compare.label_a, &compare.a, &compare.pid_a);
     let b = target(&compare.label_b, &compare.b, &compare.pid_b);
@@ -77,7 +78,7 @@ fn target(label: &str, bootstrap: &str, pids: &[u32]) -> Target {
     Target { label: label.to_owned(), bootstrap: bootstrap.to_owned(), pids: pids.to_vec() }
 }
 
-/// Computes the figures of the runs that [`fn@run`] has returned.
+/// Compares the two clusters on each measurement. `runs` must alternate A, B, as returned by [`fn@run`].
 pub(crate) fn summarize(runs: &[RunResult], compare: &Compare) -> Comparison {
     let (a, b): (Vec<&RunResult>, Vec<&RunResult>) =
         (runs.iter().step_by(2).collect(), runs.iter().skip(1).step_by(2).collect());

@@ -40,8 +40,8 @@ pub(crate) struct Load {
     /// Connections to each broker.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) connections: u32,
-    /// Requests in flight per connection. The default is 5, or 1000 at a rate, so that the load does not wait for the
-    /// broker.
+    /// Maximum requests in flight per connection. The default is 5. With a fixed `--rate`, the default is 1000, so that
+    /// slow responses do not delay sending.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub(crate) in_flight: Option<u32>,
     /// Measured seconds of load.
@@ -59,7 +59,8 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Requests in flight per connection. `is_paced` tells whether the load has a fixed rate.
+    /// Returns the maximum number of requests in flight per connection. The default is higher if the load has a fixed
+    /// rate (`is_paced`).
     pub(crate) fn in_flight(&self, is_paced: bool) -> usize {
         let requests = self.in_flight.unwrap_or(if is_paced { 1_000 } else { 5 });
         usize::try_from(requests).unwrap_or(usize::MAX)

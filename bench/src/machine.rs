@@ -40,7 +40,7 @@ pub(crate) fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     pairs.find(|(name, _)| name.trim() == key).map(|(_, value)| value.trim())
 }
 
-/// Returns the number after `key`, as in `/proc` files with values in KiB.
+/// Parses the number from the line `key: 123 kB` of a `/proc` file. Returns `None` if there is no such line.
 pub(crate) fn kib(text: &str, key: &str) -> Option<u64> {
     value(text, key)?.split_whitespace().next()?.parse().ok()
 }

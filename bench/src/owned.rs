@@ -1,4 +1,4 @@
-//! Processes and folders that are removed when this tool ends, even if a signal ends it.
+//! Guards for child processes and temporary folders. They are cleaned up on drop, and also on SIGINT or SIGTERM.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,8 +13,8 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Time between two checks whether a process has exited.
 const POLL: Duration = Duration::from_millis(2);
 
-/// The processes and folders that this tool must clean up. Processes are reaped only under this lock, so a process id
-/// in the set cannot belong to another process.
+/// The processes and folders that this tool must clean up. A child is reaped and removed from the set under this lock,
+/// so the set never holds a process id that the kernel has reused.
 static OWNED: Mutex<Owned> = Mutex::new(Owned { processes: BTreeSet::new(), folders: BTreeSet::new() });
 static WATCH: Once = Once::new();
 
@@ -131,7 +131,7 @@ impl Drop for Process {
 pub(crate) struct Folder(PathBuf);
 
 impl Folder {
-    /// Creates a folder for this run in `parent`, or in the folder for temporary files.
+    /// Creates the folder `millrace-bench-{name}-{pid}` in `parent`, or in the system's temporary folder if `None`.
     pub(crate) fn make(parent: Option<&Path>, name: &str) -> io::Result<Self> {
         let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
         let path = parent.join(format!("millrace-bench-{name}-{}", std::process::id()));

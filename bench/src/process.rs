@@ -1,4 +1,4 @@
-//! CPU time and memory of the brokers' processes, from `/proc`. Without access to it, the results lack these figures.
+//! Reads the brokers' CPU time and memory from `/proc`. If `/proc` is not readable, reports omit these values.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -43,8 +43,8 @@ impl Usage {
     }
 }
 
-/// Parses user and system time from a `/proc/PID/stat` line. Its second field is a name that may contain spaces and
-/// parentheses.
+/// Parses the user and system CPU seconds from a `/proc/PID/stat` line. Fields are counted from the last `)`, because
+/// the command name before it may contain spaces and parentheses.
 fn cpu_seconds(stat: &str) -> Option<(f64, f64)> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);
@@ -84,14 +84,15 @@ impl Meter {
     /// Starts a measurement, and resets the peak of the resident memory if the system allows that.
     pub(crate) fn start(pids: &[u32]) -> Self {
         for pid in pids {
-            // Resetting the memory peak fails for processes of another user. Then the peak counts from the start of the
-            // process.
+            // Writing 5 to `clear_refs` resets the peak resident memory. That fails for another user's process, whose
+            // peak then covers its whole lifetime.
             let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
         }
         Self { pids: pids.to_vec(), before: pids.iter().map(|pid| Usage::read(*pid)).collect() }
     }
 
-    /// Returns the usage since the start, or `None` if no process has run the whole time.
+    /// Returns the total usage since `start`, leaving out processes that could not be read at the start or now. Returns
+    /// `None` if no process is left.
     pub(crate) fn stop(self) -> Option<BrokerUse> {
         let mut sum = Usage::default();
         let mut pids = Vec::new();

@@ -23,7 +23,7 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Records a latency in nanoseconds. One above an hour counts as an hour.
+    /// Records a latency given in nanoseconds. Latencies above one hour are clamped.
     pub(crate) fn record_ns(&mut self, nanos: u64) {
         self.0.saturating_record(nanos / 1_000);
     }
@@ -108,7 +108,8 @@ pub(crate) struct Ratio {
 }
 
 impl Ratio {
-    /// Compares runs, where `a[i]` and `b[i]` were consecutive. Returns `None` if one side has no values.
+    /// Compares the values of two clusters. `a[i]` and `b[i]` must come from back-to-back runs. Returns `None` if
+    /// either slice is empty.
     pub(crate) fn of(a: &[f64], b: &[f64]) -> Option<Self> {
         let (spread_a, spread_b) = (Spread::of(a)?, Spread::of(b)?);
         let pairs: Vec<f64> = a.iter().zip(b).filter_map(|(a, b)| ratio(*b, *a)).collect();

@@ -27,8 +27,8 @@ impl Tally {
         Self { window, records: AtomicU64::new(0), bytes: AtomicU64::new(0), seconds }
     }
 
-    /// Counts records and bytes that were completed at `moment`. Outside the measurement window, only the timeline
-    /// includes them.
+    /// Adds records and bytes that were completed at `moment` to the timeline. Also adds them to the totals if `moment`
+    /// is in the measurement window.
     pub(crate) fn add(&self, moment: u64, records: u64, bytes: u64) {
         if self.window.contains(moment) {
             self.records.fetch_add(records, Ordering::Relaxed);

@@ -49,7 +49,7 @@ pub(crate) struct FakeBroker {
     state: Mutex<State>,
     appended: Condvar,
     port: i32,
-    /// Error code for all Produce requests, whose records are then not stored. 0 for none.
+    /// If nonzero, the broker rejects every Produce request with this error code.
     pub(crate) refuse_with: AtomicI16,
 }
 

@@ -1,5 +1,5 @@
-//! Runs `millrace-bench history` with three brokers and faults. The test takes a minute and needs the broker's program
-//! in the same folder, but no special rights.
+//! Runs `millrace-bench history` with three brokers and faults. The test takes a minute and does not need root. It
+//! needs the `millrace` binary next to `millrace-bench`:
 //!
 //! `cargo build -p millrace-broker && cargo test -p millrace-bench --test history -- --ignored`
 
@@ -16,7 +16,7 @@ fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-/// Returns the broker's program of the same build.
+/// Returns the path of the `millrace` binary, which must be next to `millrace-bench`.
 fn millrace() -> PathBuf {
     let program = Path::new(env!("CARGO_BIN_EXE_millrace-bench")).with_file_name("millrace");
     assert!(program.exists(), "build it first: cargo build -p millrace-broker");

@@ -98,18 +98,19 @@ impl Mirror {
 pub struct Ghost {
     /// The process that led each epoch.
     pub leaders: BTreeMap<LeaderEpoch, u64>,
-    /// Every batch that ever was in a log, with the epoch of the batch before it where that is known.
+    /// Every batch ever seen in a log, by base offset and epoch. The value includes the epoch of the preceding batch,
+    /// if known.
     pub batches: BTreeMap<(Offset, LeaderEpoch), (Rec, Option<LeaderEpoch>)>,
-    /// Where each epoch begins.
+    /// The start offset of each leader epoch.
     pub starts: BTreeMap<LeaderEpoch, Offset>,
     /// The committed batches, each with the epoch that first committed it.
     pub committed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
     /// The highest offset that the leader of each epoch has committed.
     pub commits: BTreeMap<LeaderEpoch, Offset>,
-    /// The batches that a high watermark has passed, by base offset, each with the leader epoch in which that first
-    /// happened.
+    /// The batches that have been below a high watermark, by base offset. The value includes the epoch in which the
+    /// high watermark first moved past the batch.
     pub passed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
-    /// The highest high watermark of each epoch.
+    /// The maximum that the high watermark reached in each epoch.
     pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
     /// How much of the leader's log each replica has acknowledged in each epoch.
     pub acks: BTreeMap<(LeaderEpoch, ReplicaKey), Offset>,

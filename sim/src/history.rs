@@ -17,7 +17,7 @@ pub struct History {
     pub commits: BTreeMap<(String, Part), Vec<Commit>>,
     /// The topics that the administrator creates and deletes during the run.
     pub churned: BTreeMap<String, Churned>,
-    /// The records of the deleted and recreated topics that clients use.
+    /// The history of the topics that are deleted and recreated while clients use them.
     pub recreated: Recreated,
     /// The number of acknowledged sends and offset commits.
     pub acks: u64,
@@ -114,7 +114,7 @@ impl History {
         commits.len() - 1
     }
 
-    /// A commit was acknowledged by the coordinator of `epoch`.
+    /// Records that the coordinator of `epoch` has acknowledged the offset commit `number`.
     pub fn committed(&mut self, group: &str, part: &Part, number: usize, epoch: LeaderEpoch) {
         let tick = self.tick();
         self.acks += 1;
@@ -123,7 +123,7 @@ impl History {
             (commit.acked, commit.epoch) = (Some(tick), epoch);
         }
     }
-    /// Checks the final logs of the partitions against everything that happened to them.
+    /// Checks each partition's final log against the recorded sends and reads. Skips partitions marked as corrupt.
     pub fn check_final(&mut self, logs: &BTreeMap<Part, FinalLog>) {
         for (part, partition) in self.parts.clone() {
             let Some(log) = logs.get(&part).filter(|_| !partition.corrupt) else { continue };

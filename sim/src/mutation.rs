@@ -1,4 +1,4 @@
-//! The mutations, which each break one rule on purpose, and the test that must detect each of them.
+//! Lists the mutations (deliberately injected bugs) and the test that must detect each one.
 
 use std::fmt;
 
@@ -132,7 +132,8 @@ mod table {
         Rule { name: format!("{mutation:?}"), single: None, cluster: Some(catcher) }
     }
 
-    /// The consensus mutations. Each also has its own seed or script in the `raft` crate.
+    /// Returns the Raft mutations, each with the test that detects it. The `raft` crate also has a seed or script for
+    /// each.
     pub(super) fn raft() -> impl Iterator<Item = (Raft, Catcher)> {
         let of = |mutation: &Raft| {
             let caught = CAUGHT.contains(mutation);
@@ -162,7 +163,7 @@ mod table {
         Raft::UnanimousRecoversNone,
     ];
 
-    /// The mutations of sessions between brokers. Each also has its own seed in the `cluster` crate.
+    /// Mutations of the sessions between brokers. The tests of the `cluster` crate also detect each of them.
     pub(super) const PEER: &[(Peer, Catcher)] = &[
         (Peer::AcceptStale, SESSIONS),
         (Peer::IgnoreHistory, SESSIONS),
@@ -321,8 +322,8 @@ mod table {
 mod tests {
     use super::*;
 
-    /// The source files whose mutations must all be in the table. Mutations of placement and of the metadata log are
-    /// tested only in `metadata`.
+    /// The source files that define `Mutation` enums. Every variant must have a row in `table`. The `metadata` crate is
+    /// left out, because it tests its mutations of placement and of the metadata log itself.
     const LISTS: [&str; 5] = [
         include_str!("../../storage/src/mutation.rs"),
         include_str!("../../replica/src/mutation.rs"),

@@ -95,7 +95,8 @@ pub struct Partition {
     pub seen: BTreeMap<Offset, Value>,
     /// Values that were acknowledged, but that a broker later reported as lost.
     pub lost: BTreeSet<Value>,
-    /// The highest high watermark of each leader epoch, for partitions with several replicas.
+    /// The maximum that the high watermark reached in each leader epoch. Only kept for partitions with several
+    /// replicas.
     pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
     /// The highest log start offset that a client has requested by deleting records.
     pub trim_asked: Offset,
@@ -106,10 +107,11 @@ pub struct Partition {
     /// Whether a disk operation of the partition's only replica has failed. That replica then serves only flushed
     /// records.
     pub limited: bool,
-    /// Whether flushed records were corrupted on purpose. Reads must report that, and other operations may fail.
+    /// Whether the simulator has corrupted flushed records. Reads must report the corruption; other operations may
+    /// fail.
     pub corrupt: bool,
-    /// Whether one of several replicas was corrupted on purpose. Reads may return wrong records until the corruption is
-    /// found, and it must be repaired.
+    /// Whether the simulator has corrupted one of several replicas. Reads may return wrong records until the broker
+    /// detects the corruption. The replica must be repaired by the end of the run.
     pub has_corrupt_replica: bool,
 }
 
@@ -130,7 +132,8 @@ pub struct Commit {
     pub invoked: Tick,
     /// When the commit was acknowledged, if it was.
     pub acked: Option<Tick>,
-    /// The epoch of the coordinator that acknowledged the commit, or a later epoch of the same broker.
+    /// An upper bound on the coordinator epoch that acknowledged the commit: the responding broker's latest epoch when
+    /// the response arrived.
     pub epoch: LeaderEpoch,
 }
 

@@ -87,7 +87,7 @@ pub struct FaultOptions {
     pub flush_ms: u64,
     /// Mean time between periods in which a disk is full.
     pub full_ms: u64,
-    /// Percentage of full disks that stay full for seconds, long enough for the broker to react.
+    /// Percentage of disk-full faults that last for seconds, long enough for the broker to react.
     pub full_long_percent: u64,
     /// Mean time between resets of a client connection.
     pub reset_ms: u64,
@@ -148,7 +148,7 @@ pub struct Options {
     pub journal_room: u64,
     /// `log.segment.initial.bytes`.
     pub initial_segment_bytes: u64,
-    /// Divides segment sizes, so that segments can be smaller than any topic setting allows.
+    /// Segment sizes are divided by this number, so that segments can be smaller than any topic setting allows.
     pub segment_divisor: u64,
     /// Partitions of `__consumer_offsets`.
     pub offsets_partitions: u64,
@@ -165,7 +165,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Draws the options of a run. New draws go at the end, so that existing seeds keep their other options.
+    /// Picks random options for a run. When adding an option, draw it last, so that existing seeds keep their values
+    /// for the other options.
     #[must_use]
     pub fn draw(dice: &mut Dice, profile: Profile, kinds: Kinds) -> Self {
         let mut options = Self::draw_single(dice);
@@ -187,8 +188,7 @@ impl Options {
         options
     }
 
-    /// In some runs, keeps disks full for long enough that their brokers hand over leadership, and extends the run to
-    /// allow for that.
+    /// In some runs, lets disks stay full until their brokers hand over leadership. Such runs get a longer fault phase.
     fn fill_disks_for_long(&mut self, dice: &mut Dice) {
         if self.faults.full_ms > 0 && dice.chance(40) {
             self.faults.full_long_percent = dice.pick(&[20, 60]);
@@ -308,7 +308,7 @@ impl Options {
         self.cluster.brokers - self.cluster.witnesses.len()
     }
 
-    /// Whether the brokers were set up as a cluster, which can have just one broker.
+    /// Whether the run uses cluster mode rather than a standalone broker. A cluster can consist of one broker.
     #[must_use]
     pub const fn is_cluster(&self) -> bool {
         self.cluster.founded
@@ -365,7 +365,8 @@ impl FaultOptions {
     }
 
     fn draw(dice: &mut Dice) -> Self {
-        // Each run omits about half of the fault kinds, because faults that always occur together can hide each other.
+        // Enable each kind of fault in only some runs. If all were always on, one fault could mask the bugs that
+        // another would expose.
         let mut mean = |percent, choices: &[u64]| if dice.chance(percent) { dice.pick(choices) } else { 0 };
         Self {
             kill_ms: mean(50, &[100, 400, 1_000]),

@@ -34,7 +34,7 @@ impl<E> Queue<E> {
         let tie = u32::try_from(self.dice.number() >> 32).unwrap_or(0);
         let place = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
-            // The index fits, because a run ends after two million events.
+            // The index fits in a `u32`, because a run is limited to two million events.
             u32::try_from(self.events.len() - 1).unwrap_or(u32::MAX)
         });
         self.events[place as usize] = Some(event);

@@ -10,7 +10,7 @@ use crate::options::{Kinds, Profile};
 use crate::{Counts, Report, mutation, run};
 
 thread_local! {
-    /// The seed that this thread runs, for the message of a panic.
+    /// The seed that this thread is running. The panic hook prints it.
     static SEED: Cell<u64> = const { Cell::new(0) };
 }
 

@@ -17,7 +17,7 @@ const UNAVAILABLE: i32 = 69;
 /// Time limit for a client to exit. It is slightly longer than the longest delivery timeout of any client.
 const END_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// A client's program, the script `drive` in its folder.
+/// The test program for one Kafka client: the script `drive` in that client's folder.
 #[derive(Debug, Clone)]
 pub(super) struct Driver {
     pub(super) name: String,
@@ -26,7 +26,8 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    /// Returns the drivers in `folder` with one of the names, or all of them if `names` is empty.
+    /// Returns the drivers in `folder` that are listed in `names`, or all drivers if `names` is empty. Each driver is
+    /// built in its own subfolder of `build`.
     pub(super) fn find(folder: &Path, names: &[String], build: &Path) -> Result<Vec<Self>, BenchError> {
         let unreadable = |error| BenchError::Options(format!("--drivers {}: {error}", folder.display()));
         let mut all = Vec::new();
@@ -48,7 +49,7 @@ impl Driver {
         Ok(all)
     }
 
-    /// Builds the program. Returns the reason if its toolchain is missing.
+    /// Builds the program. Returns `None` on success, and `Some(reason)` if the client's toolchain is not installed.
     pub(super) fn build(&self) -> Result<Option<String>, BenchError> {
         let mut command = Command::new(&self.program);
         let output =
@@ -102,7 +103,7 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    /// Adds a line that was printed at `now`. Lines without an outcome are ignored.
+    /// Records an `ack` or `error` line that the client printed at time `now`. Other lines are ignored.
     fn note(&mut self, line: &str, now: u64) {
         let mut words = line.splitn(3, ' ');
         let (kind, number) = (words.next(), words.next().and_then(|number| number.parse::<u64>().ok()));
@@ -122,8 +123,7 @@ impl Outcomes {
     }
 }
 
-/// A client's outcomes, shared between two threads: one parses them from the client's output, and the trial waits for
-/// them to change.
+/// A client's outcomes, shared between the thread that parses the client's output and the thread that runs the trial.
 #[derive(Debug, Default)]
 struct Results {
     outcomes: Mutex<Outcomes>,

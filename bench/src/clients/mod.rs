@@ -1,8 +1,8 @@
 //! Measures how long popular clients get no acknowledgement after a leader has failed.
 //!
-//! The tool starts three brokers. Each client, a separate program with default settings, produces to a partition in
-//! turn. The tool stops or kills the leader, restarts it, and records the longest time without an acknowledgement. See
-//! `bench/clients/README.md` for the programs.
+//! The tool starts three brokers and tests one client at a time. The client, a separate program with default settings,
+//! produces to one partition. The tool stops or kills the leader, restarts it, and records the longest time without an
+//! acknowledgement. See `bench/clients/README.md` for the programs.
 
 mod driver;
 mod options;
@@ -51,13 +51,13 @@ pub(crate) fn run(options: &Clients) -> Result<(), BenchError> {
     Report::new(options, measured, skipped).publish(options.json.as_deref())
 }
 
-/// A cluster of three brokers with the topic.
+/// A cluster of three brokers that hosts the test topic.
 struct TestCluster<'a> {
     options: &'a Clients,
     bootstrap: String,
     logs: PathBuf,
     brokers: Brokers,
-    /// The brokers' folder. It must be dropped after the brokers, which write into it.
+    /// The brokers' folder. Declared after `brokers`, so that they are killed before the folder is deleted.
     _folder: Folder,
 }
 
@@ -95,7 +95,7 @@ impl<'a> TestCluster<'a> {
         Ok(measured)
     }
 
-    /// Runs one trial with a new client: a reused one would back off longer before reconnecting or refreshing metadata.
+    /// Runs one trial. It starts a new client process, because earlier trials would have increased a client's backoffs.
     fn trial(&mut self, driver: &Driver, action: Action) -> Result<(Trial, Outcomes), BenchError> {
         let options = self.options;
         let log = self.logs.join(format!("{}.log", driver.name));

@@ -69,7 +69,8 @@ impl<'a> Report<'a> {
         Self { options, machine: Machine::read(), commit: options.commit.clone().or_else(commit), skipped, measured }
     }
 
-    /// Prints the table, or writes JSON if the options ask for it.
+    /// Writes the report as JSON if `json` gives a path, and prints the table. If the path is `-`, prints only the
+    /// JSON.
     pub(super) fn publish(&self, json: Option<&Path>) -> Result<(), BenchError> {
         report::show(self, json, || print!("{self}"))
     }

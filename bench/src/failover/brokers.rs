@@ -13,7 +13,7 @@ use crate::child::failed;
 use crate::error::BenchError;
 use crate::owned::Process;
 
-/// Time that a broker has to exit.
+/// How long to wait for a broker to exit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The command line of a broker.
@@ -23,7 +23,7 @@ pub(crate) struct Launch {
     pub(crate) id: i32,
     /// Program and arguments.
     pub(crate) command: Vec<String>,
-    /// File to which the broker's standard error is appended. If `None`, the broker inherits this tool's.
+    /// The file to which the broker's standard error is appended. If `None`, it goes to this tool's standard error.
     pub(crate) log: Option<PathBuf>,
 }
 

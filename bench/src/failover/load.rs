@@ -1,4 +1,4 @@
-//! Produces records at a rate, and measures the time between their acknowledgements.
+//! Produces records at a fixed rate, and measures the gaps between their acknowledgements.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -13,7 +13,7 @@ use super::Failover;
 use crate::clock;
 use crate::error::BenchError;
 
-/// Maximum number of unacknowledged records. Even the longest trial sends fewer.
+/// The capacity of the queue of unacknowledged records, chosen to be larger than a trial needs.
 const UNACKNOWLEDGED: usize = 1 << 20;
 
 /// The acknowledgements so far.
@@ -76,7 +76,7 @@ impl Load {
         Duration::from_nanos(acknowledged.longest_ns.max(current))
     }
 
-    /// Waits until the first `count` records have an outcome. Outcomes are read in the order of sending.
+    /// Waits until the first `count` records sent have been acknowledged or have failed. Times out after `patience`.
     pub(super) fn await_acknowledged(&self, count: u64, patience: Duration) -> Result<(), BenchError> {
         let lacking = |acknowledged: &mut Acknowledged| acknowledged.count < count && !self.thread.is_finished();
         let waited = self.progress.changed.wait_timeout_while(self.lock(), patience, lacking);

@@ -1,9 +1,8 @@
-//! Measures how long a partition accepts no record after its leader has failed: the longest time without an
-//! acknowledgement in each trial.
+//! Measures how long a partition is unavailable for writes after its leader fails. Each trial reports the longest gap
+//! between two acknowledgements.
 //!
-//! The tool starts the brokers and produces at a rate, with an idempotent producer and `acks=all`. In each trial it
-//! stops or kills the leader, and waits until records that it sent afterwards are acknowledged. Then it restores the
-//! cluster.
+//! The tool starts the brokers and produces at a fixed rate, with an idempotent producer and `acks=all`. Each trial
+//! stops or kills the leader, waits until records sent after the failure are acknowledged, and brings the broker back.
 //!
 //! With `--leaders`, one broker leads many partitions. The tool measures the time until the last of them accepts
 //! records again.

@@ -14,7 +14,8 @@ use crate::stats::Spread;
 pub(super) struct Trial {
     /// The leader at the start of the trial.
     pub(super) leader: i32,
-    /// The longest time without an acknowledgement between the previous trial and this one.
+    /// The longest time without an acknowledgement before this failure, measured since the previous trial began. With
+    /// `--leaders`, the time to write one record to every partition before the failure.
     pub(super) steady_ms: f64,
     /// The longest time without an acknowledgement after the failure.
     pub(super) longest_ms: f64,
@@ -40,7 +41,8 @@ impl<'a> Summary<'a> {
         Self { options, longest_ms: Spread::of(&longest), failed, trials }
     }
 
-    /// Prints the summary, or writes JSON if the options ask for it.
+    /// Writes the summary as JSON if `json` gives a path, and prints it as text. If the path is `-`, prints only the
+    /// JSON. Afterwards, returns an error if any record could not be delivered.
     pub(super) fn publish(&self, json: Option<&Path>) -> Result<(), BenchError> {
         report::show(self, json, || self.print())?;
         if self.failed > 0 { Err(BenchError::Faults(1)) } else { Ok(()) }

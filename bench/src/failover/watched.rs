@@ -43,7 +43,8 @@ impl Watched<'_> {
         })
     }
 
-    /// Polls with `query` until it returns a value. `what` is the error text after a timeout.
+    /// Calls `query` on a new connection until it returns `Some`. After `PATIENCE`, fails with the last attempt's
+    /// error, or with a timeout described by `what`.
     pub(crate) fn when<T>(
         &self,
         what: &str,

@@ -1,4 +1,4 @@
-//! Measures the failure of a broker that leads many partitions: the time until the last of them accepts records again.
+//! Fails a broker that leads many partitions, and measures the time until all of these partitions accept records again.
 
 use std::time::Duration;
 

@@ -36,7 +36,7 @@ pub(super) struct Broker {
     port: u16,
     setup: Setup,
     process: Process,
-    /// The broker's folder. It must be dropped after the process, which writes into it.
+    /// The broker's folder. Declared after `process`, so that the broker is killed before the folder is deleted.
     folder: Folder,
 }
 
@@ -113,7 +113,8 @@ impl Broker {
         Ok(text.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR ")).count())
     }
 
-    /// Runs `millrace` with these arguments, and writes its standard output to a file. Returns how long that took.
+    /// Runs the `millrace` command line against this broker, and returns how long it took. Standard input comes from
+    /// the file `input`, if given, and standard output goes to the file `output`, both in the broker's folder.
     pub(super) fn command(&self, arguments: &[&str], input: Option<&str>) -> Result<Duration, BenchError> {
         let file = |name| File::create(self.path(name)).map_err(failed(1, "make a file for the command line of"));
         let input = input.map_or(Ok(Stdio::null()), |name| File::open(self.path(name)).map(Stdio::from));
@@ -148,7 +149,7 @@ fn launch(program: &PathBuf, port: u16, setup: Setup, folder: &Folder) -> Result
     let mut command = match setup.descriptors {
         Some(most) => {
             let mut shell = Command::new("sh");
-            // With `exec`, the shell's process becomes the broker, so its process id is that of the broker.
+            // `exec` replaces the shell with the broker, so the child's process id is the broker's.
             shell.args(["-c", "ulimit -n $0 && exec \"$@\"", &most.to_string()]).arg(program);
             shell
         }

@@ -1,4 +1,4 @@
-//! Measures commands of the broker's own command line.
+//! Measures the run time of `millrace` commands such as `consume` and `produce`.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -47,7 +47,8 @@ pub(super) fn produce(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchE
     checked(&broker, took, size)
 }
 
-/// Returns the time of a command as a figure, after checking that it has printed `expected` lines.
+/// Turns the last command's run time `took` into a result. Fails if the command succeeded, but did not print exactly
+/// `expected` lines.
 fn checked(broker: &Broker, took: Result<Duration, BenchError>, expected: u32) -> Result<Vec<Figure>, BenchError> {
     let lines = broker.output_lines()?;
     if took.is_ok() && u32::try_from(lines) != Ok(expected) {

@@ -17,7 +17,7 @@ const IN_FLIGHT: usize = 50;
 
 /// The smallest allowed `segment.bytes`.
 pub(super) const SEGMENT: (&str, &str) = ("segment.bytes", "4096");
-/// Size of a record value that fills a segment of the smallest size by itself.
+/// A record value of this size nearly fills a 4,096-byte segment, so each record gets its own segment.
 const SEGMENT_VALUE: usize = 3_900;
 
 /// Returns a batch with one record whose value has this size.

@@ -1,4 +1,4 @@
-//! Measures metadata requests of many clients at the same time, as after a restart of the broker or of a service.
+//! Measures a burst of Metadata requests from many clients, as happens after a broker or a client application restarts.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;

@@ -1,7 +1,7 @@
 //! Measures how the broker and its command line scale: each job runs at one size, and at ten times that size.
 //!
-//! The tool starts a new broker for each measurement. A figure that grows faster than the job's size reveals a bug: for
-//! example a full scan for each item, or a log line for each repetition.
+//! The tool starts a new broker for each measurement. A cost that grows faster than expected points to a bug, such as a
+//! full scan per item, or a warning that is logged without a rate limit.
 
 mod broker;
 mod commands;
@@ -23,7 +23,7 @@ use table::{Figure, Report, Row};
 /// Measures each job and writes a table.
 ///
 /// # Errors
-/// A job has failed. The table says which.
+/// At least one job has failed. The printed table shows which.
 pub(crate) fn run(options: &Growth) -> Result<(), BenchError> {
     let mut limit = getrlimit(Resource::Nofile);
     // Raise the file descriptor limit, since some jobs open more connections than the usual soft limit allows. If that

@@ -18,8 +18,8 @@ const RATE: u64 = 200;
 const SETUP: Setup =
     Setup { settings: &["log.segment.initial.bytes=4096", "log.retention.check.interval.ms=500"], descriptors: None };
 
-/// Measures retention that removes `size` segments while a producer writes and a topic is created. Then retention
-/// removes as many again while the broker stops.
+/// Measures how long retention takes to remove `size` segments, and how much that delays a producer and a topic
+/// creation. Then measures how long the broker takes to stop during a second removal of the same size.
 pub(super) fn remove(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchError> {
     let mut broker = Broker::start(options, SETUP)?;
     let (mut cluster, mut connection) = (broker.await_ready()?, broker.connect()?);
@@ -38,8 +38,7 @@ pub(super) fn remove(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchEr
     let created = fill::topic(&mut cluster, "new", 1, &[])
         .and_then(|()| fill::write_all(&mut connection, "new", 0..1, &fill::batch(1)?))
         .map(|()| creation.elapsed());
-    // Retention removes the `size` segments of topic "first". The 2 allows for the active segments of "first" and of
-    // the topic "new".
+    // Expect `size` fewer segments than before, plus two: the active segments of the topics "first" and "new".
     let left = all.saturating_sub(usize::try_from(size).unwrap_or(0)) + 2;
     let removed = await_segments(&broker, left).map(|()| begun.elapsed());
     let longest = load.longest();

@@ -1,4 +1,4 @@
-//! Measures connections that never send a complete request: the memory for them, and the warnings that they cause.
+//! Measures the memory use and the warnings caused by connections that never send a complete request.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -11,15 +11,15 @@ use crate::child::failed;
 use crate::error::BenchError;
 use crate::failover::pause;
 
-/// Time between two attempts of a broker to accept a connection for which it has no descriptor.
+/// How long the broker waits before it retries `accept` after running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// File descriptor limits that are too low to accept all clients. An even and an odd limit cover both cases if a
-/// connection needs two descriptors: the broker runs out at the first descriptor, or at the second.
+/// File descriptor limits that are too low to accept all clients. If each connection needs two descriptors, the broker
+/// can run out at either one, so both an even and an odd limit are tested.
 const DESCRIPTORS: [u32; 2] = [256, 257];
 /// Number of client connections, enough to exceed both descriptor limits.
 const CONNECTIONS: usize = 300;
 
-/// Size in bytes that an incomplete request announces. Each connection sends only the first half.
+/// The length prefix of an incomplete request, in bytes. Each connection sends only half that many.
 const REQUEST: usize = 1 << 20;
 /// How long to let the broker read the incomplete requests before its memory is measured.
 const READ_BY: Duration = Duration::from_millis(500);
@@ -61,7 +61,8 @@ fn crowded(options: &Growth, size: u32, descriptors: u32) -> Result<usize, Bench
     Ok(broker.warnings()? - before)
 }
 
-/// Measures the memory for half a request on each connection, and for the first bytes of a request of 100 MB.
+/// Measures the broker's memory use when `size` connections each send an incomplete request. There are two cases: half
+/// of a 1 MiB request, and the first 100 bytes of a 100 MB request.
 pub(super) fn frames(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchError> {
     let half = started(REQUEST, REQUEST / 2);
     let first_bytes = started(100_000_000, 100);
@@ -80,8 +81,8 @@ fn started(length: usize, bytes: usize) -> Vec<u8> {
     frame
 }
 
-/// Opens `connections` connections to a new broker and sends `bytes` on each. Returns the memory that the broker then
-/// needs, without mapped files.
+/// Opens `connections` connections to a new broker and sends `bytes` on each. Returns the increase in the broker's
+/// anonymous memory, in MiB.
 fn memory(options: &Growth, connections: u32, bytes: &[u8]) -> Result<f64, BenchError> {
     let broker = Broker::start(options, Setup::default())?;
     fill::topic(&mut broker.await_ready()?, "written", 1, &[])?;

@@ -1,4 +1,4 @@
-//! Output of the figures at both sizes, as a table or as JSON.
+//! Reports each job's measurements at the small and the large size, as a table or as JSON.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -162,7 +162,8 @@ impl<'a> Report<'a> {
         Self { options, machine: Machine::read(), commit: options.commit.clone().or_else(commit), rows }
     }
 
-    /// Prints the table, or writes JSON if the options ask for it.
+    /// Writes the report as JSON if `json` gives a path, and prints the table. If the path is `-`, prints only the
+    /// JSON. Afterwards, returns an error if any job has failed.
     pub(super) fn publish(&self, json: Option<&Path>) -> Result<(), BenchError> {
         report::show(self, json, || {
             println!("| job | measured | small | large | ratio |\n|---|---|---|---|---|");

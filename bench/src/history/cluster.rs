@@ -21,7 +21,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval while waiting for a broker to reach an expected state.
 pub(crate) const POLL: Duration = Duration::from_millis(20);
 
-/// Brokers with ids from 1. Dropping the value ends their processes and deletes their files.
+/// The brokers of a run, numbered from 1. Dropping the cluster kills them and, unless `keep` is set, deletes their
+/// files.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     network: Network,

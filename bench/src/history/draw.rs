@@ -5,7 +5,7 @@
 pub(crate) struct Draw(u64);
 
 impl Draw {
-    /// Creates a generator for one part of a run. The numbers of different parts are independent of each other.
+    /// Creates a generator from the run's `seed`. Each `part` number gives a separate random sequence.
     pub(crate) fn new(seed: u64, part: u64) -> Self {
         let mixed = (seed ^ part.rotate_left(32)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         Self((mixed ^ (mixed >> 29)) | 1)

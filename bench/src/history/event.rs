@@ -1,4 +1,4 @@
-//! The format of a history: the requests and responses of client processes with their times, as lines of JSON.
+//! The history file format: one line of JSON for each request or response of a client process, with its time.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Write};
@@ -44,8 +44,8 @@ pub(crate) enum Phase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub(crate) enum Op {
-    /// A producer sends records, listed in the order of the calls. The records of one operation may have different
-    /// outcomes, each in a line of its own.
+    /// A producer sends records, listed in sending order. One `Invoke` event lists all records, and each record's
+    /// outcome follows as a separate event.
     Send {
         /// The records.
         sends: Vec<Sent>,
@@ -66,8 +66,8 @@ pub(crate) enum Op {
     Assign {
         /// The partitions.
         keys: Vec<Key>,
-        /// Whether the consumer reads all partitions from the beginning. If not, it keeps its position in those it
-        /// already had.
+        /// Whether the consumer seeks to the start of all assigned partitions. If `false`, it keeps its position in the
+        /// partitions that were already assigned.
         from_start: bool,
     },
     /// A consumer joins a group.
@@ -97,7 +97,7 @@ pub(crate) enum Op {
     },
     /// The process has dropped its clients without closing them, and created new ones.
     Crash,
-    /// A fault, from its injection to its end. Events in between contain details.
+    /// An injected fault. The `Invoke` event marks its start, `Ok` marks its end, and `Info` events add details.
     Fault {
         /// Description of the fault.
         what: String,
@@ -140,8 +140,8 @@ pub(crate) fn read(from: impl BufRead) -> std::io::Result<Vec<Event>> {
         })?;
         events.push(event);
     }
-    // Threads may overtake each other between reading the clock and writing the line. The sort is stable, so the lines
-    // of a process keep their order.
+    // Lines can be out of order if concurrent writers read the clock in one order and write in another. The sort is
+    // stable, so events with the same time keep their order.
     events.sort_by_key(|event| event.at);
     Ok(events)
 }

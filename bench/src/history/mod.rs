@@ -1,9 +1,9 @@
 //! Tests whether a cluster keeps its guarantees while processes, networks and disks fail. The tool records the
 //! responses that clients get, and checks that they are consistent.
 //!
-//! A run starts brokers as processes, with a network between them that can fail. Client processes produce and consume,
-//! and so does a consumer group. Meanwhile the tool injects faults, chosen by a seed, and reverts them. In the end, new
-//! consumers read everything. The history is a file, and the checker needs nothing else.
+//! A run starts brokers as processes, connected by a network that supports fault injection. Producers, standalone
+//! consumers and a consumer group use the cluster while the tool injects and reverts faults, chosen by a seed. At the
+//! end, new consumers read everything. All operations are written to a history file, which is the checker's only input.
 
 mod check;
 mod cluster;

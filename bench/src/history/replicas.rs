@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use super::faults::corruption::{segments_of, used};
 use super::network::Node;
 
-/// Returns the differences between replicas. The batches of all replicas must be the same bytes, but may be split into
-/// segments differently.
+/// Compares the replicas in the brokers' data directories `folders`, and describes each partition that differs.
+/// Replicas must contain byte-identical batches, but their segment boundaries may differ.
 ///
 /// # Errors
 /// A folder or file cannot be read.

@@ -25,7 +25,7 @@ use crate::error::BenchError;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Duration of the load before and after the faults.
 const UNDISTURBED: Duration = Duration::from_secs(2);
-/// Time limit for clients to stop. It is longer than the delivery timeout of the last record.
+/// How long to wait for the clients to stop. It exceeds the producers' delivery timeout, so pending sends can finish.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The group's first join counts as complete once no assignment has changed for this long.
 const JOIN_SETTLED: Duration = Duration::from_secs(4);

@@ -39,7 +39,8 @@ impl Verdict<'_> {
         self.findings.anomalies.is_empty() && is_repaired && self.later_rebalances == 0 && self.faults.is_empty()
     }
 
-    /// Prints the verdict, or writes JSON if the options ask for it.
+    /// Writes the verdict as JSON if `--json` gives a path, and prints it as text. If the path is `-`, prints only the
+    /// JSON.
     ///
     /// # Errors
     /// The file cannot be written.

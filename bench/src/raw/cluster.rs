@@ -20,7 +20,7 @@ use crate::clock;
 use crate::error::BenchError;
 use crate::load::Load;
 
-/// Time limit until every partition of a new topic has a leader.
+/// How long to wait for every partition of a new topic to get a leader.
 const LEADERS_SECONDS: u64 = 60;
 const TOPIC_TIMEOUT_MS: i32 = 60_000;
 
@@ -98,7 +98,8 @@ impl Cluster {
         self.create(name, topic, configs)
     }
 
-    /// Creates a topic whose partitions all have the same replicas, the preferred leader first, unless it exists.
+    /// Creates a topic, unless it exists. Every partition is assigned to the brokers in `replicas`, of which the first
+    /// is the preferred leader.
     pub(crate) fn create_assigned(
         &mut self,
         name: &str,
@@ -150,8 +151,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until each partition has a leader that serves it, and returns the partitions by leader. The metadata may
-    /// name a leader before that broker knows that it leads.
+    /// Waits until each partition has a working leader, and returns the partitions grouped by leader. Each leader is
+    /// probed with ListOffsets, because the metadata may name a broker before that broker knows that it leads.
     pub(crate) fn leaders(&mut self, name: &str) -> Result<Vec<Led>, BenchError> {
         let deadline = clock::now_ns() + LEADERS_SECONDS * 1_000_000_000;
         loop {
@@ -181,8 +182,8 @@ impl Cluster {
         }))
     }
 
-    /// Requests the election of the preferred leader in every partition of a topic. The metadata show whether it has
-    /// succeeded.
+    /// Requests a preferred leader election for every partition of a topic. Per-partition errors are ignored, so the
+    /// caller must check the outcome in the metadata.
     pub(crate) fn elect_preferred(&mut self, name: &str, partitions: i32) -> Result<(), BenchError> {
         let requested =
             TopicPartitions::default().with_topic(TopicName(text(name))).with_partitions((0..partitions).collect());
@@ -238,7 +239,7 @@ fn are_serving(topic: &str, leaders: &[Led]) -> Result<bool, BenchError> {
     Ok(true)
 }
 
-/// Whether an error is temporary while a topic is being created.
+/// Whether `code` is a transient error that is expected while a topic is being created.
 const fn is_temporary(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -101,7 +101,7 @@ impl Sender {
     }
 }
 
-/// Writes both parts completely, with a single system call if possible.
+/// Writes all of `head` and then all of `tail`, with a single system call if possible.
 fn write_both(out: &mut impl Write, mut head: &[u8], mut tail: &[u8]) -> io::Result<()> {
     while !head.is_empty() {
         let written = out.write_vectored(&[IoSlice::new(head), IoSlice::new(tail)])?;
@@ -205,7 +205,7 @@ mod tests {
 
     use super::*;
 
-    /// A writer that accepts only a few bytes of the first slice at a time.
+    /// A writer that accepts at most three bytes per call, to force short writes.
     struct Slow(Vec<u8>);
 
     impl Write for Slow {

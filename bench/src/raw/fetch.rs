@@ -145,8 +145,8 @@ impl Fetcher {
     }
 }
 
-/// Returns the session for the next request. If the broker has refused or lost the session, the request starts a new
-/// one.
+/// Returns the session state for the next request, given the `error` and session `id` of the last response. If the
+/// broker has declined or lost the session, returns id 0 and epoch 0, which requests a new session.
 fn next_session(session: Session, error: i16, id: i32) -> Session {
     match (error, id) {
         (0, id) if id != 0 => Session { id, epoch: if session.epoch == i32::MAX { 1 } else { session.epoch + 1 } },

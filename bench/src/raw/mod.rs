@@ -1,7 +1,7 @@
 //! The Kafka protocol over plain blocking TCP, with minimal work per request.
 //!
-//! `kafka-protocol` encodes the requests. Responses on the hot path (Produce, Fetch) are parsed in place. The API
-//! versions are fixed. Every broker since Kafka 2.3 supports them, and they identify topics by name.
+//! `kafka-protocol` encodes the requests. Responses on the hot path (Produce, Fetch) are parsed in place. The tool uses
+//! fixed API versions, which identify topics by name and are supported since Kafka 2.4.
 
 pub(crate) mod cluster;
 pub(crate) mod connection;

@@ -1,4 +1,4 @@
-//! Prepared record batches. Their values are text that compresses about as well as event data.
+//! Builds record batches ahead of time. The values are JSON-like text, so that they compress like typical event data.
 
 use bytes::Bytes;
 use millrace_client::record::{BatchBuilder, ProducerStamp, RecordFields};
@@ -7,7 +7,7 @@ use crate::clock;
 use crate::error::BenchError;
 use crate::load::{Codec, Load};
 
-/// Approximate bytes of a record in a batch besides its value.
+/// The approximate encoded size of a record without its value, in bytes.
 const RECORD_OVERHEAD: u32 = 8;
 const WORDS: &[&str] =
     &["\"user\":", "\"session\":", "\"event\":\"view\",", "\"price\":", "\"region\":\"eu-west\",", "\"quantity\":"];
@@ -43,7 +43,7 @@ impl Values {
         self.state
     }
 
-    /// Returns a value of exactly `size` bytes, which alternates between known words and numbers.
+    /// Returns a value of exactly `size` bytes, made of entries from `WORDS` alternating with random hex numbers.
     pub(crate) fn value(&mut self, size: usize) -> Vec<u8> {
         let mut value = Vec::with_capacity(size + 48);
         while value.len() < size {

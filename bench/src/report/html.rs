@@ -87,8 +87,8 @@ fn plots(out: &mut String, runs: &[RunResult]) {
     out.push_str("</div>\n");
 }
 
-/// Returns a run's latency percentiles as a line to plot. It omits the 100th percentile, which would be at infinity on
-/// the axis; the table shows that maximum.
+/// Returns the percentile curve of the latency `kind`, or `None` if the run did not measure it. The 100th percentile is
+/// left out, because it lies at infinity on the x axis. The table of runs shows it as the maximum.
 fn percentiles(run: &RunResult, kind: &str) -> Option<Series> {
     let curve = &run.latencies.get(kind)?.curve;
     let points = curve.iter().filter(|(percent, _)| *percent < 100.0);

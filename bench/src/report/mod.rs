@@ -53,7 +53,8 @@ impl Report {
     }
 }
 
-/// Writes the report in the forms that the options ask for.
+/// Writes the JSON and HTML reports that `output` requests. Also prints the text summary, unless the JSON goes to
+/// standard output.
 pub(crate) fn publish(report: &Report, output: &Output) -> Result<(), BenchError> {
     let to_stdout = output.json.as_deref() == Some(Path::new("-"));
     if let Some(path) = &output.json {
@@ -69,8 +70,8 @@ pub(crate) fn publish(report: &Report, output: &Output) -> Result<(), BenchError
     Ok(())
 }
 
-/// Writes a result as JSON to `to`, if given. Also prints it with `print_text`, unless the JSON goes to standard
-/// output.
+/// Writes `result` as JSON if `to` gives a path, and calls `print_text`. If the path is `-`, only prints the JSON to
+/// standard output.
 pub(crate) fn show(result: &impl Serialize, to: Option<&Path>, print_text: impl FnOnce()) -> Result<(), BenchError> {
     let to_stdout = to == Some(Path::new("-"));
     if let Some(path) = to {
@@ -99,7 +100,7 @@ pub(crate) mod tests {
     use crate::cli::{Cli, Command};
     use crate::stats::Latencies;
 
-    /// A run with this throughput, without figures of the broker's process.
+    /// Returns a sample run with throughput `mb_per_s` and no broker CPU or memory data.
     pub(crate) fn sample(mb_per_s: f64) -> RunResult {
         let Command::Run(single) = Cli::parse_from(["millrace-bench", "produce"]).command else { panic!("no run") };
         let mut latencies = Latencies::default();

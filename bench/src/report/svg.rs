@@ -136,7 +136,8 @@ impl Scale {
         Self { low, high, from, to, is_log: false }
     }
 
-    /// Creates a logarithmic scale from the power of ten at or below `low` to the one at or above `high`.
+    /// Creates a logarithmic scale that maps `low..high` to the positions `from..to`. It rounds `low` down and `high`
+    /// up to a power of ten.
     fn log(low: f64, high: f64, from: f64, to: f64) -> Self {
         let low = low.max(1e-3).log10().floor();
         let high = high.max(1e-3).log10().ceil().max(low + 1.0);
@@ -162,7 +163,7 @@ impl Scale {
     }
 }
 
-/// Returns the distance between tick marks, so that `range` has about five: 1, 2 or 5 times a power of ten.
+/// Returns a tick spacing that divides `range` into about five parts. The spacing is 1, 2 or 5 times a power of ten.
 fn step(range: f64) -> f64 {
     let rough = range / 5.0;
     let power = 10f64.powf(rough.log10().floor());

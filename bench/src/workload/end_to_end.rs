@@ -1,5 +1,5 @@
-//! Produces records at a rate and consumes them. The latency of a record is the time from when it was due until it was
-//! read.
+//! Produces records at a fixed rate and consumes them. A record's latency is measured from its scheduled send time
+//! until a consumer reads it.
 //!
 //! A record's value starts with its scheduled send time and its sequence number in the partition. The sequence numbers
 //! reveal lost and duplicate records.
@@ -24,8 +24,8 @@ use crate::raw::produce::{Head, error_code};
 use crate::raw::{Connection, Led, Receiver, Sender};
 use crate::tally::{Outcome, Tally};
 
-/// Minimum time between two requests of a connection, in nanoseconds. At higher rates, each request has several
-/// records.
+/// The minimum time between two requests on a connection, in nanoseconds. Rates above one record per tick are reached
+/// by sending several records per request.
 const TICK_NS: f64 = 1e6;
 /// Time that consumers wait for the last records, in nanoseconds.
 const DRAIN_NS: u64 = 30_000_000_000;
@@ -50,7 +50,7 @@ pub(crate) fn run(end_to_end: &EndToEnd, bench_topic: &BenchTopic, tally: &Arc<T
     let account = Account::default();
     let mut fetchers = Vec::new();
     for led in &bench_topic.leaders {
-        // The consumers' positions must be known before the first record is sent.
+        // Look up the log end offsets before producing starts, so that the consumers miss no record.
         fetchers.push(fetcher(&bench_topic.topic, led)?);
     }
     std::thread::scope(|scope| {
@@ -218,8 +218,8 @@ fn consume(mut fetcher: Fetcher, tally: &Tally, account: &Account) -> Result<Out
     }
 }
 
-/// Calls `visit` for each record of a partition, with its scheduled send time, its sequence number and its size.
-/// Returns the next offset.
+/// Calls `visit(scheduled send time, sequence number, value size)` for each fetched record. Returns the next offset to
+/// fetch, or `None` if the response has no batch for the partition.
 fn read(fetched: &Fetched<'_>, mut visit: impl FnMut(u64, u64, u64)) -> Result<Option<Offset>, BenchError> {
     if fetched.error != 0 {
         let operation = format!("fetching partition {}", fetched.partition);

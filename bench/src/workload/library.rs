@@ -1,4 +1,4 @@
-//! The same workloads with the project's own client library, to measure the performance that an application gets.
+//! Runs the workloads through `millrace-client` instead of the raw client, to measure what an application would see.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use crate::load::{Acks, Load};
 use crate::raw::payload::Values;
 use crate::tally::{Outcome, Tally};
 
-/// Maximum number of records whose delivery is pending. The producer's own buffer limits those that wait to be sent.
+/// The maximum number of records awaiting their delivery result. The producer's buffer separately limits unsent
+/// records.
 const DELIVERIES_MAX: usize = 100_000;
 const POLL: Duration = Duration::from_millis(100);
 /// Time that the consumer waits for the last records, in nanoseconds.
@@ -113,7 +114,8 @@ async fn produce(
     Ok(outcome)
 }
 
-/// Returns a value that starts with the record's scheduled send time and sequence number, if they fit.
+/// Returns a copy of `filler` with its first 16 bytes replaced by the scheduled send time `due` and the sequence
+/// `number`. A shorter `filler` is copied unchanged.
 fn stamped(due: u64, number: u64, filler: &[u8]) -> Bytes {
     let Some(rest) = filler.get(STAMP_BYTES..) else { return Bytes::copy_from_slice(filler) };
     let mut value = BytesMut::with_capacity(filler.len());
@@ -150,8 +152,8 @@ async fn acknowledge(
 /// Offsets of the topic's partitions.
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
-/// Creates a consumer of all partitions that starts at `start`. Also returns the offsets of `start` and the end
-/// offsets.
+/// Creates a consumer of all partitions, positioned at `start`. Returns the consumer, its starting offsets, and the
+/// partitions' end offsets.
 async fn consumer(bench_topic: &BenchTopic, start: OffsetSpec) -> Result<(Consumer, Offsets, Offsets), BenchError> {
     let mut config = ConsumerConfig::new(&bench_topic.bootstrap);
     if start == OffsetSpec::Earliest {
@@ -213,7 +215,7 @@ async fn end_to_end(
     let (consumer, ..) = consumer(bench_topic, OffsetSpec::Latest).await?;
     let account = Arc::new(Account::default());
     let producer = Producer::connect(producer_config(load, &bench_topic.bootstrap)).await?;
-    // The producer gets its own counters, because the result of the run counts the records that were read.
+    // Give the producer a throwaway tally, so that the run's throughput counts only the records that were consumed.
     let sent = Arc::new(Tally::new(tally.window));
     let producing = produce(producer, load, Some(rate), bench_topic, sent, Arc::clone(&account));
     let (produced, consumed) = tokio::join!(

@@ -27,8 +27,9 @@ pub(crate) struct BenchTopic {
 }
 
 impl BenchTopic {
-    /// Distributes the partitions over `per_broker` connections to each leader. If there are more connections than
-    /// partitions, the additional ones share partitions with others, or are omitted if `is_exclusive` is set.
+    /// Spreads each leader's partitions over `per_broker` connections, and returns one entry per connection. If a
+    /// leader has fewer partitions than connections, each surplus connection shares a partition with another
+    /// connection. With `is_exclusive`, surplus connections are left out instead.
     fn connections(&self, per_broker: u32, is_exclusive: bool) -> Vec<Led> {
         let count = usize::try_from(per_broker).unwrap_or(usize::MAX);
         let mut spread = Vec::new();
@@ -47,7 +48,7 @@ impl BenchTopic {
     }
 }
 
-/// Prepares the topic before the load: `consume` needs a filled one.
+/// Fills the topic with records if the workload is `consume` and the topic was just created (`is_new`).
 pub(crate) fn prepare(workload: &Workload, bench_topic: &BenchTopic, is_new: bool) -> Result<(), BenchError> {
     match workload {
         Workload::Consume(consume) if is_new => consume::fill(consume, bench_topic),

@@ -1,4 +1,4 @@
-//! Sends prepared batches, either as fast as responses arrive, or at a rate without waiting for them.
+//! The `produce` workload. It sends prebuilt batches, either as fast as the broker responds, or at a fixed rate.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,8 +31,7 @@ pub(crate) fn run(produce: &Produce, bench_topic: &BenchTopic, tally: &Arc<Tally
     on_threads(workers, |(led, number)| {
         let worker = Worker::new(&led, &bench_topic.topic, load, &batches, tally, gap.is_some())?;
         match gap {
-            // The first requests of the connections are spread over one send interval, so that they do not all send at
-            // the same time.
+            // Stagger the connections' start times over one send interval, so that they do not all send at once.
             Some(gap) => worker.paced(gap, tally.window.start + gap * number / count),
             None => worker.unpaced(),
         }
@@ -131,8 +130,8 @@ impl<'a> Worker<'a> {
         Ok(outcome)
     }
 
-    /// Sends a request every `gap` nanoseconds from `first` on. It waits for responses only when the maximum number of
-    /// requests is in flight. Latencies count from the time when a request was due.
+    /// Sends a request every `gap` nanoseconds, starting at time `first`. Sending blocks only when the in-flight limit
+    /// is reached. Latency is measured from each request's scheduled send time.
     fn paced(self, gap: u64, first: u64) -> Result<Outcome, BenchError> {
         let Self { mut sender, mut receiver, mut requests, acks, in_flight, tally } = self;
         let size = size(requests.batches);
@@ -159,7 +158,8 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// Sends requests at a rate. Stops early if the receiving thread has failed, which then returns the error.
+/// Sends a request every `gap` nanoseconds from `first` to `until`. Returns `Ok` early if the receiving thread has
+/// failed, because that thread reports the error.
 fn send_paced(
     requests: &mut Requests<'_>,
     sender: &mut Sender,
@@ -212,7 +212,7 @@ fn correlation(sent: usize) -> i32 {
     i32::try_from(sent & 0x7fff_ffff).unwrap_or(0)
 }
 
-/// Writes values with `bytes` bytes in total to a topic, and returns when all are acknowledged.
+/// Fills the topic with at least `bytes` bytes of record values, and waits until all records are acknowledged.
 pub(crate) fn fill(load: &Load, bench_topic: &BenchTopic, bytes: u64) -> Result<(), BenchError> {
     let batch = [prepare(load, records_per_batch(load), 0)?];
     let total: usize = bench_topic.leaders.iter().map(|led| led.partitions.len()).sum();

@@ -50,7 +50,7 @@ pub struct Start<'a> {
     pub config: &'a BrokerConfig,
     /// The number of bytes that a journal preallocates.
     pub journal_room: u64,
-    /// Divides the topics' configured segment sizes, so that short runs roll segments.
+    /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
     pub segment_divisor: u64,
     /// A group flush of more files than this uses a single `syncfs`.
     pub sync_all_above: usize,
@@ -67,7 +67,7 @@ pub struct Cluster {
     pub witnesses: BTreeSet<BrokerId>,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
-    /// When more bytes than this are queued for a peer, responses to the out-of-sync followers on that peer are
+    /// The limit on the bytes queued for one peer. Above it, responses to that peer's out-of-sync followers are
     /// delayed.
     pub room: usize,
     /// The Raft timeouts.

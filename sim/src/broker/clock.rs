@@ -11,7 +11,7 @@ const MILLION: i128 = 1_000_000;
 /// The clocks of a machine.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Clock {
-    /// The microseconds that the clock gains per second; less than one million.
+    /// The drift in microseconds per second, negative for a slow clock. Its magnitude is below one million.
     pub drift: i64,
     /// How far the wall clock is ahead, in milliseconds.
     pub ahead: i64,

@@ -17,8 +17,9 @@ use super::Notice;
 use super::port::{Event, Port};
 use super::process::Process;
 
-/// The sender address for the storage threads' results. Messages stay in order only per sender and receiver. Sending as
-/// the metadata core keeps a result from overtaking the message that starts or stops its receiver.
+/// The sender address used for results from the storage threads. Messages are ordered only between one sender and one
+/// receiver. The metadata core starts and stops the other cores, so sharing its address keeps a result from overtaking
+/// a start or stop message.
 const STORAGE: Address = Address::Metadata;
 
 impl Process {
@@ -142,7 +143,7 @@ fn note(port: &mut Port<'_>, partition: TopicPartition, event: &ReplicaEvent) {
     }
 }
 
-/// Returns the name of an event's variant, which is the start of its debug text.
+/// Returns the name of the enum variant of `event`, taken from the first word of its `Debug` output.
 fn name(event: &impl std::fmt::Debug) -> String {
     let mut start = Start(String::new());
     // `Start` returns an error on purpose after the variant's name, so that the fields are never formatted.

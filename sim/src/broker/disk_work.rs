@@ -1,7 +1,8 @@
 //! The simulated storage threads.
 //!
-//! As in the broker, flushes, the write-ahead log, the metadata journal and all other jobs each have a thread. The seed
-//! decides whether work changes the disk at its beginning or at its end, so a crash in between may find either state.
+//! As in the real broker, there is one thread each for flushes, the write-ahead log, the metadata journal and all other
+//! jobs. Work takes simulated time, and is applied to the disk either when it begins or when it ends, at random. So
+//! work that is interrupted by a crash may or may not have reached the disk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,8 +23,8 @@ pub(super) enum Job {
 
 type Outcome = Result<(), DiskError>;
 
-/// Disk work in progress. `outcome` is already set if the work was applied to the disk when it began, rather than when
-/// it ends.
+/// Disk work in progress. `outcome` is `Some` if the work was applied to the disk when it began, and `None` if it will
+/// be applied when it ends.
 struct Running<W, O> {
     work: W,
     outcome: Option<O>,
@@ -48,7 +49,7 @@ pub(super) struct StorageThreads {
     committing: Option<Running<Vec<WalWrite>, Vec<Outcome>>>,
     /// Flushed offsets that are not in the write-ahead log yet. They stay here until a write succeeds.
     flushed_offsets: BTreeMap<TopicPartition, Offset>,
-    /// Whether a flush has failed. Such a process does not stop cleanly.
+    /// Whether any flush has failed. If so, the stop of this process is not marked as clean.
     has_failed: bool,
     /// Flushes that were requested before their log was truncated or removed. The offset of such a flush is outdated,
     /// and is not written to the WAL. If the log was removed, a failure of the flush is not recorded either.
@@ -104,7 +105,8 @@ impl StorageThreads {
         self.flushes.push((partition, work));
     }
 
-    /// Queues a WAL write. A truncation or removal in it makes the earlier flushes of its log stale.
+    /// Queues a WAL write. If the write records the truncation or removal of a log, that log's unfinished flushes are
+    /// marked as stale.
     pub(super) fn write_wal(&mut self, write: WalWrite) {
         for record in write.records() {
             let is_removed = matches!(record, wal::Record::Forget { .. });
@@ -156,7 +158,7 @@ impl StorageThreads {
         }
     }
 
-    /// Ends the group of flushes in progress, and returns the messages for its replicas.
+    /// Completes the running group flush. Returns the messages that report the result to each replica.
     pub(super) fn flushes_done(&mut self, port: &mut Port<'_>) -> Vec<Message> {
         let Some(Running { work, outcome }) = self.flushing.take() else { return Vec::new() };
         let outcome = outcome.unwrap_or_else(|| self.flush_group(&work));
@@ -186,7 +188,7 @@ impl StorageThreads {
         messages
     }
 
-    /// Ends the commit of the write-ahead log in progress, and returns its writes with their outcomes.
+    /// Completes the running WAL commit. Returns each write of the commit with its outcome.
     pub(super) fn commit_done(&mut self) -> Vec<(WalWrite, Outcome)> {
         let Some(Running { work, outcome }) = self.committing.take() else { return Vec::new() };
         let outcomes = outcome.unwrap_or_else(|| self.commit(&work));
@@ -242,7 +244,7 @@ impl StorageThreads {
         written.into_iter().map(|outcome| outcome.and_then(|()| flushed.clone())).collect()
     }
 
-    /// Appends the flushed offsets to the write-ahead log. They become durable with its next commit.
+    /// Appends the pending flushed offsets to the WAL without flushing it. The next WAL commit makes them durable.
     fn record_flushed_offsets(&mut self) {
         let records: Vec<_> =
             self.flushed_offsets.iter().map(|(tp, upto)| wal::Record::Flushed { tp: *tp, upto: *upto }).collect();
@@ -251,8 +253,8 @@ impl StorageThreads {
         }
     }
 
-    /// Marks these logs as suspect in the WAL right away, because their flush has failed. If the broker restarts
-    /// without a reboot, it must not trust their data in the page cache.
+    /// Immediately records in the WAL that the logs of `partitions` are suspect, because their flush has failed. If the
+    /// broker restarts without a reboot, it must not trust their data in the page cache.
     fn record_suspects(&mut self, partitions: Vec<TopicPartition>) {
         let suspects: Vec<_> = partitions.into_iter().map(|tp| (tp, self.flushed_offsets.remove(&tp))).collect();
         // If this write fails, the write-ahead log records the suspect logs with its next write.

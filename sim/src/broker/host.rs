@@ -43,7 +43,7 @@ pub(super) struct Services {
     reachable: BTreeMap<BrokerId, ReplicaInstance>,
     open_segments: OpenSegments,
     upkeep: Upkeep,
-    /// Divides the topics' configured segment sizes, so that short runs roll segments.
+    /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
     segment_divisor: u64,
 }
 
@@ -87,7 +87,7 @@ pub(super) struct SimHost<'a, 'p> {
 }
 
 impl SimHost<'_, '_> {
-    /// Calls the supervisor of the process.
+    /// Calls `act` with the process's supervisor and this host.
     pub(super) fn supervise(&mut self, act: impl FnOnce(&mut Supervisor, &mut Self)) {
         let mut supervisor = std::mem::take(&mut self.services.supervisor);
         act(&mut supervisor, self);

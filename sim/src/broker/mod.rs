@@ -1,4 +1,5 @@
-//! One broker: the real cores on the real storage code, hosted by the event queue instead of actors and threads.
+//! A simulated broker. It runs the real cores and storage code, driven by the event queue instead of actors and
+//! threads.
 
 mod boot;
 mod clock;
@@ -76,8 +77,7 @@ pub enum Notice {
     Removed {
         /// The partition.
         partition: TopicPartition,
-        /// Whether a data replica or a witness has retired; `None` if the data is removed because the topic was
-        /// deleted.
+        /// The kind of member that has retired: data replica or witness. `None` if the topic was deleted.
         retired: Option<Part>,
     },
     /// A replica has acknowledged a batch.

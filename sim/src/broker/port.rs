@@ -52,7 +52,7 @@ pub enum Net {
     Lost(u64),
 }
 
-/// An event on the network between brokers. `LinkId` is the number of a connection, which both ends have in common.
+/// An event on the network between brokers. Both ends of a connection identify it by the same `LinkId`.
 #[derive(Debug)]
 pub enum Wire {
     /// A connection attempt reaches the target broker.
@@ -79,7 +79,7 @@ pub enum Wire {
     Frame {
         /// The connection.
         link: LinkId,
-        /// Whether the receiver has accepted the connection, rather than dialed it.
+        /// `true` if the receiver is the accepting end of the connection, `false` if it is the dialing end.
         accepted: bool,
         /// The frame.
         frame: Bytes,
@@ -88,14 +88,14 @@ pub enum Wire {
     End {
         /// The connection.
         link: LinkId,
-        /// Whether the receiver has accepted the connection, rather than dialed it.
+        /// `true` if the receiver is the accepting end of the connection, `false` if it is the dialing end.
         accepted: bool,
     },
     /// Bytes have been written to the socket.
     Written {
         /// The connection.
         link: LinkId,
-        /// Whether the sender has accepted the connection, rather than dialed it.
+        /// `true` if the sender is the accepting end of the connection, `false` if it is the dialing end.
         accepted: bool,
         /// The number of bytes written.
         bytes: usize,
@@ -104,14 +104,14 @@ pub enum Wire {
     Progress {
         /// The connection.
         link: LinkId,
-        /// Whether the receiver has accepted the connection, rather than dialed it.
+        /// `true` if the receiver is the accepting end of the connection, `false` if it is the dialing end.
         accepted: bool,
     },
     /// A keepalive is due.
     Keepalive {
         /// The connection.
         link: LinkId,
-        /// Whether the sender has accepted the connection, rather than dialed it.
+        /// `true` if the sender is the accepting end of the connection, `false` if it is the dialing end.
         accepted: bool,
         /// The number of keepalives sent before this one.
         tick: u64,
@@ -145,7 +145,7 @@ pub enum Happening {
     Start(usize),
     /// The disk of the broker with this index is no longer full.
     DiskFreed(usize),
-    /// The process goes on after a pause.
+    /// The paused process with this number resumes.
     Resume(u64),
     /// The network partition with this number ends.
     OutageEnded(u64),
@@ -164,7 +164,8 @@ pub struct Port<'a> {
     pub moment: Micros,
     /// The machine's clocks.
     pub clock: Clock,
-    /// The broker id that prefixes trace lines in runs with several brokers.
+    /// This broker's id, which `note` puts before the text of each trace line. `None` for a standalone broker, whose
+    /// lines need no prefix.
     pub label: Option<BrokerId>,
     /// The number of the process.
     pub process: u64,
@@ -185,7 +186,8 @@ pub struct Port<'a> {
 }
 
 impl Port<'_> {
-    /// Sends a message from core to core; messages of one pair keep their order.
+    /// Schedules `event` for the core `to` after a random delay. Messages with the same sender and receiver stay in
+    /// order.
     pub fn mail(&mut self, from: Address, to: Address, event: Event) {
         let earliest = self.moment + self.dice.below(self.mail_delay + 1);
         let last = self.channels.entry((from, to)).or_default();
@@ -205,7 +207,7 @@ impl Port<'_> {
         self.queue.push(at, Happening::Broker(self.process, event));
     }
 
-    /// Schedules the end of work that a storage thread begins now.
+    /// Schedules `event` after a random delay within `flush_delay`, which models the duration of disk work.
     pub fn after_disk_work(&mut self, event: Event) {
         let (low, high) = self.flush_delay;
         let delay = self.dice.between(low, high);

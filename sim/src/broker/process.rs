@@ -157,7 +157,8 @@ impl Process {
         self.partitions.get(&partition).map(HostedPartition::consensus)
     }
 
-    /// Returns the partitions with a replica that runs or is being opened, and those with a witness.
+    /// Returns two iterators over this broker's partitions: first its data replicas (running or being opened), then its
+    /// witnesses.
     pub fn hosted(&self) -> (impl Iterator<Item = TopicPartition> + '_, impl Iterator<Item = TopicPartition> + '_) {
         let replicas = self.views().map(|view| view.partition).chain(self.metadata.opening().iter().copied());
         (replicas, self.partitions.values().filter(|hosted| hosted.view().is_none()).map(HostedPartition::partition))
@@ -175,7 +176,8 @@ impl Process {
         self.is_closed() || self.views().any(|view| view.readable_end() != i64::MAX)
     }
 
-    /// Whether the write-ahead log or the metadata journal takes no more records, or a log could not be opened.
+    /// Whether a storage failure has disabled part of the broker: the WAL or the metadata journal rejects all writes,
+    /// or a log could not be opened.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.services.has_offline_log || self.metadata.store().is_poisoned() || self.services.storage.is_wal_closed()

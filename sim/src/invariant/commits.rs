@@ -1,8 +1,8 @@
 //! A group's committed offset comes from the last acknowledged commit, or from a commit with an unknown outcome.
 //!
-//! A replaced coordinator can answer from stale state until it sees a later epoch or notices that it has no majority
-//! (rule R17). So it only has to return commits acknowledged in its own epoch or earlier. Writes have no such
-//! exception: a commit is acknowledged once it is in the log, so every later coordinator finds it.
+//! A deposed coordinator can answer from stale state until it sees a later epoch or notices that it has no majority
+//! (rule R17). So a coordinator only has to return commits acknowledged in its own epoch or earlier. This exception
+//! applies only to reads: an acknowledged commit is in the log, so every later coordinator finds it.
 
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -13,7 +13,7 @@ use crate::observed::{Commit, Part, Tick, Violation};
 /// offset of -1 means that nothing is committed.
 ///
 /// # Errors
-/// No order of the commits results in this offset.
+/// No valid ordering of `commits` leaves `found` as the committed offset.
 pub fn check(
     group: &str,
     part: &Part,
@@ -27,8 +27,8 @@ pub fn check(
         .map(|commit| commit.invoked)
         .max();
     let explains = |commit: &Commit| match (commit.acked, last_begun) {
-        // An acknowledged commit can still be the current one only if it is the last to have begun, or was not yet
-        // acknowledged when that one began. Otherwise it has been overwritten.
+        // A commit that was acknowledged before the commit at `last_begun` was sent has been overwritten, so it cannot
+        // explain `found`.
         (Some(acked), Some(begun)) => acked >= begun || commit.invoked == begun,
         _ => true,
     };

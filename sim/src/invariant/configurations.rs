@@ -29,8 +29,9 @@ pub fn check(ghost: &Ghost, gone: &BTreeSet<ReplicaKey>) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a majority of the voters can still vote under `configuration`. A voter that has not been seen yet has the
-/// initial configuration. A voter whose disk was replaced cannot vote.
+/// Whether a majority of the voters can still vote under `configuration`. A voter cannot if it knows a newer
+/// configuration, or if its disk was replaced (`gone`). A voter not seen yet is assumed to have the initial
+/// configuration.
 fn elects(ghost: &Ghost, gone: &BTreeSet<ReplicaKey>, configuration: &Configuration) -> bool {
     let knows_newer = |key: &ReplicaKey| ghost.held.get(key).is_some_and(|held| held.id > configuration.id);
     let keys = configuration.voters.iter().map(|voter| voter.key);

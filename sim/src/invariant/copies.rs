@@ -1,11 +1,11 @@
 //! Invariants of the records below the high watermark.
 //!
-//! I10: a majority has these records.
+//! I10: a majority of the voters has every record below the high watermark.
 //!
-//! I11: `min.insync.replicas` data voters have acknowledged them. If the topic flushes before it acknowledges, these
-//! voters have the records when the high watermark passes them, even if a machine is powered off.
+//! I11: `min.insync.replicas` data voters have acknowledged every such record. If the topic flushes before it
+//! acknowledges, the record is on their disks when the high watermark passes it, even on a powered-off machine.
 //!
-//! I5: these records never change.
+//! I5: records below the high watermark never change.
 
 use millrace_raft::{ReplicaKey, RoleKind, Status};
 use millrace_types::{LeaderEpoch, Offset};
@@ -15,8 +15,8 @@ use crate::ghost::{Ghost, Mirror, Rec};
 /// The replicas of a partition that may count as copies.
 #[derive(Debug)]
 pub struct Copies<'a> {
-    /// For each data voter: its key, its log as last seen (if ever), and whether a replaced or corrupt disk may have
-    /// lost acknowledged records. Voters without power are included.
+    /// One entry per data voter, including powered-off voters: its key, its log as last seen (`None` if not seen), and
+    /// whether it may have lost acknowledged records through disk replacement or corruption.
     pub logs: &'a [(ReplicaKey, Option<&'a Mirror>, bool)],
     /// Whether records are flushed before they are acknowledged.
     pub durable: bool,
@@ -27,9 +27,9 @@ pub struct Copies<'a> {
 impl Copies<'_> {
     /// Counts the copies of the batch at `base` for the leader of `epoch`.
     ///
-    /// A batch can vanish right after its acknowledgement if it was only in the page cache, or if the disk is replaced
-    /// or corrupted. Then the acknowledgement itself counts, but only for the epoch in which it was sent (rules R1 and
-    /// R4).
+    /// A voter can lose a batch right after acknowledging it: the batch was only in the page cache, or the disk is
+    /// replaced or corrupted. The acknowledgement then counts as a copy. In the page cache case, it must have been sent
+    /// in `epoch` (rules R1 and R4).
     fn of(&self, ghost: &Ghost, epoch: LeaderEpoch, base: Offset, batch: &Rec) -> usize {
         let holds = |mirror: &Mirror| {
             base < mirror.start || (mirror.batches.get(&base) == Some(batch) && batch.last < mirror.acknowledged)
@@ -57,8 +57,8 @@ impl Copies<'_> {
 /// The high watermark is too high.
 pub fn check(ghost: &mut Ghost, mirror: &Mirror, status: &Status, copies: &Copies<'_>) -> Result<(), String> {
     let (high_watermark, start) = (status.high_watermark, status.epoch_start.unwrap_or(0));
-    // The high watermark must not exceed both the committed offset and the start of the epoch. A resigned leader is
-    // exempt, because it no longer tracks the committed offset.
+    // The high watermark is at most the committed offset or the epoch's start offset, whichever is higher. A resigned
+    // leader is exempt, because it no longer tracks the committed offset.
     if status.role != RoleKind::Resigned && status.commit.unwrap_or(0).max(start) < high_watermark {
         return Err(format!("the high watermark is {high_watermark}, but the committed offset is {:?}", status.commit));
     }

@@ -2,8 +2,8 @@
 //! deleted.
 //!
 //! There is one exception: a replica knows that it was removed, but not yet that it was added again as a learner or
-//! witness. Its data does not count until it reports the new configuration (`CountBeforeJoining`). A data voter always
-//! knows that it is a member.
+//! witness. Deleting it is safe, because the leader does not count it until it reports the new configuration (the
+//! mutation `CountBeforeJoining` breaks this rule). A data voter always knows that it is a member.
 //!
 //! A replica is also deleted when it learns that its broker now hosts the witness. The witness inherits the replica's
 //! vote and needs no records.

@@ -1,4 +1,5 @@
-//! A partition's leader epoch and a broker's incarnation both grow with each start and never repeat.
+//! No two processes lead the same epoch of a partition, and a broker never goes back to an earlier epoch. A broker's
+//! incarnation increases with each start.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::observed::Violation;
 pub struct Epochs {
     /// The process that led each epoch of each partition.
     owners: BTreeMap<(TopicPartition, LeaderEpoch), u64>,
-    /// The latest epoch that each broker led, and its process.
+    /// For each partition and broker: the latest epoch that the broker led, and the number of the process that led it.
     latest: BTreeMap<(TopicPartition, BrokerId), (LeaderEpoch, u64)>,
     incarnations: BTreeMap<BrokerId, Incarnation>,
 }

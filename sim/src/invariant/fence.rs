@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use millrace_raft::ReplicaInstance;
 use millrace_types::BrokerId;
 
-/// Checks a message from `from` to a replica on broker `at`. That broker has sessions with the `reachable` processes.
+/// Checks the sender `from` of a message that has reached a replica on broker `at`. `reachable` lists the processes
+/// with which broker `at` currently has a session.
 ///
 /// # Errors
-/// The sender is not one of these processes.
+/// The sender is not in `reachable`.
 pub fn check(
     from: &ReplicaInstance,
     at: BrokerId,

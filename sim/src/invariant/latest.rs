@@ -12,8 +12,8 @@ use crate::observed::{Part, Partition, Tick, Violation};
 pub struct LatestRequest {
     /// When the request was sent.
     pub invoked: Tick,
-    /// The high watermark of each epoch when the request was sent. An isolated leader's high watermark can still rise
-    /// after its response, when delayed acknowledgements of followers arrive.
+    /// The high watermark of each epoch, copied when the request was sent. Later values would be too strict: delayed
+    /// follower acknowledgements can still raise an isolated leader's high watermark after it has responded.
     pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
 }
 
@@ -25,8 +25,8 @@ impl LatestRequest {
     }
 }
 
-/// Checks the response `latest` from the leader of `epoch`. It must cover the records acknowledged in that epoch or
-/// earlier. Later epochs do not count, because the leader may not know about its successor yet.
+/// Checks the offset `latest` that the leader of `epoch` returned. It must be above all records acknowledged before the
+/// request, in `epoch` or earlier. Later epochs do not count, because the leader may not know yet that it was deposed.
 ///
 /// # Errors
 /// `latest` is too low.

@@ -1,5 +1,5 @@
-//! Invariant I2: an offset and an epoch identify one batch and its predecessor. An epoch begins at the same offset in
-//! every log (Raft 5.3).
+//! Invariant I2 (log matching, Raft 5.3): if two logs have a batch with the same offset and epoch, the batches are
+//! identical, and so are their predecessors. An epoch begins at the same offset in every log.
 
 use millrace_raft::Raft;
 use millrace_types::Offset;

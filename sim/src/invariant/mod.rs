@@ -50,7 +50,7 @@ pub struct FinalLog {
     pub records: BTreeMap<Offset, Value>,
 }
 
-/// A violation of `invariant`.
+/// Returns an `Err` with a violation of `invariant`, described by `text`.
 pub(crate) fn violation(invariant: &'static str, text: String) -> Result<(), Violation> {
     Err(Violation { invariant, text })
 }

@@ -8,7 +8,8 @@ use crate::observed::{Part, Partition, Violation};
 /// # Errors
 /// Two records in the wrong order.
 pub fn check(partition: &Partition, part: &Part) -> Result<(), Violation> {
-    // Scan backwards: no record may be acknowledged before a record with a lower offset was sent.
+    // Scan from the highest offset down, tracking the earliest acknowledgement so far. A record that was sent after
+    // that acknowledgement is out of order, because its offset is lower.
     let mut first_acked = None;
     for (offset, ack) in partition.acked.iter().rev() {
         if let Some((acked, later)) = first_acked

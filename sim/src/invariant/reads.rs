@@ -10,7 +10,7 @@ use crate::observed::{Part, Partition, Violation};
 pub struct Position {
     /// The offset expected next; none before the first record.
     pub next: Option<Offset>,
-    /// How many times the partition had lost the end of its log when the consumer last read a record.
+    /// The partition's `losses` counter as of this consumer's last read. A change means that the log has lost its tail.
     pub losses: u64,
     /// Whether the first record may have any offset, because the consumer resumes from a committed offset.
     pub anywhere: bool,
@@ -33,9 +33,9 @@ impl Position {
             return Ok(());
         }
         let expected = next.unwrap_or(if self.anywhere { offset } else { 0 });
-        // A consumer may go backwards if the record at its position was deleted. It restarts at the leader's log start
-        // offset, which is lower on a new leader that has not seen the deletion. It must not go below `trimmed`,
-        // because all in-sync replicas know of an acknowledged deletion.
+        // A consumer may go backwards if the record at its position was deleted. The consumer then resets to the
+        // leader's log start offset, which can be lower if a new leader has not seen the deletion. The new offset must
+        // be at least `trimmed`, because all in-sync replicas know of an acknowledged deletion.
         let deleted = !partition.high_watermarks.is_empty() && expected < partition.trim_asked && offset >= trimmed;
         if next.is_some() && offset < expected && !deleted {
             return violation("reads", format!("a consumer of {part} went back from {expected} to {offset}"));
@@ -50,7 +50,7 @@ impl Position {
 /// Checks all records that clients have seen against the final log.
 ///
 /// # Errors
-/// The final log lacks such a record, or has a gap.
+/// The final log lacks a record that a client has seen, or has a gap.
 pub fn check_final(partition: &Partition, part: &Part, log: &FinalLog) -> Result<(), Violation> {
     for (offset, value) in partition.seen.range(log.start..).filter(|_| !partition.has_corrupt_replica) {
         if log.records.get(offset) != Some(value) {

@@ -1,7 +1,8 @@
 //! The records of a deleted topic never appear in a later topic with the same name.
 //!
 //! Clients address topics by name, and names are reused. So the checker records the committed log of each topic id and
-//! compares the clients' results with these logs. Values are unique in a run, so a value identifies its log.
+//! compares the clients' results with these logs. Record values are unique in a run, so the checker can look up which
+//! logs contain a record.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +29,9 @@ pub struct Recreated {
     pub deleted: u64,
 }
 
-/// The offset that a consumer expects next in each log. One offset is not enough: a value can be in several logs, and a
-/// broker with stale metadata can briefly serve a deleted topic.
+/// The offset that a consumer expects next, for each topic id that has had the consumer's topic name. The checker
+/// cannot always tell which log is being read: a value can be in several logs, and a broker with stale metadata can
+/// briefly serve a deleted topic.
 pub type Reading = BTreeMap<TopicPartition, Offset>;
 
 impl Recreated {

@@ -6,8 +6,8 @@ use millrace_types::Offset;
 use super::violation;
 use crate::observed::{Part, Partition, Violation};
 
-/// Checks a log that was reopened with log end offset `end`. The records below `end` are checked later, in the final
-/// log.
+/// Checks that a log reopened with log end offset `end` has lost no acknowledged records, unless a fault allows the
+/// loss (`may_lose`) and recovery has `reported` it. Records below `end` are checked later, in the final log.
 ///
 /// # Errors
 /// Acknowledged records are missing, and the loss was not allowed or not reported.

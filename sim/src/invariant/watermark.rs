@@ -1,4 +1,5 @@
-//! While a process runs, the high watermark never falls, and it is above all acknowledged records.
+//! Within one broker process, a partition's high watermark never decreases. On a single broker, a record is
+//! acknowledged only after the high watermark has passed it.
 
 use std::collections::BTreeMap;
 

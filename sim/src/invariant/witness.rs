@@ -1,6 +1,6 @@
-//! Invariant I12: the witness's log position is never ahead of an in-sync replica's, so the witness can vote for any
-//! in-sync replica that survives (rule R14). Replicas that a new leader counts as in sync before they have fetched are
-//! exempt.
+//! Invariant I12: the witness's log position is never ahead of an in-sync replica's. So if the leader fails, the
+//! witness can vote for any remaining in-sync replica (rule R14). Provisional in-sync replicas, which have not yet
+//! fetched from a new leader, are exempt.
 
 use millrace_raft::{ReplicaKey, RoleKind, Status};
 
@@ -21,7 +21,7 @@ pub fn check(
         return Ok(());
     }
     for (key, held) in in_sync.iter().filter(|(_, held)| held.epoch == leader.epoch && !held.recovering) {
-        // Skip the leader itself if it is so new that it has not acknowledged a position in its own epoch.
+        // Skip a newly elected leader that has not yet acknowledged a position in its own epoch.
         if *key == leads && held.acknowledged.epoch < leader.epoch {
             continue;
         }

@@ -14,7 +14,7 @@ use crate::dice::Dice;
 pub struct Drift(pub u64);
 
 impl Drift {
-    /// The drift of one machine, in microseconds per second.
+    /// Picks a random drift for one machine, between `-self.0` and `self.0` microseconds per second.
     #[must_use]
     pub fn draw(self, dice: &mut Dice) -> i64 {
         if self.0 == 0 {
@@ -27,7 +27,7 @@ impl Drift {
 /// The options that apply only to clusters.
 #[derive(Debug, Clone)]
 pub struct ClusterOptions {
-    /// Whether the brokers were set up as a cluster, which can have just one broker.
+    /// Whether the run uses cluster mode rather than a standalone broker. A cluster can consist of one broker.
     pub founded: bool,
     /// Number of brokers.
     pub brokers: usize,
@@ -47,12 +47,12 @@ pub struct ClusterOptions {
     pub reported_lag: Duration,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
-    /// When more bytes than this are queued for a peer, responses to the out-of-sync followers on that peer are
+    /// The limit on the bytes queued for one peer. Above it, responses to that peer's out-of-sync followers are
     /// delayed.
     pub room: usize,
     /// The Raft timeouts.
     pub timing: Settings,
-    /// Whether the disk of one machine is replaced.
+    /// How one machine's disk is replaced; `None` if the run replaces no disk.
     pub replaced: Option<Replaced>,
     /// The index of the only machine whose replicated logs get corrupted.
     pub corrupt_machine: Option<usize>,
@@ -134,8 +134,8 @@ impl ClusterOptions {
             frame_bytes: size(dice, &[1, 1_000, 1 << 20]),
             frame_messages: size(dice, &[1, 3, 4_096]),
             backoff_min: Duration::from_millis(dice.pick(&[1, 10, 50])),
-            // The send queue must be larger than the limit up to which replicas fill it (`room` below, `ROOM_BOUND` in
-            // the real broker). Otherwise it would overflow, which ends the session.
+            // Replicas fill the send queue up to `room` bytes (`ROOM_BOUND` in the real broker). The queue must be
+            // larger than that, because an overflow ends the session.
             queue_bytes: size(dice, &[4 << 20, 256 << 20]),
             ..PeerSettings::default()
         };
@@ -189,9 +189,9 @@ impl Options {
 
     /// Enables the replacement of one disk, and ensures that no record depends on that disk alone.
     ///
-    /// The replaced disk's replicas can no longer vote, so an election that needs all voters (rule R13) cannot succeed
-    /// until the membership changes. To avoid needing one, no other replica may lose acknowledged records: topics flush
-    /// every record, and flushes never fail.
+    /// The replaced disk's replicas can no longer vote, so a unanimous election (rule R13) cannot succeed until the
+    /// membership changes. Such an election is not needed as long as the other replicas keep all acknowledged records.
+    /// So topics flush every record, and flush failures are disabled.
     pub(super) fn replace_a_disk(&mut self, dice: &mut Dice) {
         self.cluster.replaced = Some(Replaced { restore: dice.chance(40) });
         self.faults.replace_ms = dice.pick(&[300, 1_000]);
@@ -219,7 +219,7 @@ impl Options {
     pub(super) fn draw_policies(&mut self, dice: &mut Dice) {
         let (quorum, manual) = (dice.chance(25), dice.chance(25));
         // With `manual`, a partition waits for an operator if too many voters have lost acknowledged records. The
-        // simulator does not play that role, so it uses `manual` only where no fault can lose such records.
+        // simulation has no operator, so use `manual` only if no enabled fault can lose acknowledged records.
         let loses =
             self.cluster.replaced.is_some() || self.cluster.corrupt_machine.is_some() || self.faults.flush_ms > 0;
         for topic in &mut self.topics {
@@ -238,7 +238,7 @@ impl Options {
         }
     }
 
-    /// In some runs, lowers the limits that a short run would not reach otherwise.
+    /// In some runs, lowers limits such as the metadata snapshot interval, so that even a short run reaches them.
     pub(super) fn lower_bounds(&mut self, dice: &mut Dice) {
         if !dice.chance(40) {
             return;
@@ -256,8 +256,8 @@ impl Options {
         self.cluster.rebalance_delay_ms = dice.pick(&[0, 20, 200]);
     }
 
-    /// The minimum number of replicas after a reassignment. Records on a replaced or corrupt disk need two other
-    /// copies.
+    /// Returns the minimum replication factor of a reassignment. It is 3 if the run replaces or corrupts a disk, so
+    /// that two intact copies remain.
     #[must_use]
     pub const fn moved_replicas_min(&self) -> u64 {
         if self.cluster.replaced.is_some() || self.cluster.corrupt_machine.is_some() { 3 } else { 1 }

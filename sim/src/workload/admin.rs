@@ -47,7 +47,8 @@ pub struct Admin {
     brokers: u64,
     replicas_min: u64,
     doing: Option<Doing>,
-    /// Whether each temporary topic exists. A topic whose state is unknown is removed from this map and not used again.
+    /// Whether each temporary topic exists. If a creation or deletion fails, the topic's state is unknown, so its name
+    /// is removed from this map and never used again.
     churned: BTreeMap<String, bool>,
     names: u64,
     /// The maximum number of temporary topic names. It is small if clients use these topics, so that a deleted topic is

@@ -1,5 +1,5 @@
-//! A producer and a consumer of a topic that is repeatedly deleted and recreated. They address it by name, so they
-//! continue with each new topic.
+//! A producer and a consumer for a topic that is repeatedly deleted and recreated. Both clients address the topic by
+//! name, so they carry on after each recreation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -206,8 +206,8 @@ impl Client for ChurnedConsumer {
                 Ok(Polled::Nothing) => return busy,
                 Err(error) => {
                     if let ClientError::Truncated { .. } = &error {
-                        // A recreated topic looks like a truncation: the consumer validates its offset in the deleted
-                        // topic against the leader epochs of the new one. Read the new topic from the start.
+                        // To the consumer, a recreated topic looks like a truncated log, because its old position does
+                        // not match the new topic's leader epochs. Read the new topic from the start.
                         self.reading.clear();
                         // The seek cannot fail, because the partition is always assigned.
                         let _assigned = self.core.seek_to(&self.partition, OffsetSpec::Earliest);

@@ -21,7 +21,7 @@ pub struct Consumer {
     core: ConsumerCore,
     partitions: Vec<TopicPartition>,
     positions: BTreeMap<Part, Position>,
-    /// When the consumer next restarts from the beginning. A steady consumer never restarts.
+    /// When the consumer next restarts from the beginning of the topic; `Instant::NEVER` if it does not restart.
     restart: Instant,
     restart_every: Option<Duration>,
     remade: bool,
@@ -167,7 +167,8 @@ pub(super) fn read(cx: &mut Context<'_>, positions: &mut BTreeMap<Part, Position
     }
 }
 
-/// Checks whether an error from a poll is allowed. After a truncation, seeks to the start of the log.
+/// Handles an error from a poll. Reports a violation for a truncation or corruption error that no injected fault
+/// explains. After a truncation, seeks to the start of the log.
 pub(super) fn failed(
     cx: &mut Context<'_>,
     core: &mut ConsumerCore,

@@ -15,15 +15,15 @@ pub fn group_partition(partitions: u64) -> i32 {
 }
 
 impl Context<'_> {
-    /// Returns the responding broker's latest coordinator epoch at `asked`, when the request was sent. The response
-    /// comes from this epoch or a later one.
+    /// Returns a lower bound on the coordinator epoch of a response: the responding broker's latest epoch at the time
+    /// `asked`, when the request was sent.
     #[must_use]
     pub fn epoch_since(&self, asked: Instant) -> LeaderEpoch {
         let known = self.coordinated.partition_point(|(since, _)| *since <= asked).saturating_sub(1);
         self.coordinated.get(known).map_or(0, |(_, epoch)| *epoch)
     }
 
-    /// Returns the responding broker's latest coordinator epoch. The response comes from this epoch or an earlier one.
+    /// Returns an upper bound on the coordinator epoch of a response: the responding broker's latest epoch now.
     #[must_use]
     pub fn epoch_by_now(&self) -> LeaderEpoch {
         self.coordinated.last().map_or(0, |(_, epoch)| *epoch)

@@ -21,7 +21,7 @@ pub struct Member {
     core: ConsumerCore,
     group: String,
     positions: BTreeMap<Part, Position>,
-    /// The commit in progress: each partition with the commit's number in the history.
+    /// The offset commit in progress: its partitions, each with the number that `History::committing` returned.
     committing: Option<Vec<(Part, usize)>>,
     /// The offsets of the latest commit, kept to avoid committing them again.
     committed: BTreeMap<Part, Offset>,
@@ -155,8 +155,8 @@ impl Client for Member {
     }
 
     fn missing(&mut self, ends: &BTreeMap<Part, Offset>) -> Option<String> {
-        // Do not wait for a commit from a member without an intact partition. A partition with a corrupt tail does not
-        // report its end offset, so the member may have no position to commit.
+        // A member need not commit if all its assigned partitions are corrupt, or if it has none. A partition with a
+        // corrupt tail does not report its end offset, so the member may have no position to commit.
         let is_intact = |partition: &millrace_client::TopicPartition| ends.contains_key(&part(partition));
         let idle = !self.core.assignment().iter().any(is_intact);
         let done = self.committing.is_none() && (self.settled || idle);

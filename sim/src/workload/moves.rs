@@ -35,7 +35,7 @@ struct Topic {
 /// Decides when to reassign partitions, and to which brokers.
 #[derive(Debug)]
 pub(super) struct Moves {
-    /// Twice the mean time between two requests, in microseconds; 0 for never.
+    /// The maximum time between two requests (twice the mean), in microseconds; 0 disables reassignments.
     every: u64,
     next: Instant,
     /// The brokers that hold replicas.
@@ -43,7 +43,8 @@ pub(super) struct Moves {
     fewest: u64,
     /// The topics that exist for the whole run.
     topics: Vec<Topic>,
-    /// Whether a response after the faults has listed no reassignment in progress.
+    /// Whether all reassignments are known to be finished: the run has none, or a listing after the fault phase was
+    /// empty.
     settled: bool,
 }
 
@@ -81,7 +82,8 @@ impl Moves {
         self.settled
     }
 
-    /// Draws a reassignment request and its version, if one is due. `others` are the temporary topics that exist now.
+    /// Returns an API version and a random reassignment request, or `None` if no request is due. The request is for a
+    /// permanent topic or for one of the temporary topics in `others`.
     pub(super) fn draw(
         &mut self,
         now: Instant,

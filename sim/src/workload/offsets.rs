@@ -61,10 +61,11 @@ impl CommittedOffsets {
         })
     }
 
-    /// Creates a client that fetches the offsets repeatedly, because the next commit would soon hide a lost one.
+    /// Creates a client that fetches the committed offsets repeatedly. A single check at the end would miss a lost
+    /// commit that a later commit has overwritten.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// Fails like [`Self::new`] if the client configuration is invalid.
     pub fn watching(group: &str, topic: &TopicOptions, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
         let pause = Some(dice.pick(&[5, 50, 500]));
         Ok(Self { pause, ..Self::new(group, topic, options, dice)? })

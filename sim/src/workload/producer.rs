@@ -30,7 +30,8 @@ pub struct Producer {
     gap: u64,
     padding: u64,
     next: Instant,
-    /// The partitions that must still acknowledge a record after the faults. `None` until the faults end.
+    /// After the fault phase, the producer must get one more record acknowledged by each partition. This lists the
+    /// partitions still outstanding; `None` during the fault phase.
     awaiting_ack: Option<Vec<i32>>,
     remade: bool,
     dice: Dice,

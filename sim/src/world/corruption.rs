@@ -1,7 +1,7 @@
 //! Corrupts log files while the broker is down.
 //!
-//! On a single broker, a bit flips. After the last batch, that must have no effect. In flushed records, the broker must
-//! report it.
+//! With a single broker, the fault flips one bit. A flip in the unused space after the last batch must be harmless. A
+//! flip in flushed records must be reported by the broker.
 //!
 //! In a cluster, a sealed segment of one replica gets a flipped bit, a range of zeros or a truncated end. The scrub
 //! must find the corruption, and the replica must be repaired without losing a record.
@@ -17,7 +17,7 @@ use super::verdict::read_all;
 use super::{Phase, World};
 use crate::observed::Part;
 
-/// Two positions in a segment file: the end of the flushed batches, and the end of all batches.
+/// The layout of a segment file: the end of the flushed batches, the end of all batches, and the file's length.
 struct Extent {
     flushed: u64,
     used: u64,
@@ -25,7 +25,7 @@ struct Extent {
 }
 
 impl World {
-    /// Corrupts a log file on machine `at`, with the probability that the options set.
+    /// Corrupts a log file on machine `at` with probability `corruption_percent`. Does nothing outside the fault phase.
     pub(super) fn maybe_corrupt(&mut self, at: usize) {
         let percent = self.options.faults.corruption_percent;
         if self.phase != Phase::Safety || !self.fault_dice.chance(percent) {
@@ -93,7 +93,7 @@ impl World {
         true
     }
 
-    /// Describes a corrupt replica that has not been repaired yet.
+    /// Describes the first corrupted replica that still cannot be read in full. Returns `None` if there is none.
     pub(super) fn unrepaired(&self) -> Option<String> {
         self.brokers.iter().find_map(|machine| {
             machine.corrupted.iter().find_map(|partition| {

@@ -23,9 +23,9 @@ impl World {
         machine.power_armed = false;
         machine.off = power;
         machine.boot += u64::from(power);
-        // Drop the responses in flight after a power loss, and also after a failed flush. In that case, the next start
-        // truncates unflushed records, and the checkers record their loss. An acknowledgement that arrived later would
-        // make the checkers require a lost record again.
+        // Drop the responses in flight after a power loss or a failed flush. After a failed flush, the next start
+        // truncates unflushed records, and the checkers write them off as lost. A late acknowledgement would make the
+        // checkers expect one of these records again.
         let silent = power || !machine.unflushable.is_empty();
         self.trace.line(self.micros(), format_args!("crash of {number} power={power}"));
         self.close_wires_of(at, number, power);
@@ -116,8 +116,8 @@ impl World {
                 let boot = machine.boot;
                 let before = machine.opened_in.insert(*partition, boot);
                 let unflushable = machine.unflushable.remove(partition);
-                // The previous start may have been allowed to lose unflushed records. If the checkers have not seen the
-                // log since then, they must allow that loss now.
+                // The log may have legitimately lost unflushed records at the previous start. If the checkers have not
+                // inspected it since, they notice that loss only now, and must still allow it.
                 let not_seen = machine.reopened.get(partition) == Some(&true);
                 let may_lose = unflushable || not_seen || before != Some(boot);
                 machine.reopened.insert(*partition, may_lose);

@@ -16,8 +16,8 @@ const JUMP: u64 = 600_000;
 
 /// Shortest and longest time for which a disk is full, in microseconds.
 const FULL: (u64, u64) = (10_000, 1_000_000);
-/// Shortest and longest time of a long full-disk fault, in microseconds. Unlike [`FULL`], it exceeds the two seconds
-/// after which a leader with a full disk hands over its leadership.
+/// The minimum and maximum duration of a long disk-full fault, in microseconds. A leader hands over leadership after
+/// two seconds with a full disk, which the durations in [`FULL`] never reach.
 const FULL_LONG: (u64, u64) = (3_000_000, 20_000_000);
 
 impl World {
@@ -177,7 +177,7 @@ impl World {
         }
     }
 
-    /// Asks a random leader on this machine to transfer its leadership to a random voter.
+    /// Picks a random partition that machine `at` leads, and requests a leadership transfer to a random voter.
     fn transfer(&mut self, at: usize) {
         let Some(process) = &self.brokers[at].process else { return };
         let led: Vec<_> =

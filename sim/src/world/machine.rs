@@ -12,8 +12,8 @@ use crate::ghost::Mirror;
 use crate::invariant::watermark::Watermarks;
 use crate::queue::Micros;
 
-/// How many restarts of a broker may go unseen by a peer. It must be below 32: the handshake lists only the broker's
-/// last 32 starts, and the peer must recognize one of them.
+/// The maximum number of times that a broker may restart without contact with a peer. This must stay below 32: the
+/// handshake lists only the broker's last 32 starts, and the peer must recognize one of them.
 const MISSED_STARTS_MAX: u64 = 4;
 
 /// One machine and the broker on it.
@@ -54,7 +54,7 @@ pub(super) struct Machine {
     pub(super) mirrors: BTreeMap<TopicPartition, Mirror>,
     /// The logs that were opened but not checked yet, and whether each may have lost unflushed records.
     pub(super) reopened: BTreeMap<TopicPartition, bool>,
-    /// For each peer, how many times this broker has started since their last contact.
+    /// For each peer, how many times this broker has started since it last had a session with that peer.
     pub(super) missed_starts: BTreeMap<BrokerId, u64>,
 }
 
@@ -86,8 +86,8 @@ impl Machine {
         }
     }
 
-    /// Whether a fault may restart this broker. Other brokers no longer recognize it if they miss too many of its
-    /// starts.
+    /// Whether a fault may restart this broker. Returns `false` once any peer has missed `MISSED_STARTS_MAX` of its
+    /// starts, because a peer that misses too many no longer recognizes the broker.
     pub(super) fn may_restart(&self) -> bool {
         self.missed_starts.values().all(|starts| *starts < MISSED_STARTS_MAX)
     }
@@ -112,8 +112,9 @@ impl Machine {
         self.power_armed && self.disk.list(std::path::Path::new("")).is_err()
     }
 
-    /// Lowers each replica's acknowledged offset if it began a truncation in the step during which the power failed.
-    /// The checkers, which normally do this, do not run after such a step.
+    /// Caps each mirror's acknowledged offset at its replica's log end, in case the replica has just begun a
+    /// truncation. Called when the power fails during a step, because the checkers that normally do this are then
+    /// skipped.
     pub(super) fn record_truncations(&mut self) {
         let Some(process) = self.process.as_deref() else { return };
         for (partition, mirror) in

@@ -21,8 +21,8 @@ impl World {
         let Some(process) = &self.brokers[at].process else { return };
         let (key, Some(raft)) = (process.key(), process.consensus(partition)) else { return };
         let ghost = self.ghosts.entry(partition).or_default();
-        // Ignore a replica on a disk that was restored from an old copy: its state is lost, and other brokers reject
-        // it.
+        // Ignore a replica whose disk was restored from an old copy. Its configuration is outdated, and the other
+        // brokers reject its broker.
         if !self.gone.contains(&key) && ghost.holds(key, raft.configuration()) {
             let meet = configurations::check(ghost, &self.gone);
             self.judge("configurations", partition, meet);
@@ -63,8 +63,9 @@ impl World {
         Some((machine, machine.process.as_deref()?.consensus(partition)?))
     }
 
-    /// Checks the removal of a replica that has retired or whose topic was deleted. Its log and acknowledgements no
-    /// longer count if the replica is added again.
+    /// Handles the removal of a replica from machine `at`, and checks that the removal was allowed. `retired` is `None`
+    /// if the topic was deleted. The checkers forget the replica's log and acknowledgements, so that it starts afresh
+    /// if it is added again.
     pub(super) fn removed(&mut self, at: usize, partition: TopicPartition, retired: Option<Part>) {
         let machine = &mut self.brokers[at];
         machine.forget(partition);
@@ -94,7 +95,8 @@ impl World {
     }
 }
 
-/// Describes a replica of `topic` in this process whose configuration is not the target.
+/// Describes the first replica of `topic` in `process` that is missing or has not reached its target configuration.
+/// Returns `None` if all have.
 fn membership_mismatch(process: &Process, topic: &Topic) -> Option<String> {
     let image = process.image();
     let broker = process.broker();

@@ -43,7 +43,7 @@ use wire::Wires;
 
 /// The time of the first event.
 const BEGIN: Micros = 1_000_000;
-/// The virtual time that the cluster has to recover after the faults end.
+/// The time limit for the cluster to recover after the faults end, in virtual microseconds.
 const HEAL: Micros = 180_000_000;
 /// A run with more events than this is a liveness violation.
 const MAX_EVENTS: u64 = 2_000_000;
@@ -85,7 +85,8 @@ struct World {
     /// The connections between brokers, and the blocked routes.
     wires: Wires,
     starts: u64,
-    /// The partitions' names, kept here so that they are available while no broker runs.
+    /// Maps each partition's topic id and number to its name. Cached here, so that it is available while no broker
+    /// runs.
     names: BTreeMap<TopicPartition, Part>,
     seats: Vec<Seat>,
     links: BTreeMap<u64, Link>,

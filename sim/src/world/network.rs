@@ -9,7 +9,7 @@ use crate::broker::{Happening, Net, Sent};
 use crate::queue::Micros;
 use crate::trace::hash_on;
 
-/// A link's number contains the index of its broker, shifted left by this many bits.
+/// The high bits of a link number, from this bit up, hold the index of the broker that the link connects to.
 const HOME_SHIFT: u32 = 48;
 
 /// Returns the index of the broker that `link` connects to.

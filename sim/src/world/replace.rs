@@ -1,8 +1,8 @@
 //! Disk replacement: a disk is wiped or restored from an old copy, and the broker restarts with its old id.
 //!
-//! With a new data directory, the broker's replicas have a new identity. They are not voters, the broker is not an
-//! acceptor, and no earlier vote applies to them (rule R20). A restored disk has lost hard state, so other brokers
-//! reject the broker until the operator wipes the disk.
+//! A wiped disk gets a new directory id, so the broker's replicas have a new identity (rule R20). They are not voters
+//! and are not bound by earlier votes, and the broker is not an acceptor of the metadata log. A restored disk keeps its
+//! id but has lost hard state, so other brokers reject the broker until the operator wipes the disk.
 //!
 //! Other brokers detect a restore only if they have seen a start that is newer than the copy. Any other restore looks
 //! like a crash, so the simulator does not inject it.
@@ -19,7 +19,7 @@ pub(super) enum Replacement {
     /// Nothing has happened.
     #[default]
     None,
-    /// The disk was copied when this broker was about to start.
+    /// Holds a copy of this broker's disk, taken just before a start, to be restored later.
     Copied(BrokerId, SimDisk),
     /// The broker runs on the old copy, and other brokers reject it.
     Restored(BrokerId),
@@ -28,8 +28,8 @@ pub(super) enum Replacement {
 }
 
 impl World {
-    /// Copies the disk of machine `at` if this run will restore one. Called before a start, so the copy lacks that
-    /// start.
+    /// Takes the backup of machine `at`'s disk, if this run restores a disk and has no backup yet. This is called just
+    /// before the broker starts, so peers will see a start that the backup lacks, and can detect the restore.
     pub(super) fn copy_disk(&mut self, at: usize) {
         let wanted = self.options.cluster.replaced.is_some_and(|replaced| replaced.restore);
         if wanted && self.phase == Phase::Safety && matches!(self.replacement, Replacement::None) {
@@ -83,7 +83,7 @@ impl World {
     fn swap(&mut self, at: usize, disk: SimDisk) {
         let broker = self.brokers[at].broker;
         self.trace.line(self.micros(), format_args!("the disk of {broker} is replaced"));
-        // If no process is running, a start is already scheduled.
+        // `crash` also schedules the restart. If the broker is already down, its restart is already scheduled.
         if self.brokers[at].process.is_some() {
             self.crash(at, true);
         }

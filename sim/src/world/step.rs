@@ -10,7 +10,7 @@ use crate::broker::{Clock, Event, Happening, Net, Port, Process, Wire};
 use crate::observed::Part;
 use crate::queue::Micros;
 
-/// The interval between checks whether a disk still hangs, in microseconds.
+/// How often to check whether a hung disk has recovered, in microseconds.
 const HUNG_DISK_POLL: u64 = 100_000;
 
 impl World {
@@ -60,7 +60,7 @@ impl World {
         }
     }
 
-    /// Queues the event if its process is paused. Otherwise returns it.
+    /// Holds the event back and returns `None` if its target process is paused. Otherwise returns the event.
     fn defer_if_paused(&mut self, happening: Happening) -> Option<Happening> {
         let at = match &happening {
             Happening::Broker(process, _) | Happening::Wire(Wire::Dialed { process, .. }) => self.machine_of(*process),
@@ -86,7 +86,8 @@ impl World {
         }
     }
 
-    /// Postpones the event if it completes an operation on a hung disk. Otherwise returns it.
+    /// Reschedules the event and returns `None` if it is the completion of work on a hung disk. Otherwise returns the
+    /// event.
     fn defer_if_disk_hangs(&mut self, happening: Happening) -> Option<Happening> {
         let Happening::Broker(process, Event::Flushed | Event::Committed | Event::JobDone | Event::Journaled) =
             &happening
@@ -113,7 +114,7 @@ impl World {
         }
     }
 
-    /// Resumes a paused process. It handles the queued events first, and then its expired timers.
+    /// Resumes a paused process, and delivers the events held back during the pause. Timer events are delivered last.
     pub(super) fn resume(&mut self, process: u64) {
         let Some(at) = self.machine_of(process) else { return };
         let Some(waiting) = self.brokers[at].paused.take() else { return };
@@ -128,7 +129,8 @@ impl World {
         timers.into_iter().for_each(|happening| self.happen(happening));
     }
 
-    /// Calls `act` on the running process and runs its storage threads. Then handles its notices and network output.
+    /// Calls `act` on the process of machine `at`, starts its queued disk work, and handles its notices and network
+    /// output. Returns `None` if no process is running, or if the power fails during the step.
     pub(super) fn with_process<T>(
         &mut self,
         at: usize,

@@ -14,11 +14,11 @@ use crate::invariant::{FinalLog, metadata};
 use crate::observed::Part;
 use crate::workload::decode;
 
-/// The interval between checks whether the current phase is over, in microseconds.
+/// How often to check whether the current phase is over, in microseconds.
 const PHASE_POLL: u64 = 20_000;
 /// The largest uncompressed batch that the checkers read, in bytes.
 const BATCH_MAX: usize = 16 << 20;
-/// How often one read of a log may load uncached pages and retry before the run fails. No correct run comes close.
+/// The maximum number of page cache misses while reading one log. It only guards against an endless retry loop.
 const WARMED_MAX: usize = 100_000;
 
 impl World {

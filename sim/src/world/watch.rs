@@ -75,8 +75,8 @@ impl World {
             part.limited |= !intact && alone;
             part.corrupt
         });
-        // A replica with a corrupt log is not elected again. It serves reads in the leader epoch from before the
-        // restart, so skip the epoch check.
+        // Skip the epoch check for a corrupt log. After a restart, its replica holds no new election and serves reads
+        // in its old epoch, which would look like two processes leading one epoch.
         if let Some(epoch) = epoch.filter(|_| !corrupt) {
             let result = self.epochs.check(partition, epoch, broker, number);
             self.history.check(result);
@@ -150,8 +150,9 @@ impl World {
         let ghost = self.ghosts.entry(partition).or_default();
         let mut found = vec![("election", elected.map(drop))];
         if is_new && status.unanimous && !durable {
-            // So many voters may have lost unflushed records that the election needed all votes. Check that no voter
-            // has the committed records that the new leader lacks, and then stop requiring those records.
+            // A unanimous election may lose committed records, because too many voters may have lost unflushed data.
+            // Check that no voter still has a committed record that the new leader lacks. Then write the missing
+            // records off as lost.
             let end = unanimous::end(ghost, mirror).min(status.epoch_start.unwrap_or(mirror.end));
             let kept = |key: &ReplicaKey| !self.gone.contains(key);
             let log = |key| log_of(&self.brokers, key, partition);
@@ -217,8 +218,8 @@ impl World {
         for part in intact.filter(|part| !leaders.contains_key(*part)) {
             self.leaderless.entry(part.clone()).or_insert(now);
         }
-        // A corrupt replica waits five seconds so that another one can lead. It may be the only electable
-        // replica, so allow twice the time.
+        // A corrupt replica delays its candidacy by five seconds, to let an intact replica win. But the corrupt replica
+        // may be the only electable one, so runs with corruption get twice the time.
         let within = if self.options.cluster.corrupt_machine.is_some() { 2 * LEADER_WITHIN } else { LEADER_WITHIN };
         let missing = self.leaderless.iter().find(|(_, since)| now >= **since + within);
         if let Some(part) = missing.map(|(part, _)| part.clone()) {

@@ -30,7 +30,7 @@ struct End {
     held: VecDeque<Wire>,
 }
 
-/// A connection between two brokers. `ends[0]` has dialed, and `ends[1]` has accepted.
+/// A connection between two brokers. `ends[0]` is the dialing end, and `ends[1]` is the accepting end.
 #[derive(Debug)]
 pub(super) struct Cable {
     ends: [End; 2],
@@ -60,7 +60,8 @@ impl Wires {
         self.blocked.contains_key(&(from, to))
     }
 
-    /// Returns which end of `link` the process has open: `true` for the accepting end, `false` for the dialing end.
+    /// Returns `Some(true)` if `process` holds the accepting end of `link`, `Some(false)` for the dialing end, and
+    /// `None` if it has neither end open.
     fn side(&self, link: LinkId, process: u64) -> Option<bool> {
         let cable = self.cables.get(&link)?;
         let own = |end: &End| end.process == process && end.open;
@@ -105,7 +106,8 @@ impl World {
         leaves - now
     }
 
-    /// Sends a message to one end of a connection, in order. If the route is blocked, the message waits.
+    /// Schedules the delivery of `wire` to the accepting end of `link` if `accepted`, else to the dialing end. Messages
+    /// stay in order, and are held back while the route is blocked.
     fn send_wire(&mut self, link: LinkId, accepted: bool, wire: Wire) {
         let sent = self.wires.cables.get(&link).map_or(0, |cable| cable.ends[usize::from(accepted)].sent);
         let earliest = sent.max(self.micros()) + self.wire_delay();
@@ -161,7 +163,7 @@ impl World {
     }
 
     fn dial_fails(&mut self, process: u64, (broker, shard, attempt): (BrokerId, u8, u64), refused: bool) {
-        // If the other machine does not answer, the dialing broker gets a late error or none.
+        // An unreachable machine sends no refusal. Half of such attempts hang forever, and the rest fail after a delay.
         if !refused && self.net_dice.chance(50) {
             return;
         }
@@ -283,8 +285,8 @@ impl World {
         self.notify_end(link, accepted, |connection, at| PeerEvent::Progress { connection, at }, false);
     }
 
-    /// Delivers an event to one end of a connection, if that end is open. `event` gets the time of that machine's
-    /// clock.
+    /// Delivers an event to one end of a connection, if that end is open. The closure `event` builds it from the link
+    /// and the receiver's local time. If `closes` is set, the end is also marked as closed.
     fn notify_end(
         &mut self,
         link: LinkId,

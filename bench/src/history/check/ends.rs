@@ -7,8 +7,9 @@ use super::index::Index;
 use super::sends::Highest;
 use super::{Anomaly, Kind, anomaly};
 
-/// Reports end offsets that are too low. An end offset must be above all offsets acknowledged before the request, and
-/// not below one reported earlier. Events in the last `stale` nanoseconds before the request are ignored.
+/// Reports end offsets that are too low. An end offset must be above every offset acknowledged before the request, and
+/// at least as high as every end offset reported before the request. Events within `stale` nanoseconds before the
+/// request do not count.
 pub(super) fn stale(events: &[Event], index: &Index, stale: u64, found: &mut Vec<Anomaly>) {
     let mut requested: BTreeMap<u32, u64> = BTreeMap::new();
     let mut reported: BTreeMap<Key, Vec<(u64, i64)>> = BTreeMap::new();
@@ -26,7 +27,7 @@ pub(super) fn stale(events: &[Event], index: &Index, stale: u64, found: &mut Vec
                 let what = format!("the end was reported as {end}, although offset {offset} had been acknowledged");
                 found.push(anomaly(Kind::StaleEnd, key, what));
             }
-            // `Highest::of` needs its input sorted by time. `known` is, because the events are in chronological order.
+            // `Highest::of` needs input sorted by time. `known` is sorted, because `events` is in chronological order.
             let known = reported.entry(key.clone()).or_default();
             if let Some(before) = Highest::of(known).before(since).filter(|before| before > end) {
                 found.push(anomaly(

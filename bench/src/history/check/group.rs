@@ -16,7 +16,7 @@ struct Groups<'a> {
     member_of: BTreeMap<u32, &'a str>,
     /// Offsets that members of a group have read.
     read: BTreeMap<Place<'a>, BTreeSet<i64>>,
-    /// Committed offsets with their time, from acknowledged commits and from queries.
+    /// The known committed offsets as (time, offset), learned from acknowledged commits and from offset queries.
     known: BTreeMap<Place<'a>, Vec<(u64, i64)>>,
     /// Commits without a response so far, by process.
     under_way: BTreeMap<u32, (&'a str, &'a BTreeMap<Key, i64>)>,
@@ -30,10 +30,10 @@ struct Groups<'a> {
     stale: u64,
 }
 
-/// Reports committed offsets that decrease, and records below them that no member has read.
+/// Reports two anomalies: a group's committed offset decreases, or it passes a record that no member has read.
 ///
-/// Members commit the position after their last record, and each continues from the committed offset. So committed
-/// offsets only increase, provided that a former member of the group cannot commit.
+/// A member commits the position after the last record that it read, and resumes from the committed offset after a
+/// rebalance. So committed offsets never decrease, as long as the coordinator rejects commits from former members.
 pub(super) fn commits(events: &[Event], index: &Index, stale: u64, found: &mut Vec<Anomaly>) {
     let mut groups = Groups { stale, ..Groups::default() };
     for event in events {
@@ -97,7 +97,8 @@ impl<'a> Groups<'a> {
             || under_way.any(|(_, offsets)| offsets.get(key) == Some(&offset))
     }
 
-    /// Reports committed offsets below those that were known before the request.
+    /// Checks the committed `offsets` that a query by `process` returned. An offset below a commit known before the
+    /// query is reported, unless a delayed commit explains it.
     fn compare(&self, group: &str, offsets: &BTreeMap<Key, i64>, process: u32, found: &mut Vec<Anomaly>) {
         let Some(since) = self.requested.get(&process) else { return };
         for ((_, key), known) in self.known.iter().filter(|((of, _), _)| *of == group) {

@@ -175,7 +175,8 @@ impl Index {
     }
 }
 
-/// Reports values at more than one offset, offsets with more than one value, and values that must not be in the log.
+/// Reports values found at several offsets, offsets with several values, and values that were read although they were
+/// refused or never sent.
 pub(super) fn values(index: &Index, found: &mut Vec<Anomaly>) {
     for (key, partition) in &index.partitions {
         for (offset, values) in partition.at.iter().filter(|(_, values)| values.len() > 1) {

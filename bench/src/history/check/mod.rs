@@ -1,9 +1,9 @@
 //! The checker: a pure function that returns the anomalies of a history.
 //!
 //! An acknowledgement contains the offset of its record, so the checker does not have to search for a possible order.
-//! Each rule compares the responses that clients have received. The anomalies are those of Jepsen's Kafka workload that
-//! exist without transactions, and some for real-time order, end offsets of partitions and groups.
-//! docs/internals/histories.md explains each.
+//! Each rule compares the responses that clients have received. The rules cover the non-transactional anomalies of
+//! Jepsen's Kafka workload, plus real-time order, partition end offsets and committed group offsets.
+//! docs/internals/histories.md explains each anomaly.
 
 mod ends;
 mod group;
@@ -30,7 +30,7 @@ pub(crate) enum Kind {
     Duplicate,
     /// No consumer has read an acknowledged record, although records above it were read.
     LostWrite,
-    /// No consumer has read an acknowledged record or one above it, although the final reads reached the end.
+    /// An acknowledged record was never read, nor was any later record, although the final reads reached the log end.
     Unseen,
     /// A consumer has read a record that the producer reported as not written.
     RefusedRead,
@@ -40,7 +40,7 @@ pub(crate) enum Kind {
     IntNonmonotonicPoll,
     /// One poll skips an existing record.
     IntPollSkip,
-    /// A poll returns an offset that is not above those that the same consumer has read before.
+    /// A poll starts at or below the last offset that the same consumer read from that partition.
     NonmonotonicPoll,
     /// A consumer skips an existing record between two polls.
     PollSkip,
@@ -48,9 +48,9 @@ pub(crate) enum Kind {
     Truncated,
     /// Records of one operation are not in the log in the order in which they were sent.
     IntNonmonotonicSend,
-    /// A record has a lower offset than one that the same process sent before it.
+    /// A process sent record A and then record B in separate operations, but B has the lower offset.
     NonmonotonicSend,
-    /// A record has a lower offset than one that was acknowledged before it was sent.
+    /// Record B was sent after record A was acknowledged, but B has the lower offset.
     RealtimeOrder,
     /// The reported end offset of a partition is below an acknowledged record, or below an end offset reported earlier.
     StaleEnd,
@@ -92,7 +92,7 @@ pub(crate) struct Counts {
     pub(crate) rebalances: u64,
     /// Acknowledged commits of groups.
     pub(crate) commits: u64,
-    /// The longest time between two acknowledgements of any partitions, in milliseconds.
+    /// The longest time in which no partition acknowledged a record, in milliseconds.
     pub(crate) longest_gap_ms: u64,
     /// The faults that were active during the longest gap between acknowledgements.
     pub(crate) longest_gap_faults: Vec<String>,

@@ -10,7 +10,7 @@ use super::{Anomaly, Kind, anomaly};
 #[derive(Default)]
 struct Reads(BTreeMap<u32, BTreeMap<Key, i64>>);
 
-/// Reports records that are out of order within a poll, and between one poll of a consumer and its next.
+/// Reports consumers that go backwards or skip records, either within one poll or between consecutive polls.
 pub(super) fn order(events: &[Event], index: &Index, found: &mut Vec<Anomaly>) {
     let mut reads = Reads::default();
     for event in events {

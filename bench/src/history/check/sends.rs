@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::index::{Index, Outcome, SendOp};
 use super::{Anomaly, Kind, anomaly};
 
-/// Reports records that are out of order within an operation, and between one operation of a process and its next.
+/// Reports records whose order in the log differs from the order in which their process sent them, either within one
+/// send operation or across operations.
 pub(super) fn order(index: &Index, found: &mut Vec<Anomaly>) {
     // The last acknowledged record of each process and partition: offset and value.
     let mut last: BTreeMap<(u32, &str), (i64, u64)> = BTreeMap::new();
@@ -38,7 +39,8 @@ fn compare(kind: Kind, key: &str, before: Option<(i64, u64)>, here: (i64, u64), 
     }
 }
 
-/// Reports records at a lower offset than one that was acknowledged before they were sent, by any process.
+/// Checks real-time order across all processes: if record B was sent after record A was acknowledged, B must have the
+/// higher offset.
 pub(super) fn realtime(index: &Index, found: &mut Vec<Anomaly>) {
     let highest: BTreeMap<&str, Highest> =
         index.partitions.iter().map(|(key, partition)| (key.as_str(), Highest::of(&partition.acknowledged))).collect();

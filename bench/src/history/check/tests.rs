@@ -74,8 +74,8 @@ impl History {
         self.push(process, Phase::Ok, Op::Subscribe { group: "g".to_owned() })
     }
 
-    /// Adds final reads in which a new consumer sees `places` (offset and value), and returns the kinds of anomalies
-    /// found.
+    /// Completes the history with a final read that returns `places`, given as (offset, value). Then runs the checker,
+    /// and returns the kinds of anomalies found.
     fn drained(self, places: &[(i64, u64)]) -> Vec<Kind> {
         self.assign(99, true).poll(99, places).push(99, Phase::Ok, Op::Drain).kinds()
     }

@@ -38,7 +38,8 @@ pub(crate) struct Segment {
     pub(crate) used: u64,
 }
 
-/// Returns the segments with batches in a broker's data directory: all sealed ones, or the active segment of each log.
+/// Returns the non-empty segments in the data directory `data`: all sealed segments if `are_sealed` is set, otherwise
+/// the active segment of each log.
 ///
 /// # Errors
 /// The folder cannot be read.

@@ -42,8 +42,8 @@ pub(crate) struct Tally {
     pub(crate) repaired: u64,
     /// Corruption that was not found or not repaired in time.
     pub(crate) unrepaired: Vec<String>,
-    /// The longest time from corruption to repair, in milliseconds. For a stopped broker, it counts from the broker's
-    /// start.
+    /// The longest time from corruption to repair, in milliseconds. If a segment was corrupted while its broker was
+    /// down, the time counts from when the broker is ready again.
     pub(crate) longest_repair_ms: u64,
 }
 
@@ -87,7 +87,8 @@ impl Injector {
         self.load.recorder.record(INJECTOR, phase, Op::Fault { what: what.to_owned() });
     }
 
-    /// Injects the faults one after the other, except for those that would start after `until`.
+    /// Injects `faults` one at a time, each at its planned time after `begun`. Starts no new fault once `until` has
+    /// elapsed.
     ///
     /// # Errors
     /// A broker does not start, or its process cannot be signalled.
@@ -185,7 +186,7 @@ impl Injector {
         self.await_repair(broker, description, before).await
     }
 
-    /// Corrupts a segment of a broker, if there is one, and returns a description.
+    /// Corrupts a random segment of `broker`. Returns a description of the change, or `None` if no segment is suitable.
     fn corrupt(&self, broker: Node, kind: Corruption, fault: &Planned) -> Result<Option<String>, BenchError> {
         let data = self.cluster().data(broker);
         let mut draw = Draw::new(fault.bits, 0);
@@ -205,7 +206,8 @@ impl Injector {
         Ok(done)
     }
 
-    /// Waits until a broker has found more corrupt ranges than `before` and repaired all of them.
+    /// Waits until the broker's count of corrupt ranges found exceeds `before`, and all of them are repaired. A timeout
+    /// is not an error: it adds `description` to the tally's `unrepaired` list.
     async fn await_repair(&self, broker: Node, description: String, before: u64) -> Result<(), BenchError> {
         let begun = Instant::now();
         loop {

@@ -96,10 +96,11 @@ pub(crate) struct Shape {
     pub(crate) length: Duration,
 }
 
-/// Minimum and maximum time before the first fault and between two, in milliseconds.
+/// The minimum and maximum pause before each fault, in milliseconds.
 const QUIET_MS: (u64, u64) = (500, 3_000);
 
-/// Returns two lists: process faults and network faults. In each list, every kind occurs once before one repeats.
+/// Returns two schedules that run in parallel: process faults and network faults. Each schedule goes through all its
+/// kinds in random order before it repeats any.
 pub(crate) fn plan(seed: u64, kinds: &[Kind], shape: Shape) -> [Vec<Planned>; 2] {
     [true, false].map(|of_processes| {
         let kinds: Vec<Kind> = kinds.iter().copied().filter(|kind| kind.is_of_processes() == of_processes).collect();

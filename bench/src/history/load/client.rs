@@ -1,5 +1,5 @@
-//! A client process: one idempotent producer with acks=all and one consumer with assigned partitions. It has one
-//! operation at a time.
+//! A client process of the history: an idempotent producer with `acks=all`, and a consumer with manually assigned
+//! partitions. The process runs one operation at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ struct Client {
 pub(crate) async fn client(process: u32, load: Arc<Load>) -> Result<(), BenchError> {
     let draw = Draw::new(load.seed, 1 << 20 | u64::from(process));
     let (producer, consumer) = clients(process, &load)?;
-    // Each process numbers its records in a range of its own.
+    // The process number goes into the high bits, so record values are unique across processes.
     let next = u64::from(process) << 40;
     let mut client = Client { process, load, draw, next, producer, consumer };
     client.assign_all()?;

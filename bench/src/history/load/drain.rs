@@ -50,7 +50,8 @@ async fn drain(process: u32, load: &Load) -> Result<bool, BenchError> {
     Ok(true)
 }
 
-/// Runs several consumers in turn that each read the whole topic, and records whether each has reached the end offsets.
+/// Reads the whole topic once for each of `processes`, with a new consumer each time. Records and returns whether all
+/// consumers reached the end of every partition.
 ///
 /// # Errors
 /// The same errors as [`drain`].

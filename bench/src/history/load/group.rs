@@ -52,8 +52,8 @@ impl RebalanceListener for Listener {
 /// The client library refuses the settings, or a consumer fails for good.
 pub(crate) async fn member(process: u32, load: Arc<Load>) -> Result<(), BenchError> {
     let mut config = ConsumerConfig { group_id: Some(GROUP.to_owned()), ..load.consumer(OffsetReset::Earliest) };
-    // The range assignor has eager rebalances, which assign all partitions anew to every member. So the listener sees
-    // each rebalance.
+    // The range assignor rebalances eagerly: every member gives up its partitions and gets a new assignment. So the
+    // listener is called for every rebalance.
     config.assignors = vec![Assignor::Range];
     config.session_timeout = Duration::from_secs(30);
     config.heartbeat_interval = Duration::from_secs(1);
@@ -91,7 +91,7 @@ async fn commit(process: u32, load: &Load, consumer: &Consumer, next: BTreeMap<T
     let next = next.into_iter().map(|(partition, offset)| (partition, OffsetAndMetadata::from(offset))).collect();
     match consumer.commit_offsets(&next).await {
         Ok(()) => load.recorder.record(process, Phase::Ok, op()),
-        // The commit may still have succeeded. The next one commits the same offsets or higher ones.
+        // Record the outcome as unknown, because the commit may have succeeded. The next commit supersedes it.
         Err(error) => load.recorder.record_error(process, Phase::Info, op(), &error),
     }
 }

@@ -39,7 +39,7 @@ pub(crate) struct Load {
     pub(crate) rate: u64,
     /// Bytes of a record's value.
     pub(crate) record_bytes: usize,
-    /// Whether producers use settings under which records may be lost and duplicated.
+    /// Whether producers use `acks=1` without idempotence, so that faults can lose or duplicate records.
     pub(crate) is_weak: bool,
     /// The run's seed.
     pub(crate) seed: u64,
@@ -61,7 +61,7 @@ impl Load {
         (0..self.partitions).map(|partition| TopicPartition::new(Arc::clone(&topic), partition)).collect()
     }
 
-    /// Settings of every client. Its timeouts and pauses between attempts are shorter than the defaults.
+    /// Returns the settings that all clients share, with shorter timeouts and backoffs than the defaults.
     pub(crate) fn settings(&self) -> ClientConfig {
         let mut config = ClientConfig::new(&self.bootstrap);
         config.request_timeout = Duration::from_secs(2);
@@ -93,8 +93,8 @@ impl Load {
     }
 }
 
-/// Groups `records` by partition as (offset, number in the value), keeping their order. No producer sends a value
-/// without a number, so such a value maps to `u64::MAX` for the checker to report.
+/// Groups `records` by partition, in order, as (offset, record number). The record number is parsed from the start of
+/// the value. An unparsable value becomes `u64::MAX`, which the checker reports as never sent.
 fn places(records: &[ConsumerRecord]) -> BTreeMap<Key, Vec<(i64, u64)>> {
     let mut places: BTreeMap<Key, Vec<(i64, u64)>> = BTreeMap::new();
     for record in records {

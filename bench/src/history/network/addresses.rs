@@ -12,8 +12,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const CLIENT_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 const ADMIN_PORT: u16 = 9644;
-/// If brokers share an address, each adds its id to the base ports. A relay listens on the target broker's peer port
-/// plus this step times the source broker's id.
+/// Spaces the relay ports apart when all brokers share one IP address. The relay from broker `from` to broker `to`
+/// listens on `PEER_PORT + SHARED_PORT_STEP * from + to`.
 const SHARED_PORT_STEP: u16 = 1000;
 
 /// The addresses of a run.
@@ -26,7 +26,7 @@ pub(crate) enum Addresses {
 }
 
 impl Addresses {
-    /// A loopback address for this run only, so that no other process uses its ports.
+    /// Derives a loopback address from the process id, so that concurrent runs can use the same port numbers.
     pub(crate) fn loopback() -> Self {
         let [_, high, middle, low] = std::process::id().to_be_bytes();
         Self::Loopback(Ipv4Addr::new(127, 64 | (high & 63), middle, low))

@@ -1,7 +1,7 @@
-//! A switch for Ethernet frames between virtual cables. It drops and delays frames according to [`Routes`].
+//! A user-space Ethernet switch between the nodes' tap devices. It drops and delays frames according to [`Routes`].
 //!
-//! The kernel's own tools for dropping and delaying (netem, packet filters) are missing in some kernels, but tap
-//! devices exist in all. Delayed frames wait in a bounded queue.
+//! The switch is used instead of netem or packet filters because some kernels lack those, whereas tap devices are
+//! widely available. Delayed frames wait in a bounded queue.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -18,15 +18,14 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::super::draw::Draw;
 use super::{Node, Routes};
 
-/// Size of the header that a tap device puts before each frame (`struct virtio_net_hdr`). The switch passes it on
-/// unchanged. It lists work that the kernel has left to the device, such as checksums, and the device at the other end
-/// handles that.
+/// Size of the `struct virtio_net_hdr` that a tap device puts before each frame. This header describes offloaded work,
+/// such as checksums. The switch forwards it unchanged, so that the receiving device handles that work.
 const PREFIX_BYTES: usize = 10;
 /// Maximum size of a frame with its header. The kernel may pass on large frames and leave segmentation to the receiver.
 const FRAME_BYTES_MAX: usize = 128 << 10;
-/// The first bytes of every node's hardware address, which is locally administered. The last byte is the node.
+/// The first five bytes of every node's (locally administered) MAC address. The sixth byte is the node's number.
 const HARDWARE: [u8; 5] = [0x02, 0x4d, 0x52, 0x00, 0x00];
-/// Maximum delayed frames. Further ones are dropped, as in any full queue of a network.
+/// The capacity of the channel for delayed frames. When it is full, frames are dropped, as in a real switch.
 const LATE_MAX: usize = 16 << 10;
 /// Interval at which the switch's threads check whether they should stop.
 const STOP_CHECK: Duration = Duration::from_millis(100);

@@ -1,5 +1,5 @@
-//! The network between the brokers of a run, which can fail. It consists of network namespaces with a switch in this
-//! process, or, without the privileges to create namespaces, of a relay between every two brokers.
+//! The network between the brokers, with fault injection. Normally each broker runs in its own network namespace,
+//! connected to a switch in this process. Without the privileges for that, brokers connect through TCP relays.
 
 mod addresses;
 mod frames;
@@ -56,7 +56,7 @@ impl Network {
     /// Creates a network for brokers 1 to `brokers`. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// The network cannot be created. [`NetworkKind::Auto`] fails only if relays fail.
+    /// The network cannot be created. [`NetworkKind::Auto`] falls back to relays, and fails only if they fail too.
     pub(crate) async fn make(kind: NetworkKind, brokers: Node, seed: u64) -> Result<Self, BenchError> {
         let routes = Arc::<Routes>::default();
         if kind != NetworkKind::Relays {

@@ -1,8 +1,7 @@
-//! A network namespace for each broker, with a virtual cable to a switch in this process.
+//! Gives each broker its own network namespace, connected by a veth pair to a switch in this process.
 //!
-//! A cable is a pair of virtual Ethernet devices. The switch reads and writes the outer end as a file, through a tap
-//! device on top of it. The hardware addresses of neighbours are configured statically, so that each direction works
-//! without the other.
+//! The switch reads and writes frames through a tap device on its end of the veth pair. Neighbours' MAC addresses are
+//! configured statically: ARP needs both directions, so it would turn a one-way cut into a two-way cut.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -31,7 +30,7 @@ pub(super) struct Namespaces {
     brokers: Node,
 }
 
-/// Names of the namespaces and devices that a process creates. The number is its process id.
+/// Generates the names of namespaces and devices. Each name contains the wrapped process id, which identifies the run.
 #[derive(Debug, Clone, Copy)]
 struct Names(u32);
 
@@ -123,7 +122,7 @@ impl Namespaces {
     /// Returns a command that runs `program` in a broker's namespace.
     pub(super) fn command(&self, broker: Node, program: &Path) -> Command {
         let mut command = Command::new("ip");
-        // `ip` replaces itself by the program, so the process id of the child is that of the broker.
+        // `ip netns exec` replaces itself with the program, so the child's process id is the broker's.
         command.args(["netns", "exec", &self.names.namespace(broker)]).arg(program);
         command
     }
@@ -132,8 +131,8 @@ impl Namespaces {
     pub(super) fn connect(&self, broker: Node, address: &str) -> io::Result<TcpStream> {
         let space = File::open(Path::new("/run/netns").join(self.names.namespace(broker)))?;
         let address = address.to_owned();
-        // A socket stays in the namespace of the thread that has created it. So a new thread enters the namespace,
-        // connects and ends.
+        // A socket belongs to the namespace in which it was created. Connect on a temporary thread, so that the calling
+        // thread does not have to change its namespace.
         let thread = std::thread::spawn(move || {
             move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))?;
             addresses::connect(&address)

@@ -1,8 +1,8 @@
 //! A TCP relay between every two brokers, with separate faults for each direction.
 //!
-//! A relay forwards streams, not packets. A cut direction forwards neither bytes nor the end of a connection until it
-//! heals. Then it forwards all that was written in the meantime, as TCP does after a partition. A lost chunk arrives
-//! later, by the time that TCP needs to retransmit it.
+//! A relay forwards byte streams, not packets. While a direction is cut, the relay holds back its data and its end of
+//! stream. It delivers both when the cut heals, as TCP does after a network partition. Packet loss is modelled by
+//! delaying a chunk for one TCP retransmission timeout.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -11,7 +11,7 @@ pub(crate) type Node = u8;
 /// The node of all clients.
 pub(crate) const CLIENTS: Node = 0;
 
-/// The state of the route from one node to another. The opposite route has its own.
+/// The faults on the route from one node to another. The opposite direction is a separate `Route`.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(crate) struct Route {
     /// Whether the route blocks all traffic.
