@@ -1,4 +1,4 @@
-//! Timeouts and limits of a shard: Kafka's `group.*` and `offsets.*` keys, and limits of Millrace.
+//! Timeouts and limits of a shard: Kafka's `group.*` and `offsets.*` settings, plus Millrace's own limits.
 
 use std::time::Duration;
 
@@ -20,15 +20,16 @@ pub struct GroupConfig {
     pub offsets_retention: Duration,
     /// `offsets.retention.check.interval.ms`.
     pub offsets_retention_check_interval: Duration,
-    /// The largest record, key and value, that fits into a batch of `__consumer_offsets`.
+    /// The maximum size of a record (key plus value) that fits into a batch of `__consumer_offsets`.
     pub max_record_bytes: usize,
     /// The maximum number of groups of one shard.
     pub max_groups: usize,
-    /// The maximum number of members of all groups of one shard, including member ids that have not joined yet.
+    /// The maximum number of members across a shard's groups. Member ids that were handed out but not yet used to join
+    /// count too.
     pub max_members: usize,
     /// The maximum number of committed offsets of all groups of one shard.
     pub max_offsets: usize,
-    /// The maximum number of bytes of names, protocol metadata and assignments of all members of one shard.
+    /// The maximum total size, in bytes, of the names, protocol metadata and assignments of a shard's members.
     pub max_member_bytes: usize,
     /// The maximum total size of a shard's live records, in bytes. Offset commits that would exceed it are refused.
     pub max_live_bytes: usize,

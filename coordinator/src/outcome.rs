@@ -30,7 +30,7 @@ pub struct Outcome {
     pub records: Vec<Record>,
     /// The responses, each with the token of its request.
     pub replies: Vec<(u64, GroupResponse)>,
-    /// The groups whose record was too large to append, each with its size in bytes. The host logs them.
+    /// The group id and record size of each metadata record that was too large to append, for the host to log.
     pub oversized: Vec<(Arc<str>, usize)>,
 }
 

@@ -29,7 +29,7 @@ pub enum GroupRequest {
     Describe(Vec<Arc<str>>),
     /// `ListGroups`.
     List {
-        /// The names of the states to list, in upper or lower case; empty for all (KIP-518).
+        /// Lists only groups in these states, matched case-insensitively; empty lists all groups (KIP-518).
         states: Vec<String>,
     },
 }
@@ -55,9 +55,9 @@ pub struct JoinGroup {
     pub protocol_type: Arc<str>,
     /// The supported protocols (assignors) with their metadata, the preferred one first.
     pub protocols: Vec<JoinProtocol>,
-    /// Whether a member without an id first gets one, and must join again with it (`JoinGroup` 4, KIP-394).
+    /// Whether a new member must first obtain a member id and then rejoin with it (`JoinGroup` v4+, KIP-394).
     pub requires_known_member_id: bool,
-    /// Whether the member can be the leader without computing an assignment (`JoinGroup` 9, KIP-814).
+    /// Whether the client, as group leader, can be told to skip the assignment (`JoinGroup` v9+, KIP-814).
     pub supports_skipping_assignment: bool,
 }
 
@@ -66,7 +66,7 @@ pub struct JoinGroup {
 pub struct JoinProtocol {
     /// The protocol's name.
     pub name: Arc<str>,
-    /// The member's metadata. The coordinator reads only the topics of the `consumer` protocol.
+    /// The member's metadata for this protocol. Opaque to the coordinator, except for a consumer's subscribed topics.
     pub metadata: Bytes,
 }
 
@@ -160,7 +160,7 @@ pub struct CommitOffset {
     pub leader_epoch: LeaderEpoch,
     /// Arbitrary metadata of the client.
     pub metadata: Arc<str>,
-    /// The time of the commit as the client gives it (`OffsetCommit` 1); `None` for the time of the request.
+    /// The client-supplied commit time (`OffsetCommit` v1 only); with `None`, the coordinator uses the current time.
     pub commit_timestamp: Option<Timestamp>,
 }
 
@@ -169,7 +169,7 @@ pub struct CommitOffset {
 pub struct FetchOffsets {
     /// The group id.
     pub group: Arc<str>,
-    /// The partitions by topic; `None` for all with a committed offset.
+    /// The partitions to look up, by topic; `None` returns all of the group's committed offsets.
     pub topics: Option<Vec<TopicPartitions>>,
     /// Whether to refuse offsets of open transactions (KIP-447).
     pub require_stable: bool,

@@ -30,7 +30,7 @@ pub enum GroupResponse {
     Describe(Vec<DescribedGroup>),
     /// `ListGroups`: in the order of the group ids.
     List(Vec<ListedGroup>),
-    /// The whole request has failed, and none of its effects are guaranteed.
+    /// The request failed as a whole. It may or may not have taken effect.
     Failed(ErrorCode),
 }
 

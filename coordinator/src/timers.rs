@@ -16,7 +16,7 @@ impl<K: Ord + Clone> Timers<K> {
         Self { by_key: BTreeMap::new(), queue: BTreeSet::new() }
     }
 
-    /// Sets the deadline of `key`, and replaces an earlier one.
+    /// Sets the deadline of `key`, replacing any existing deadline.
     pub(crate) fn set(&mut self, key: K, at: Instant) {
         if let Some(old) = self.by_key.insert(key.clone(), at) {
             self.queue.remove(&(old, key.clone()));
@@ -42,7 +42,7 @@ impl<K: Ord + Clone> Timers<K> {
         self.queue.first().map_or(Instant::NEVER, |(at, _)| *at)
     }
 
-    /// Removes and returns the key with the earliest deadline, if that is not after `now`.
+    /// Removes and returns the key with the earliest deadline; `None` if no deadline is due at `now`.
     pub(crate) fn pop(&mut self, now: Instant) -> Option<K> {
         if self.next() > now {
             return None;

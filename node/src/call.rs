@@ -14,7 +14,7 @@ pub enum Call {
     Group(i32, GroupRequest),
     /// A call to the metadata store.
     Metadata(Command),
-    /// Asks the leader table to move a partition's leadership to another broker, whichever broker leads now.
+    /// Asks for a partition's leadership to be transferred to broker `to`. The current leader may be on any broker.
     Elect {
         /// The partition.
         partition: TopicPartition,
@@ -34,8 +34,8 @@ pub enum Answer {
     Group(GroupResponse),
     /// The answer from the metadata store.
     Metadata(CommandResult),
-    /// The outcome of an election. Success means that the requested broker leads or, if the caller only waited for a
-    /// leader, that any broker does.
+    /// The outcome of an election. For `Call::Elect`, success means that the requested broker now leads. For a request
+    /// that only waited for an election, it means that the partition has a leader.
     Elected(ErrorCode),
     /// The callee is not hosted here, has stopped, or has a full queue; the code states which.
     Gone(ErrorCode),

@@ -9,9 +9,9 @@ pub(crate) fn after_ms(now: Now, ms: i32) -> Instant {
     now.instant.after(Duration::from_millis(u64::try_from(ms).unwrap_or(0)))
 }
 
-/// Returns the effective timeout, in milliseconds, of a request that changes the metadata: 15 s if the client sent 0 or
-/// less, otherwise at least 1 s. Clients that do not want to wait send 0. But a change takes only milliseconds and
-/// continues after a timeout, so its result is more useful to them than a timeout error.
+/// Returns the effective timeout, in milliseconds, of a request that changes metadata: 15 s if the client sent 0 or
+/// less, otherwise at least 1 s. Clients send 0 to avoid waiting. The broker waits anyway, because a change takes only
+/// milliseconds and a timeout would not cancel it, so the real result is more useful than a timeout error.
 pub(crate) const fn of_change(timeout_ms: i32) -> i32 {
     const UNSET: i32 = 15_000;
     const AT_LEAST: i32 = 1_000;

@@ -13,7 +13,7 @@ use crate::producer_ids::ProducerIds;
 use crate::responses::Responses;
 use crate::settings::Settings;
 
-/// The shortest interval, in milliseconds, between two warnings that groups have no coordinator.
+/// The minimum interval, in milliseconds, between warnings that `__consumer_offsets` cannot be created.
 const WARNING_INTERVAL_MS: i64 = 60_000;
 
 /// The state that all client connections of one broker share. Each connection gets a reference when it is created.
@@ -27,7 +27,7 @@ pub struct FrontState {
     pub fetch_sessions: FetchSessions,
     /// The generator of producer ids (KIP-98).
     pub producer_ids: ProducerIds,
-    /// The cache of large responses, which several connections may get.
+    /// Large responses, cached so that connections that send the same request can share them.
     pub(crate) responses: Responses,
     /// The process's log levels.
     pub loggers: Loggers,
@@ -36,8 +36,7 @@ pub struct FrontState {
 }
 
 impl FrontState {
-    /// The state for one process start. The host draws `seed` from its random source, so that the fetch session ids of
-    /// two process starts differ.
+    /// Creates the shared state at startup. `seed` must be random, so that fetch session ids differ after a restart.
     #[must_use]
     pub fn new(directory: Arc<Directory>, settings: Arc<Settings>, seed: u64) -> Self {
         let fetch_sessions = FetchSessions::new(settings.max_incremental_fetch_session_cache_slots, seed);

@@ -1,5 +1,5 @@
-//! The levels of the process's own log lines, as Kafka's tools show and set them (KIP-412). The host filters the log
-//! lines, and is notified of every change.
+//! The broker's log levels, which Kafka's tools can view and change at runtime (KIP-412). This module only stores the
+//! levels. The host does the filtering, and is notified of every change.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 /// Name of the logger that all others take their level from.
 pub const ROOT: &str = "root";
 
-/// The longest name of a module.
+/// The maximum length of a logger name, which is a Rust module path.
 const MAX_NAME: usize = 256;
 
 /// The maximum number of loggers whose levels are kept.
@@ -102,7 +102,7 @@ impl Loggers {
         state.0.contains_key(name) || above(name).any(|name| state.0.contains_key(name))
     }
 
-    /// Sets levels, or removes them where there is `None`.
+    /// Sets each named logger's level, then notifies the host. `None` makes the logger inherit its level again.
     pub(crate) fn change(&self, changes: Vec<(String, Option<Level>)>) {
         let mut state = self.0.lock();
         let (levels, apply) = &mut *state;

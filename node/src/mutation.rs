@@ -1,4 +1,4 @@
-//! Rules of groups and of the metadata store that a test can break on purpose, to prove that the tests notice it.
+//! Deliberate bugs in the group coordinator and the metadata store. Tests switch them on to prove that they are caught.
 
 /// A bug that a test can switch on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

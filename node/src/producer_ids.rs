@@ -17,10 +17,10 @@ const START_END: u64 = 1 << START_BITS;
 /// Width of the broker id field: the remaining bits of a positive `i64`. Every broker id in a cluster fits.
 const BROKER_BITS: u32 = 63 - START_BITS - COUNTER_BITS;
 
-/// Hands out producer ids that are unique over all starts of all brokers.
+/// Hands out producer ids that are unique across all brokers and restarts.
 ///
-/// `id = broker << 44 | start << 24 | counter`. The metadata log numbers the starts of a broker over all its data
-/// directories. So two starts never share a number, even after a disk was wiped, and an id needs no write.
+/// `id = broker << 44 | start << 24 | counter`. `start` counts the broker's process starts. The metadata log assigns
+/// it, so it never repeats, even if the broker's disk is wiped. Handing out an id therefore needs no disk write.
 #[derive(Debug)]
 pub struct ProducerIds {
     broker: u64,
@@ -33,7 +33,7 @@ impl ProducerIds {
     pub const MAX_BROKER: i32 = (1 << BROKER_BITS) - 1;
 
     /// Creates the id generator for `broker`. [`ProducerIds::next`] fails until [`ProducerIds::begin`] is called. A
-    /// standalone broker may have any broker id.
+    /// broker id above `MAX_BROKER`, which only a standalone broker can have, is truncated to its low bits.
     #[must_use]
     pub fn new(broker: BrokerId) -> Self {
         let broker = u64::from((broker.0 & Self::MAX_BROKER).unsigned_abs());
@@ -48,8 +48,8 @@ impl ProducerIds {
     /// Returns the next id.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS` before the start is registered, which clients retry; `COORDINATOR_NOT_AVAILABLE`
-    /// when its ids are used up, until the broker is started again.
+    /// `COORDINATOR_LOAD_IN_PROGRESS`, which clients retry, until this process has its start number.
+    /// `COORDINATOR_NOT_AVAILABLE` when the ids are used up; a broker restart resets the counter.
     pub fn next(&self) -> Result<ProducerId, ErrorCode> {
         let start = *self.start.get().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
         if start >= START_END {

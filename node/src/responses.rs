@@ -96,9 +96,9 @@ impl Responses {
         Some(found.body.clone())
     }
 
-    /// Returns the response for `question`. Calls `build`, unless another thread has built the response since the
-    /// request arrived. `generation` reads the directory's generation, or returns `None` where the response also
-    /// depends on other state.
+    /// Returns the cached response for `question` if it is recent enough; otherwise calls `build` and caches the
+    /// result. Concurrent calls for the same question take turns. `generation` returns the directory's current
+    /// generation, or `None` if the response also depends on state outside the directory.
     pub(crate) fn find_or_build(
         &self,
         question: &Question,

@@ -45,8 +45,8 @@ pub struct Settings {
     pub replica_fetchers: u8,
     /// The maximum bytes of records in one response to a follower (`replica.fetch.max.bytes`).
     pub replica_fetch_max_bytes: usize,
-    /// Bytes per second that a broker sends to another one whose replicas are far behind, at least 1
-    /// (`replica.catch.up.bytes.per.second`).
+    /// The rate limit for sending records to a broker whose replicas are far behind, in bytes per second
+    /// (`replica.catch.up.bytes.per.second`). Always at least 1.
     pub catch_up_bytes_per_second: u64,
     /// How long another broker may send nothing before it counts as unreachable (`peer.session.timeout.ms`).
     pub peer_session_timeout: Duration,

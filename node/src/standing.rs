@@ -1,5 +1,5 @@
-//! Counts of the partitions that a broker leads, and of those without a leader. They are computed on request, so that
-//! an idle broker has no work.
+//! Partition counts by leadership and replication health. They are computed on demand, so they cost an idle broker
+//! nothing.
 
 use millrace_cluster::Directory;
 use millrace_metadata::{Assignment, Topic};
@@ -20,7 +20,7 @@ pub struct Standing {
     pub under_min_in_sync: usize,
     /// Partitions led here with more than one replica, and exactly `min.insync.replicas` of them in sync.
     pub at_min_in_sync: usize,
-    /// Partitions whose preferred leader is this broker, and that it does not lead.
+    /// Partitions that this broker does not lead although it is their preferred leader.
     pub led_elsewhere: usize,
     /// Partitions of the cluster with a reassignment in progress.
     pub reassigning: usize,
@@ -62,9 +62,8 @@ impl Standing {
     }
 }
 
-/// Returns the number of replicas that must be in sync for acks=all: `min.insync.replicas`, but never more than the
-/// partition has. Kafka has the same cap since version 3.7, so that a larger value does not block topics with few
-/// replicas.
+/// Returns how many replicas must be in sync for acks=all: `min.insync.replicas`, capped at the partition's replica
+/// count. Kafka 3.7 and later apply the same cap, so that a high setting does not block topics with few replicas.
 pub(crate) fn min_in_sync(topic: &Topic, number: i32) -> usize {
     // During a reassignment, use the smaller of the current and the target replica count as a lower bound. Only the
     // local replica knows the exact count at this moment.

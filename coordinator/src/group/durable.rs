@@ -39,8 +39,8 @@ impl Group {
         true
     }
 
-    /// Appends tombstones for all records of the group, first for the offsets. A crash in between leaves a group with
-    /// fewer offsets. In the other order it could leave offsets that a new group of the same name would inherit.
+    /// Appends tombstones for the group's offsets, then for its metadata record. A crash in between leaves a group with
+    /// fewer offsets. The reverse order could leave offsets that a new group of the same name would inherit.
     pub(crate) fn delete(&mut self, work: &mut Work<'_>) {
         debug_assert!(self.members.is_empty(), "only empty groups are deleted");
         while let Some(member_id) = self.pending.first().cloned() {
@@ -59,7 +59,8 @@ impl Group {
         self.reset();
     }
 
-    /// Applies the group's metadata record from the log. A group with members was stable when the record was written.
+    /// Restores the group from a metadata record; `value` is `raw` decoded. A group with members is restored as stable,
+    /// because such a record is only written once the assignment is complete.
     pub(crate) fn apply_metadata(&mut self, raw: &[u8], value: GroupValue) {
         self.reset();
         self.set_persisted(Some(Bytes::copy_from_slice(raw)));
@@ -96,7 +97,7 @@ impl Group {
         self.usage.member_bytes = 0;
     }
 
-    /// Sets a committed offset, or removes it.
+    /// Sets a committed offset in memory, or removes it if `value` is `None`.
     pub(crate) fn apply_offset(&mut self, topic: &Arc<str>, partition: i32, value: Option<OffsetValue>) {
         let old = match &value {
             Some(value) => self.offsets.entry(topic.clone()).or_default().insert(partition, value.clone()),
@@ -134,7 +135,8 @@ impl Group {
         Some(Record { key: group_key(&self.id), value: Some(value) })
     }
 
-    /// The records of the offsets after `after`, ordered by topic and partition.
+    /// Returns a record for each committed offset, ordered by topic and partition. Starts just past the partition
+    /// `after`, or at the beginning if `after` is `None`.
     pub(crate) fn offset_records<'a>(
         &'a self,
         after: Option<&'a (Arc<str>, i32)>,

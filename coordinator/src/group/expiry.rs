@@ -15,7 +15,8 @@ impl Group {
     /// - when the last member has left, if the group has had members;
     /// - with its commit, if the group never had members, or if it is stable and no member subscribes to the topic.
     ///
-    /// An offset that was committed with an expiry of its own expires then. Nothing expires during a rebalance.
+    /// An offset that was committed with its own retention time expires after that time instead. Nothing expires during
+    /// a rebalance.
     pub(crate) fn expire_offsets(&mut self, work: &mut Work<'_>) {
         let retention = Timestamp::try_from(work.config.offsets_retention.as_millis()).unwrap_or(Timestamp::MAX);
         let since = match (&self.protocol_type, self.state) {

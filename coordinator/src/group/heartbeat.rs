@@ -30,7 +30,7 @@ impl Group {
         }
     }
 
-    /// Removes a member whose session has expired, or a member id that has not joined in time.
+    /// Removes a member whose session has expired, or a pending member id that was not used to join in time.
     pub(crate) fn on_session_timer(&mut self, member_id: &Arc<str>, work: &mut Work<'_>) {
         if self.remove_pending(member_id, work) {
             self.complete_join_if_all_joined(work);

@@ -30,8 +30,8 @@ impl Group {
         }
     }
 
-    /// Whether `group.max.size` allows the member. During a rebalance only the members that have joined again count. So
-    /// when the limit was lowered, the last members to join are refused.
+    /// Whether the member can join without exceeding `group.max.size`. During a rebalance only members that have
+    /// already rejoined count, so after the limit is lowered, the last members to rejoin are refused.
     fn has_room_for(&self, member_id: &str, work: &Work<'_>) -> bool {
         let max = work.config.max_group_size;
         let member = self.members.get(member_id);

@@ -10,7 +10,7 @@ use crate::record::MemberValue;
 use crate::request::{JoinGroup, JoinProtocol};
 use crate::response::JoinedMember;
 
-/// A member, with its waiting requests.
+/// A group member, including its unanswered `JoinGroup` and `SyncGroup` requests.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) id: Arc<str>,
@@ -117,7 +117,7 @@ impl Member {
         self.joined_bytes() + self.assignment.len()
     }
 
-    /// The part of [`Member::bytes`] that comes from its `JoinGroup`.
+    /// The part of [`Member::bytes`] that comes from the member's `JoinGroup`: everything but the assignment.
     pub(crate) fn joined_bytes(&self) -> usize {
         let instance_id = self.instance_id.as_ref().map_or(0, |id| id.len());
         let names = self.id.len() + instance_id + self.client_id.len() + self.client_host.len();
@@ -139,8 +139,8 @@ pub(crate) fn protocol_bytes(protocols: &[JoinProtocol]) -> usize {
     protocols.iter().map(|protocol| 64 + protocol.name.len() + protocol.metadata.len()).sum()
 }
 
-/// Copies `protocols`, so that a member does not keep the frame of its request in memory. Of protocols with the same
-/// name, only the first is kept.
+/// Deep-copies `protocols`, so that a member does not keep its whole request frame in memory. If a name occurs more
+/// than once, only its first protocol is kept.
 pub(crate) fn own_protocols(protocols: &[JoinProtocol]) -> Vec<JoinProtocol> {
     let mut names = std::collections::BTreeSet::new();
     protocols

@@ -26,7 +26,7 @@ impl Group {
         }
     }
 
-    /// Removes a member id that has not joined yet. Returns false if `member_id` is not such an id.
+    /// Removes a pending member id (handed out, but not yet used to join). Returns false if `member_id` is not pending.
     pub(super) fn remove_pending(&mut self, member_id: &str, work: &mut Work<'_>) -> bool {
         let Some(member_id) = self.pending.take(member_id) else { return false };
         self.usage.members -= 1;
@@ -40,7 +40,7 @@ impl Group {
         self.pending.len()
     }
 
-    /// Removes one of the member ids that have not joined yet.
+    /// Revokes one pending member id, if there is any. This may complete a rebalance that was waiting for the id.
     pub(crate) fn revoke_pending_id(&mut self, work: &mut Work<'_>) {
         if let Some(member_id) = self.pending.first().cloned() {
             self.remove_pending(&member_id, work);
@@ -48,7 +48,7 @@ impl Group {
         }
     }
 
-    /// Adds a member, whose `JoinGroup` with this `token` waits for the rebalance.
+    /// Adds a member. `token` identifies its `JoinGroup`, which is answered when the join phase completes.
     pub(super) fn add_member(&mut self, id: Arc<str>, request: &JoinGroup, token: u64, work: &mut Work<'_>) {
         self.remove_pending(&id, work);
         if self.members.is_empty() {
@@ -128,7 +128,7 @@ impl Group {
         self.restart_session(&new_id, work);
     }
 
-    /// Updates a member that joins again. Its `JoinGroup` with this `token` waits for the rebalance.
+    /// Updates the protocols and timeouts of a rejoining member, and stores `token` to answer its `JoinGroup` later.
     pub(super) fn update_member(&mut self, member_id: &str, request: &JoinGroup, token: u64, work: &mut Work<'_>) {
         let Some(mut member) = self.members.remove(member_id) else { return };
         self.uncount_protocols(&member);
@@ -250,7 +250,7 @@ impl Group {
     }
 }
 
-/// The response to a member that cannot join.
+/// Builds a `JoinGroup` error response.
 pub(crate) fn refuse_join(member_id: Arc<str>, error: ErrorCode) -> GroupResponse {
     GroupResponse::Join(JoinedGroup {
         error,
@@ -264,7 +264,7 @@ pub(crate) fn refuse_join(member_id: Arc<str>, error: ErrorCode) -> GroupRespons
     })
 }
 
-/// The response to a member that gets no assignment.
+/// Builds a `SyncGroup` error response.
 pub(crate) fn refuse_sync(error: ErrorCode) -> GroupResponse {
     GroupResponse::Sync(SyncedGroup { error, protocol_type: None, protocol: None, assignment: Bytes::new() })
 }

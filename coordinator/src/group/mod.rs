@@ -45,7 +45,7 @@ pub(crate) const CONSUMER: &str = "consumer";
 pub(crate) struct Group {
     id: Arc<str>,
     state: GroupState,
-    /// When the group entered its state; `None` if the log does not have the time.
+    /// When the group entered its current state; `None` if the time was not recorded.
     state_since: Option<Timestamp>,
     generation: i32,
     protocol_type: Option<Arc<str>>,
@@ -77,7 +77,7 @@ struct InitialDelay {
     delay: Duration,
     /// How long the group may still wait after the current delay.
     remaining: Duration,
-    /// Whether a member has joined during the current delay. Then another delay follows.
+    /// Whether a member has joined during the current delay. If so, another delay follows, up to `remaining`.
     extended: bool,
 }
 

@@ -12,8 +12,8 @@ use crate::response::{CommittedTopic, FetchedOffset, FetchedTopic};
 use crate::state::GroupState;
 
 impl Group {
-    /// The committed offsets of `topics`, with `-1` for a partition without one. Without `topics`, all committed
-    /// offsets.
+    /// Returns the committed offsets of `topics`, or of all topics if `topics` is `None`. A requested partition with no
+    /// committed offset is reported as `-1`.
     pub(crate) fn fetch(&self, topics: Option<&[TopicPartitions]>) -> Vec<FetchedTopic> {
         match topics {
             Some(topics) => topics.iter().map(|topic| self.fetch_topic(topic)).collect(),
@@ -30,7 +30,7 @@ impl Group {
     /// Deletes offsets of topics to which no member subscribes (KIP-496).
     ///
     /// # Errors
-    /// `NON_EMPTY_GROUP` when the group has members, and their protocol does not show to which topics they subscribe.
+    /// `NON_EMPTY_GROUP` if the group has members that are not consumers, so that their subscriptions are unknown.
     pub(crate) fn delete_offsets(
         &mut self,
         topics: Vec<TopicPartitions>,
@@ -52,12 +52,12 @@ impl Group {
         Ok(deleted)
     }
 
-    /// Whether the group has committed an offset of one of `topics`.
+    /// Whether the group has a committed offset for any of `topics`.
     pub(crate) fn has_offsets_of(&self, topics: &BTreeSet<Arc<str>>) -> bool {
         self.offsets.keys().any(|topic| topics.contains(topic))
     }
 
-    /// Deletes the offsets of `topics`, which were deleted. It does not matter whether members subscribe to them.
+    /// Removes the group's offsets for the deleted `topics`, even if members still subscribe to those topics.
     pub(crate) fn forget_topics(&mut self, topics: &BTreeSet<Arc<str>>, work: &mut Work<'_>) {
         let gone = self.offsets.iter().filter(|(topic, _)| topics.contains(*topic));
         let gone: Vec<(Arc<str>, Vec<i32>)> =
@@ -74,7 +74,7 @@ impl Group {
         Some(self.offsets.get(topic)?.get(&partition)?.metadata.len())
     }
 
-    /// Appends a tombstone for an offset, if there is one.
+    /// Removes the partition's committed offset and appends a tombstone. Does nothing if no offset is committed.
     pub(super) fn delete_offset(&mut self, topic: &Arc<str>, partition: i32, work: &mut Work<'_>) {
         if self.offsets.get(topic).is_some_and(|partitions| partitions.contains_key(&partition)) {
             work.append(offset_key(&self.id, topic, partition), None);

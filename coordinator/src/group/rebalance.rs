@@ -18,8 +18,8 @@ use crate::state::GroupState;
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
 impl Group {
-    /// Begins a rebalance after the members or their protocols have changed, or completes the one in progress if all
-    /// have joined.
+    /// Starts a rebalance after the members or their protocols have changed. If the group is already waiting for
+    /// members to rejoin, only checks whether all have done so, and then completes the join phase.
     pub(super) fn rebalance(&mut self, work: &mut Work<'_>) {
         match self.state {
             GroupState::PreparingRebalance => self.complete_join_if_all_joined(work),
@@ -71,7 +71,7 @@ impl Group {
         }
     }
 
-    /// Removes the members that have not asked for their assignments in time.
+    /// Removes the members that did not send `SyncGroup` in time, and starts a rebalance if there were any.
     pub(crate) fn on_sync_timer(&mut self, work: &mut Work<'_>) {
         let completing = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if !completing || self.unsynced.is_empty() {
@@ -83,7 +83,7 @@ impl Group {
         self.prepare_rebalance(work);
     }
 
-    /// Remembers that a member has asked for its assignment.
+    /// Records that a member has sent `SyncGroup`. Cancels the sync timer once all members have.
     pub(super) fn has_synced(&mut self, member_id: &str, work: &mut Work<'_>) {
         if self.unsynced.remove(member_id) && self.unsynced.is_empty() {
             work.cancel(&Timer::Sync(self.id.clone()));
@@ -94,7 +94,7 @@ impl Group {
         self.awaiting_join == self.members.len() && self.pending.is_empty()
     }
 
-    /// Removes the dynamic members that have not joined, and begins a generation.
+    /// Ends the join phase: removes the dynamic members that have not rejoined, and starts the next generation.
     fn complete_join(&mut self, work: &mut Work<'_>) {
         debug_assert_eq!(self.state, GroupState::PreparingRebalance);
         work.cancel(&Timer::Join(self.id.clone()));
@@ -152,7 +152,8 @@ impl Group {
         work.set_timer(Timer::Sync(self.id.clone()), self.rebalance_timeout());
     }
 
-    /// The response to a member that has joined the generation.
+    /// Builds a successful `JoinGroup` response. `with_members` adds the member list, which only the leader needs.
+    /// `skip_assignment` tells the leader to keep the existing assignment.
     pub(super) fn joined(&self, member_id: &Arc<str>, with_members: bool, skip_assignment: bool) -> GroupResponse {
         let protocol = self.protocol.as_deref();
         let members = if with_members {
@@ -172,7 +173,8 @@ impl Group {
         })
     }
 
-    /// Whether a member with these protocols can join: one of them must be supported by all members.
+    /// Whether a joining member is compatible with the group: the protocol type must match, and all current members
+    /// must support at least one common entry of `protocols`.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[crate::request::JoinProtocol]) -> bool {
         if self.members.is_empty() {
             return !protocol_type.is_empty() && !protocols.is_empty();

@@ -13,7 +13,7 @@ use crate::response::{GroupResponse, SyncedGroup};
 use crate::state::GroupState;
 
 impl Group {
-    /// Handles a `SyncGroup`. It waits until the leader has sent the assignments.
+    /// Handles a `SyncGroup`. The response is deferred until the group leader has sent the assignments.
     pub(crate) fn sync(&mut self, token: u64, request: SyncGroup, work: &mut Work<'_>) {
         if let Err(error) = self.validate_sync(&request) {
             work.reply(token, refuse_sync(error));

@@ -36,7 +36,7 @@ impl Group {
         DescribedGroup { group: id, state, protocol_type: none.clone(), protocol: none, members: Vec::new() }
     }
 
-    /// The response to `ListGroups`.
+    /// The group's entry in a `ListGroups` response.
     pub(crate) fn list(&self) -> ListedGroup {
         let protocol_type = self.protocol_type.clone().unwrap_or_default();
         ListedGroup { group: self.id.clone(), protocol_type, state: self.state }

@@ -1,4 +1,4 @@
-//! The context that a group needs from its shard during one call, and the limited resources that it uses.
+//! The context that a shard passes to a group for one call, and the accounting of each group's resource usage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::timers::Timers;
 /// The timers of a shard.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
-    /// The session of a member, or of a member id that has not joined yet, has expired.
+    /// A member's session has expired, or a pending member id was not used in time. Holds the group id and member id.
     Session(Arc<str>, Arc<str>),
     /// The deadline for a group's members to send `JoinGroup` has passed.
     Join(Arc<str>),
@@ -27,7 +27,7 @@ pub(crate) enum Timer {
 /// How much a group uses of the shard's limited resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Usage {
-    /// Members, and member ids that have not joined yet.
+    /// The number of members, plus member ids that were handed out but not yet used to join.
     pub(crate) members: usize,
     /// Bytes of the members' names, metadata and assignments, including the group's name for each member.
     pub(crate) member_bytes: usize,

@@ -32,7 +32,8 @@ pub(crate) use writer::MAX_STRING_BYTES;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FormatError {
-    /// The bytes end before the field does, or its length is negative or larger than the rest of the bytes.
+    /// The input ends in the middle of a field, or the field's length prefix is negative or exceeds the remaining
+    /// input.
     #[error("the field `{field}` is truncated or has an invalid length")]
     Truncated {
         /// The name of the field.

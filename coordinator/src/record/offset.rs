@@ -59,7 +59,7 @@ impl OffsetValue {
         Ok(value)
     }
 
-    /// Encodes the value as version 3, or as version 1 if it has an expiry of its own. As in Kafka, version 1 has no
+    /// Encodes the value as version 3, or as version 1 if `expire_timestamp` is set. As in Kafka, version 1 has no
     /// leader epoch.
     #[must_use]
     pub fn encode(&self) -> Bytes {

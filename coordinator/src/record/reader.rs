@@ -99,7 +99,8 @@ impl<'a> Reader<'a> {
         self.take(length, field).map(Bytes::copy_from_slice)
     }
 
-    /// Reads the number of elements in an array whose elements have at least `element_min` bytes each.
+    /// Reads an array's element count. Fails if the remaining input is too short for that many elements of
+    /// `element_min` bytes each.
     pub(super) fn count(&mut self, element_min: usize, field: &'static str) -> Result<usize, FormatError> {
         let count = self.length(true, field)?.ok_or(FormatError::Truncated { field })?;
         if count > self.rest.len() / element_min.max(1) {

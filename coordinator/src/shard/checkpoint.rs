@@ -1,8 +1,8 @@
-//! Checkpoints: the live state is written again in pieces, so that the log before them can be deleted.
+//! Checkpoints: the live state is appended to the log again, piece by piece, so that older records can be deleted.
 //!
-//! Every record has the whole value of its key. A checkpoint visits all keys in their order and writes each with its
-//! value at that moment, between the other records. Let C be the offset of its first record. Then the records from C on
-//! determine the value of every key, and the log before C can be deleted:
+//! Every record holds the full value of its key. A checkpoint visits all keys in order and appends each key's current
+//! value, interleaved with normal writes. Let C be the offset of the checkpoint's first record. The records from C on
+//! then determine the value of every key, so the log before C can be deleted:
 //!
 //! - If the key does not change between C and the moment of its visit, the checkpoint writes its value after C.
 //! - If it changes in between, the record of that change is after C.
@@ -32,8 +32,8 @@ impl GroupShard {
         self.usage.record_bytes
     }
 
-    /// Adds records of the live state after `cursor` to `records`, at least one, until `max_bytes` are reached. Returns
-    /// the cursor for the next call; `None` when the whole state is written.
+    /// Appends the next piece of a checkpoint, starting after `cursor`, to `records`. The piece ends with the record
+    /// that brings its size to `max_bytes` or more. Returns the cursor for the next call, or `None` when done.
     #[must_use]
     pub fn checkpoint(
         &self,

@@ -12,7 +12,7 @@ use crate::request::{CommitOffsets, GroupRequest, JoinGroup, SyncGroup};
 /// An upper bound on the size, excluding strings, of an offset record or of an empty group's metadata record.
 const OFFSET_BYTES: usize = 64;
 
-/// The longest protocol type. A group keeps it in memory, and the types in use are single words.
+/// The maximum length of a protocol type. Every group keeps its type in memory, and real types are single words.
 const MAX_PROTOCOL_TYPE_BYTES: usize = 1_024;
 
 impl GroupShard {
@@ -56,7 +56,8 @@ impl GroupShard {
         }
     }
 
-    /// Checks that the shard has room for the assignments of a leader, which replace the group's earlier ones.
+    /// Checks that the shard has room for the assignments in a `SyncGroup`. The group's current assignments do not
+    /// count, because they will be replaced.
     pub(super) fn check_sync(&self, request: &SyncGroup) -> Result<(), ErrorCode> {
         let sent: usize = request.assignments.iter().map(|(_, assignment)| assignment.len()).sum();
         let replaced = self.groups.get(&request.group).map_or(0, Group::assignment_bytes);

@@ -38,7 +38,8 @@ pub struct GroupShard {
 }
 
 impl GroupShard {
-    /// Creates a shard without groups. The member ids are derived from `seed`, which must differ at each start.
+    /// Creates an empty shard. Member ids are derived from `seed`, so the seed must differ each time the shard is
+    /// loaded.
     #[must_use]
     pub fn new(config: GroupConfig, seed: u64) -> Self {
         Self {
@@ -74,7 +75,7 @@ impl GroupShard {
         self.groups.is_empty()
     }
 
-    /// The number of members of all groups, including member ids that have not joined yet.
+    /// The number of members across all groups, plus member ids that were handed out but not yet used to join.
     #[must_use]
     pub fn members(&self) -> usize {
         self.usage.members

@@ -52,8 +52,8 @@ impl GroupShard {
         Ok(())
     }
 
-    /// Applies `change` to the group `id`. A missing group is created first only if `creates` is set, which means that
-    /// the change adds state.
+    /// Applies `change` to the group `id`. If the group does not exist, creates it first when `creates` is set, and
+    /// otherwise does nothing. `creates` is false for tombstones.
     fn apply(&mut self, id: &Arc<str>, creates: bool, change: impl FnOnce(&mut Group)) {
         if creates && !self.groups.contains_key(id) {
             self.groups.insert(id.clone(), Group::new(id.clone()));

@@ -1,4 +1,4 @@
-//! Handles requests. The reply comes at once, or after the rebalance for which the request waits.
+//! Request dispatch. Most requests are answered at once; `JoinGroup` and `SyncGroup` may wait for a rebalance.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::response::{CommittedTopic, FetchedOffsets, GroupResponse, LeftGroup, 
 use crate::state::GroupState;
 
 impl GroupShard {
-    /// Handles a request. The reply with its `token` is in this outcome or in a later one.
+    /// Handles a request. Its reply, tagged with `token`, is added to `out` or to the outcome of a later call.
     pub fn handle(&mut self, now: Now, token: u64, request: GroupRequest, out: &mut Outcome) {
         if !fits_records(&request) {
             out.reply(token, GroupResponse::Failed(ErrorCode::InvalidRequest));
@@ -56,7 +56,7 @@ impl GroupShard {
             out.reply(token, refuse_join(request.member_id.clone(), error));
             return;
         }
-        // The generator is moved out for the call, since the shard is borrowed mutably together with the group.
+        // Move the id generator out temporarily: the closure needs it while `with_group` borrows all of `self`.
         let mut ids = std::mem::take(&mut self.ids);
         self.groups.entry(request.group.clone()).or_insert_with(|| Group::new(request.group.clone()));
         self.with_group(now, &request.group, out, |group, work| group.join(&mut ids, token, request, work));

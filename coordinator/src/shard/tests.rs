@@ -209,7 +209,7 @@ impl Stage {
         self.now = Now { instant: to, wall: self.now.wall + i64::try_from(passed).unwrap() };
     }
 
-    /// Replaces the shard by one that has read the log. The waiting requests are lost.
+    /// Simulates a restart: rebuilds the shard from the log and drops all waiting requests.
     fn restart(&mut self) {
         self.starts += 1;
         let before = whole(&self.shard);
@@ -223,7 +223,7 @@ impl Stage {
         self.take(out);
     }
 
-    /// Writes the next piece of a checkpoint, and deletes the log before the checkpoint when it is complete.
+    /// Writes the next piece of a checkpoint. After the last piece, deletes the records that precede the checkpoint.
     fn checkpoint(&mut self, bytes: usize) {
         let (start, cursor) = self.checkpoint.take().unwrap_or_else(|| (self.log.len(), CheckpointCursor::default()));
         match self.shard.checkpoint(&cursor, bytes, &mut self.log) {
@@ -289,8 +289,7 @@ proptest! {
     }
 }
 
-/// With KIP-394 every client can request member ids. One that requests them and never joins must not lock out other
-/// groups.
+/// A client that keeps requesting member ids (KIP-394) but never joins must not lock other groups out of the shard.
 #[test]
 fn unused_member_ids_cannot_fill_a_shard() {
     let mut stage = Stage::new();

@@ -122,7 +122,8 @@ impl Stage {
         self.millis = until;
     }
 
-    /// Prints an outcome. A reply to another request than `token` is printed with the number of that request.
+    /// Prints an outcome and appends its records to the log. `token` is the current request; replies to other requests
+    /// are prefixed with their own token.
     fn show(&mut self, out: Outcome, token: u64, text: &mut String) {
         for record in &out.records {
             writeln!(text, "{}", print::record(record, &mut self.names)).unwrap();
@@ -138,7 +139,7 @@ impl Stage {
         }
     }
 
-    /// Replaces the shard by one that has read the log. The waiting requests are lost.
+    /// Simulates a restart: rebuilds the shard from the log and drops all waiting requests.
     fn restart(&mut self) -> String {
         self.starts += 1;
         self.shard = GroupShard::new(self.config.clone(), self.starts);

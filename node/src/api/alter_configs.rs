@@ -1,4 +1,4 @@
-//! `AlterConfigs` (key 33): the whole configuration of a resource at once (KIP-133).
+//! `AlterConfigs` (key 33): replaces the entire configuration of a resource (KIP-133).
 
 use bytes::Bytes;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
@@ -13,7 +13,8 @@ use crate::wire::{self, WireError};
 /// The API `AlterConfigs`.
 pub(super) const API: Api = Api { key: ApiKey::AlterConfigs, min: 0, advertised_min: 0, max: 2, handle };
 
-/// The timeout in milliseconds. The request carries none, so this is the value that Kafka uses between brokers.
+/// How long to wait for the change to be applied. The request has no timeout field, so this uses Kafka's inter-broker
+/// request timeout.
 pub(super) const TIMEOUT_MS: i32 = 30_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {

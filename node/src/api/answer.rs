@@ -1,5 +1,5 @@
-//! Builds responses from state that every thread can read: a small response on the connection's arbiter, a large one on
-//! a worker thread.
+//! Builds responses from shared broker state. Small responses are built on the connection's thread, and large responses
+//! on a worker thread.
 
 use std::fmt;
 
@@ -55,7 +55,7 @@ impl From<Answered> for Resume {
 pub struct BuildJob(Box<dyn FnOnce() -> Result<Frame, WireError> + Send>);
 
 impl BuildJob {
-    /// Returns the response's body: builds it, or takes the one that was built for another connection in the meantime.
+    /// Builds the response body, or reuses an identical response that was meanwhile built for another connection.
     ///
     /// # Errors
     /// When a field is set that the request's version does not have.
@@ -71,8 +71,8 @@ impl fmt::Debug for BuildJob {
 }
 
 impl Context<'_> {
-    /// Answers with the response that `make` builds. `size` is its number of items, compared with [`LARGE`]. A large
-    /// response is shared by all connections of the listener that send the same `request` at this version.
+    /// Builds a response with `make`: inline if it has fewer than [`LARGE`] items (`size`), otherwise in a job for a
+    /// worker thread. Large responses are cached by API, version, listener and the bytes that `request` returns.
     pub(super) fn answer<R: Encodable>(
         &self,
         (api, size, source): (ApiKey, usize, Source),

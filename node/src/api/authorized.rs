@@ -11,7 +11,7 @@ pub(super) const GROUP: i32 = bits(&[3, 6, 8, 10, 11]);
 /// IdempotentWrite.
 pub(super) const CLUSTER: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
 
-/// Returns the bit field with these operations, given by their numbers in the protocol.
+/// Returns a bit field with one bit set for each of the given ACL operation codes.
 const fn bits(operations: &[u8]) -> i32 {
     let mut field = 0;
     let mut at = 0;

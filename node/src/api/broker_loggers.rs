@@ -35,7 +35,8 @@ pub(super) fn describe(
     Ok(loggers.all().into_iter().map(row).collect())
 }
 
-/// Applies either all changes of a request, or none.
+/// Validates the log level changes in `resource`, then applies them unless `validate_only` is set. One invalid change
+/// rejects them all.
 pub(super) fn alter(
     loggers: &Loggers,
     me: BrokerId,

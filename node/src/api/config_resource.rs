@@ -1,4 +1,4 @@
-//! The resources with a configuration that can be described and changed, as the protocol names them.
+//! Config resource types and names, shared by the APIs that describe and alter configurations.
 
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{CommandResult, ConfigResource, ItemError, Outcome};
@@ -10,7 +10,7 @@ use super::metadata_call::error_of;
 pub(super) const TOPIC: i8 = 2;
 /// Number of the resource type "broker".
 pub(super) const BROKER: i8 = 4;
-/// Number of the resource type "broker logger" (KIP-412). It belongs to the process, not to the cluster.
+/// Number of the resource type "broker logger" (KIP-412). Log levels are per process, not cluster metadata.
 pub(super) const BROKER_LOGGER: i8 = 8;
 /// Number of the resource type "client metrics" (KIP-714).
 pub(super) const CLIENT_METRICS: i8 = 16;

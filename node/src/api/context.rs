@@ -59,9 +59,8 @@ impl Context<'_> {
         token
     }
 
-    /// Registers a wait for the leader of one partition in `asked` that has an election in progress; `None` if there is
-    /// no such partition. Returns the token that the answer will carry, and the deadline of the wait. The answer
-    /// arrives before the deadline or not at all.
+    /// Starts waiting for a leader to be elected in one of the partitions in `asked`. Returns the answer's token and
+    /// the deadline of the wait, or `None` if there is no election to wait for. No answer arrives after the deadline.
     pub(crate) fn await_leader(&mut self, asked: &LeaderQuery) -> Option<(u64, Instant)> {
         let token = self.out.token();
         let from = ReplyTo { caller: Caller::Connection(self.connection.id), token };
@@ -75,10 +74,10 @@ impl Context<'_> {
         self.out.given_up.push(token);
     }
 
-    /// Watches `partition` for a high watermark above `beyond`, unless it is already watched. The registration belongs
-    /// to the connection and outlives the request. Its answer goes to [`advanced`](super::Waiting::advanced) of the
-    /// request that waits at that time. Returns `false` when the replica has refused a watch since the last fetch
-    /// began.
+    /// Asks the replica to report when its high watermark exceeds `beyond`, unless `partition` is already watched. The
+    /// watch belongs to the connection and outlives this request: when it fires, [`advanced`](super::Waiting::advanced)
+    /// is called on whichever request is waiting. Returns `false` if the replica has refused a watch since the last
+    /// fetch began.
     pub(crate) fn watch(&mut self, partition: TopicPartition, beyond: Offset) -> bool {
         if self.connection.watches.is_refused(&partition) {
             return false;
@@ -99,15 +98,15 @@ impl Context<'_> {
         }
     }
 
-    /// Requests that a storage thread reads a cold range into memory; [`warmed`](super::Waiting::warmed) receives the
-    /// returned token.
+    /// Queues a job that loads a file range into the page cache on a storage thread. When the job is done,
+    /// [`warmed`](super::Waiting::warmed) is called with the returned token.
     pub(crate) fn warm(&mut self, job: WarmJob) -> u64 {
         let token = self.out.token();
         self.out.warms.push((token, job));
         token
     }
 
-    /// Requests that a worker thread checks records; [`checked`](super::Waiting::checked) receives the result.
+    /// Queues a job that validates records on a worker thread; [`checked`](super::Waiting::checked) gets the result.
     pub(crate) fn check(&mut self, job: CheckJob) {
         let token = self.out.token();
         self.out.checks.push((token, job));

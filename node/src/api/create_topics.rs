@@ -66,7 +66,7 @@ fn result_of(image: &Image, version: i16, name: String, outcome: Outcome<Created
             return result.with_error_code(code.code()).with_error_message(Some(StrBytes::from_string(message)));
         }
     };
-    // KIP-525 added the configuration, KIP-516 the topic id.
+    // The response includes the topic's configuration from v5 (KIP-525) and its id from v7 (KIP-516).
     let configs = if version >= 5 { configs(image, &created) } else { Vec::new() };
     result
         .with_error_message(None)

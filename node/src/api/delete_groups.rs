@@ -1,4 +1,4 @@
-//! `DeleteGroups` (key 42): deletes groups without members, and their offsets.
+//! `DeleteGroups` (key 42): deletes empty groups together with their committed offsets.
 
 use std::collections::BTreeMap;
 

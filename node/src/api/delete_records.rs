@@ -71,7 +71,7 @@ fn result(partition: i32, error: ErrorCode) -> DeleteRecordsPartitionResult {
 /// A request that waits for the answers of its partitions.
 struct Deleting {
     response: DeleteRecordsResponse,
-    /// Entry `n` holds the topic and partition index in the response for the call with token `first + n`.
+    /// Where each answer goes in `response`: entry `n` is the (topic, partition) position for token `first + n`.
     slots: Vec<(usize, usize)>,
     first: u64,
     left: usize,

@@ -1,7 +1,7 @@
 //! `DeleteTopics` (key 20): deletes topics by name, from version 6 on also by id (KIP-516).
 //!
-//! Each group coordinator deletes the committed offsets of the topics when its broker applies the deletion, before the
-//! answer ([`crate::metadata_store::MetadataEffect::ForgetTopics`]).
+//! When a broker applies the deletion, it tells its group coordinators to delete the topics' committed offsets
+//! ([`crate::metadata_store::MetadataEffect::ForgetTopics`]). This broker does so before it responds.
 
 use bytes::Bytes;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -39,7 +39,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     Ok(metadata_call::send(cx, command, deadline::of_change(request.timeout_ms), Box::new(finish)))
 }
 
-/// Returns the topics named in the request, and the error results of invalid entries.
+/// Returns the topics to delete, and an error result for each entry that gives both a name and an id, or neither.
 fn wanted(request: &DeleteTopicsRequest) -> (Vec<TopicRef>, Vec<DeletableTopicResult>) {
     let mut topics: Vec<TopicRef> = request.topic_names.iter().map(|name| TopicRef::Name(name.to_string())).collect();
     let mut results = Vec::new();

@@ -34,8 +34,8 @@ struct Wanted {
     documentation: bool,
 }
 
-/// The approximate number of config keys per resource, for estimating the response size. A key with its strings takes
-/// about as much space as a partition does in other responses.
+/// The approximate number of config keys per resource, used to estimate whether the response is large. The threshold
+/// counts partitions, and one key takes about as much space as one partition.
 const KEYS: usize = 32;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
@@ -55,7 +55,7 @@ fn describe_all(cx: &Context<'_>, request: &DescribeConfigsRequest) -> DescribeC
         documentation: request.include_documentation,
     };
     let image = cx.directory.image();
-    // A resource that is listed more than once gets one result, so that the cost of a request is bounded by its size.
+    // Describe each resource only once. Otherwise repeating a resource would let a small request cause a huge response.
     let mut seen = BTreeSet::new();
     let mut results = Vec::new();
     for resource in &request.resources {
@@ -129,7 +129,8 @@ fn rows(image: &Image, broker: BrokerId, resource: &ConfigResource) -> Result<Ve
     }
 }
 
-/// Returns the config keys of this broker. Without configured advertised listeners, the registered endpoints are shown.
+/// Describes this broker's configuration. If `advertised.listeners` is not set, its value is filled in from the
+/// endpoints that the broker registered.
 fn own(image: &Image, broker: BrokerId) -> Vec<Described> {
     let mut rows = describe_broker(&image.layers());
     let advertised = rows.iter_mut().find(|row| row.key.name == ADVERTISED);

@@ -33,12 +33,12 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     })
 }
 
-/// The assignment of the requested groups to their coordinators.
+/// The requested groups, split up by the coordinator that must be asked about them.
 struct Plan {
     groups: Vec<GroupId>,
     /// The positions of the groups in the request, by partition of `__consumer_offsets`.
     asked: BTreeMap<i32, Vec<usize>>,
-    /// The positions of groups without a coordinator.
+    /// The index in `groups` and the error code of each group that has no coordinator.
     refused: Vec<(usize, ErrorCode)>,
 }
 
@@ -100,8 +100,8 @@ impl Plan {
     }
 }
 
-/// Turns the state `Dead` into an error. Only missing groups have this state, since a coordinator removes a group that
-/// has lost its members and offsets.
+/// Reports a group in state `Dead` as `GROUP_ID_NOT_FOUND`. `Dead` always means that the group does not exist, because
+/// a coordinator removes a group once it has neither members nor offsets.
 fn refuse_missing(group: &mut DescribedGroup) {
     if group.error_code == ErrorCode::None.code() && &*group.group_state == GroupState::Dead.name() {
         group.error_code = ErrorCode::GroupIdNotFound.code();

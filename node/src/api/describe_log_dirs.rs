@@ -50,7 +50,7 @@ fn describe(cx: &Context<'_>, request: &DescribeLogDirsRequest) -> DescribeLogDi
     DescribeLogDirsResponse::default().with_results(vec![result])
 }
 
-/// Returns the topics and partitions named in the request, each once.
+/// Returns the requested topics and their requested partitions, without duplicates or unknown topics.
 fn wanted<'a>(request: &DescribeLogDirsRequest, image: &'a Image) -> BTreeMap<&'a str, (&'a Topic, BTreeSet<i32>)> {
     let mut wanted: BTreeMap<&str, (&Topic, BTreeSet<i32>)> = BTreeMap::new();
     for asked in request.topics.iter().flatten() {
@@ -62,7 +62,8 @@ fn wanted<'a>(request: &DescribeLogDirsRequest, image: &'a Image) -> BTreeMap<&'
     wanted
 }
 
-/// Returns the partitions of `topic` on this broker; `None` when it has none of the requested ones.
+/// Describes the partitions of `topic` that this broker hosts, limited to `numbers` if given. Returns `None` if no
+/// partition matches.
 fn described(cx: &Context<'_>, topic: &Topic, numbers: Option<&BTreeSet<i32>>) -> Option<DescribeLogDirsTopic> {
     let partition = |at: TopicPartition| {
         if numbers.is_some_and(|numbers| !numbers.contains(&at.partition)) {

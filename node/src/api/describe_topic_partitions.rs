@@ -83,8 +83,8 @@ impl Start {
     }
 }
 
-/// Returns the response to an invalid cursor. The API has no error for the whole response, so every topic gets the
-/// error.
+/// Builds the response for an invalid cursor. The API has no top-level error code, so every topic gets
+/// `INVALID_REQUEST`.
 fn refused(request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let names: BTreeSet<TopicName> = request.topics.into_iter().map(|topic| topic.name).collect();
     let topics = names.into_iter().map(|name| failed(name, ErrorCode::InvalidRequest)).collect();

@@ -1,10 +1,10 @@
-//! `ElectLeaders` (key 43): moves leadership to the preferred replica, or to one that may have lost records (KIP-460).
+//! `ElectLeaders` (key 43): requests preferred or unclean leader elections (KIP-460).
 //!
 //! The preferred leader is the first replica of the assignment. [`millrace_cluster::leaders`] asks the current leader,
 //! on any broker, to hand over its leadership. So every broker can serve the request.
 //!
-//! A client cannot start an election that may lose records. A majority of the replicas elects a leader by itself and
-//! loses nothing. Only the operator can give up a lost majority.
+//! Unclean elections are never carried out on a client's request. While a majority of the replicas is available, they
+//! elect a leader on their own without losing records. If the majority is lost, only the operator can force a recovery.
 
 mod waiting;
 
@@ -28,7 +28,7 @@ pub(super) const API: Api = Api { key: ApiKey::ElectLeaders, min: 0, advertised_
 
 /// From this version on, the response has a top-level error code.
 const TOP_ERROR_FROM: i16 = 1;
-/// The message when a client requests the election of a replica that may have lost records.
+/// The error message for a refused unclean election.
 const NO_UNCLEAN: &str = "The partition has no leader, and a replica that may lack acknowledged records is never elected: \
                           it gets a leader when a majority of its replicas is available again.";
 
@@ -78,7 +78,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     electing.begin(cx)
 }
 
-/// Starts elections in all topics. Partitions that need none are left out of the response, as in Kafka.
+/// Handles a request for all partitions. As in Kafka, partitions that need no election are left out of the response.
 fn all(cx: &mut Context<'_>, image: &Image, election: Election, electing: &mut Electing) {
     for topic in image.topics() {
         electing.topic(TopicName(StrBytes::from_string(topic.name.to_string())));
@@ -109,7 +109,8 @@ fn named(
     }
 }
 
-/// Starts the election of this partition, unless it needs none or cannot have one.
+/// Asks the partition's leader to hand over to the preferred replica. Returns an error code instead if the election is
+/// unnecessary or impossible, which is always so for an unclean election.
 fn elect(cx: &mut Context<'_>, topic: &Topic, number: i32, election: Election, deadline: Instant) -> Outcome {
     let Some(assignment) = topic.assignment(number) else {
         return Outcome::Known(ErrorCode::UnknownTopicOrPartition);

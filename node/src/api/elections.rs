@@ -1,5 +1,5 @@
-//! Requests that look up partition leaders wait for elections in progress ([`millrace_cluster::leaders::Leaderless`])
-//! before they are handled.
+//! Delays requests that look up partition leaders until the elections in progress have ended, so that the response can
+//! name the new leaders ([`millrace_cluster::leaders::Leaderless`]).
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use super::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
 use crate::wire::WireError;
 
-/// How much longer a request may wait for an election once it blocks the finished response to a later request. This is
-/// twice the usual duration of an election.
+/// How much longer a request may wait for an election once a later request's response is ready and queued behind it.
+/// This is twice the usual duration of an election.
 const HELD_UP: Duration = Duration::from_millis(50);
 
 /// Whether the frame is a request that looks up partition leaders. Such a request should be answered from the newest
@@ -27,16 +27,17 @@ pub fn asks_for_leaders(frame: &[u8]) -> bool {
 /// The partitions whose leaders a request needs.
 pub(super) struct Question {
     pub(super) asked: LeaderQuery,
-    /// Whether the request changes nothing, so that the requests behind it can begin before it is handled.
+    /// Whether the request is read-only. If so, later requests on the connection can start while this request waits.
     pub(super) changes_nothing: bool,
 }
 
-/// Decodes the partitions that a request needs.
+/// Decodes a request body to find the partitions whose leaders the request needs.
 type Read = fn(&Context<'_>, Bytes) -> Result<Question, WireError>;
 /// Handles the request.
 type Handle = fn(&mut Context<'_>, Bytes) -> Result<Step, WireError>;
 
-/// Handles a request once none of its partitions has an election in progress, or when the maximum wait has passed.
+/// Calls `handle` once none of the request's partitions has an election in progress, or when the wait times out. `read`
+/// extracts those partitions from `body`.
 pub(super) fn after(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handle) -> Result<Step, WireError> {
     if !cx.directory.leaderless().is_any(cx.now.instant) {
         return handle(cx, body);
@@ -60,7 +61,7 @@ pub(super) struct Wait {
 }
 
 impl Wait {
-    /// Begins a wait if a partition has an election in progress.
+    /// Starts waiting for the elections of the partitions in `asked`; `None` if there is no election to wait for.
     pub(super) fn begin(cx: &mut Context<'_>, asked: LeaderQuery) -> Option<Self> {
         let (token, until) = cx.await_leader(&asked)?;
         Some(Self { asked, token, until, limit: cx.now.instant.after(ELECTION_WAIT) })
@@ -93,7 +94,7 @@ impl Wait {
         self.until.min(self.limit)
     }
 
-    /// Shortens the wait, because this request is blocking the finished response to a later request.
+    /// Shortens the wait, because a later request's response is ready and cannot be sent until this request finishes.
     pub(super) fn hurry(&mut self, now: Instant) {
         self.limit = self.limit.min(now.after(HELD_UP));
     }

@@ -1,9 +1,9 @@
 //! The features in the response of `ApiVersions` (KIP-584).
 //!
-//! There is one feature, `metadata.version`, at one fixed level. In Kafka it is the format of the controllers' log,
-//! which Millrace does not have. Tools read the level as the release of Kafka. Level 19 is Kafka 3.7, the last release
-//! whose fetch protocol (version 16) is served. The features `group.version`, `transaction.version` and others enable
-//! APIs that are not served, so they are not listed.
+//! The only feature is `metadata.version`, at a fixed level. In Kafka it versions the controller log, which Millrace
+//! does not have, but tools use it to infer the Kafka release. Level 19 stands for Kafka 3.7, whose fetch protocol
+//! (version 16) Millrace supports. Other features, such as `group.version` and `transaction.version`, are omitted
+//! because Millrace does not serve the APIs that they enable.
 
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::messages::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};

@@ -1,9 +1,9 @@
 //! `Fetch` (key 1): returns record batches from many partitions, with long poll and incremental sessions (KIP-227).
 //!
-//! A fetch reads the published views of the partitions and returns slices of the mapped segments, without a message to
-//! a replica. Only a fetch with too few records registers with the replicas and waits. In a session, an empty partition
-//! stays registered until its high watermark moves, and no fetch reads it before. So a session with a thousand idle
-//! partitions and a busy one costs as much as the busy one.
+//! A fetch reads the partitions' published views and returns slices of the memory-mapped segments, without messaging
+//! the replicas. Only if it finds too few records does it register watches with the replicas and wait. In a session, a
+//! partition with no new records stays watched, and fetches skip it until its high watermark moves. Idle partitions in
+//! a session therefore add nothing to the cost of a fetch.
 
 mod open;
 mod read;
@@ -57,14 +57,14 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
 }
 
-/// Whether a Kafka broker sent the fetch: consumers have a negative replica id, and Millrace's replicas use a protocol
-/// of their own.
+/// Whether the fetch comes from an Apache Kafka follower, which is the only sender of a non-negative replica id.
+/// Consumers send a negative id, and Millrace's followers use their own protocol.
 fn is_follower(request: &FetchRequest, version: i16) -> bool {
     let replica = if version >= REPLICA_STATE_FROM { request.replica_state.replica_id } else { request.replica_id };
     replica.0 >= 0
 }
 
-/// Answers every partition of a follower with `INVALID_REQUEST`.
+/// Rejects a Kafka follower's fetch with `INVALID_REQUEST` for every partition.
 fn refuse_follower(cx: &mut Context<'_>, request: &FetchRequest) -> Result<Step, WireError> {
     let targets = Target::of_request(request, cx.version);
     let outcomes = targets.iter().map(|_| Outcome::failed(None, ErrorCode::InvalidRequest)).collect::<Vec<_>>();

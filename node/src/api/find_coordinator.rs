@@ -1,10 +1,9 @@
 //! `FindCoordinator` (key 10): returns the coordinator of a group; the first request creates `__consumer_offsets`.
 //!
-//! Millrace has no transactions, and a transactional producer should fail at once instead of retrying until its
-//! timeout. From version 4 on the code is `UNSUPPORTED_VERSION`, which the clients that use it (Java, franz-go) treat
-//! as fatal. librdkafka uses version 2 and retries after almost every code. It treats
-//! `TRANSACTIONAL_ID_AUTHORIZATION_FAILED` as fatal, so that is the code below version 4. The message gives the real
-//! reason in both cases.
+//! Millrace has no transactions, so a transactional producer should fail at once instead of retrying until it times
+//! out. From version 4 on, it gets `UNSUPPORTED_VERSION`, which the Java client and franz-go treat as fatal. Older
+//! versions get `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`, because librdkafka uses version 2 and retries on almost every
+//! other code. In both cases the error message gives the real reason.
 
 use bytes::Bytes;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -22,7 +21,8 @@ use crate::wire::{self, Frame, WireError};
 /// The API `FindCoordinator`.
 pub(super) const API: Api = Api { key: ApiKey::FindCoordinator, min: 0, advertised_min: 0, max: 4, handle };
 
-/// How long the creation of `__consumer_offsets` may take before the client has to retry; clients wait 30 s.
+/// How long to wait for `__consumer_offsets` to be created before telling the client to retry. This is well below the
+/// clients' request timeout of 30 s.
 const CREATION_TIMEOUT_MS: i32 = 15_000;
 
 /// From this version on, a request has several keys (KIP-699).

@@ -15,17 +15,17 @@ use crate::wire::{Frame, WireError};
 /// The answer of a coordinator, or the error code if it could not answer.
 pub(super) type Answered = Result<GroupResponse, ErrorCode>;
 
-/// Returns the partition of `__consumer_offsets` whose coordinator has the group. `NOT_COORDINATOR` while the topic
-/// does not exist: the client then sends FindCoordinator, which creates it.
+/// Returns the `__consumer_offsets` partition that stores `group`. Fails with `NOT_COORDINATOR` if the topic does not
+/// exist yet. The client then sends FindCoordinator, which creates the topic.
 pub(super) fn partition_of(image: &Image, group: &str) -> Result<i32, ErrorCode> {
     let partitions = image.topic(CONSUMER_OFFSETS).map_or(0, |topic| topic.partition_count());
     partition_for(group, partitions).ok_or(ErrorCode::NotCoordinator)
 }
 
-/// Returns the partition of a group id among `partitions`, as Kafka chooses it: `abs(id.hashCode()) % partitions` in
-/// Java.
+/// Maps a group id to a partition number with Kafka's formula, `abs(id.hashCode()) % partitions`. Returns `None` if
+/// `partitions` is 0.
 fn partition_for(group: &str, partitions: i32) -> Option<i32> {
-    // Java's strings are UTF-16, and `Utils.abs` of the smallest integer is 0.
+    // Match Kafka exactly: Java hashes UTF-16 code units, and Kafka's `Utils.abs` maps `i32::MIN` to 0.
     let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     hash.checked_abs().unwrap_or(0).checked_rem(partitions)
 }
@@ -89,7 +89,7 @@ where
     }
 }
 
-/// Returns the values in their order, each once, so that repetitions in a request do not increase its cost.
+/// Removes duplicates and keeps the order, so that repeating an item in a request causes no extra work.
 pub(super) fn distinct<T: Ord + Clone>(values: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut seen = BTreeSet::new();
     values.into_iter().filter(|value| seen.insert(value.clone())).collect()

@@ -25,7 +25,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         member_id: groups::text(&request.member_id),
         instance_id: groups::optional(request.group_instance_id.as_ref()),
         client_id: cx.client_id.into(),
-        // Java formats an address with a leading slash.
+        // Kafka reports the host as Java prints an address, with a leading slash.
         client_host: format!("/{}", cx.connection.origin.client_host).into(),
         session_timeout: millis(request.session_timeout_ms),
         rebalance_timeout: millis(rebalance_timeout_ms),

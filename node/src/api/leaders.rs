@@ -1,4 +1,4 @@
-//! Adds the current leader to errors that redirect a client to it (KIP-951).
+//! Looks up the current leader for error responses, so that the client can go straight to the right broker (KIP-951).
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::Context;
 #[derive(Debug, Default)]
 pub(super) struct Leaders(BTreeSet<BrokerId>);
 
-/// The endpoint of a broker on the listener of the connection.
+/// A leader's address on the listener that the client is connected to.
 pub(super) struct LeaderEndpoint {
     pub(super) id: BrokerId,
     pub(super) host: StrBytes,

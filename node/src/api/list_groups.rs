@@ -14,7 +14,7 @@ use crate::wire::{self, Frame, WireError};
 /// The API `ListGroups`.
 pub(super) const API: Api = Api { key: ApiKey::ListGroups, min: 0, advertised_min: 0, max: 5, handle };
 
-/// The type of all groups (KIP-848).
+/// The group type (KIP-848) reported for every group; Millrace has only classic groups.
 const TYPE: &str = "classic";
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {

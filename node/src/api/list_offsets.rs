@@ -1,7 +1,7 @@
 //! `ListOffsets` (key 2): returns the offset for a timestamp, or for one of the special timestamps.
 //!
-//! A search by timestamp reads batches. A storage thread first reads cold ones into memory, for a few partitions at a
-//! time.
+//! A lookup by timestamp has to read batches. If they are not in the page cache, a storage thread loads them first, for
+//! a few partitions at a time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -43,8 +43,8 @@ const READ_COMMITTED: i8 = 1;
 
 /// The maximum number of partitions per request whose batches are loaded into the page cache at the same time.
 const MAX_COLD: usize = 16;
-/// How many times a partition's batches are loaded into the page cache before the client has to retry. The pages may be
-/// evicted again while the request waits.
+/// How many times a lookup tries to load a partition's batches into the page cache before it tells the client to retry.
+/// One try may not be enough, because the pages can be evicted before the lookup reads them.
 const MAX_WARM_ROUNDS: u32 = 3;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
@@ -67,13 +67,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if listing.warming.is_empty() { Ok(Step::Reply(listing.reply(cx)?)) } else { Ok(Step::Wait(Box::new(listing))) }
 }
 
-/// A topic index and a partition index within that topic. They are the same in the request and the response.
+/// The position of a partition entry: `(i, j)` means `topics[i].partitions[j]`, in both request and response.
 type Place = (usize, usize);
 
 /// A request in progress.
 ///
-/// Invariant: `response` has a partition for each partition of `request`, at the same place. While `cold` is not empty,
-/// neither is `warming`.
+/// Invariants: `response` lists the same partitions as `request`, in the same order. Partitions are queued in `cold`
+/// only while `warming` has reads in progress.
 struct Listing {
     request: ListOffsetsRequest,
     response: ListOffsetsResponse,
@@ -115,7 +115,8 @@ impl Listing {
         self.response
     }
 
-    /// Sets an error for partitions that are named more than once, and returns the others.
+    /// Sets `INVALID_REQUEST` for each partition that the request lists more than once. Returns the positions of the
+    /// remaining partitions.
     fn refuse_twice(&mut self, version: i16) -> Vec<Place> {
         let twice = named_twice(&self.request);
         let named = |place: &Place| {
@@ -132,7 +133,7 @@ impl Listing {
         valid
     }
 
-    /// Returns the offset in one partition.
+    /// Looks up the requested offset for the partition at `place`; `None` if `place` is out of bounds.
     fn find(&self, cx: &Context<'_>, image: &Image, place: Place) -> Option<Result<ByTime, ErrorCode>> {
         let committed_only = self.request.isolation_level == READ_COMMITTED;
         let topic = self.request.topics.get(place.0)?;

@@ -16,7 +16,8 @@ use crate::wire::{self, WireError};
 /// The API `ListPartitionReassignments`.
 pub(super) const API: Api = Api { key: ApiKey::ListPartitionReassignments, min: 0, advertised_min: 0, max: 0, handle };
 
-/// Lists only reassignments in progress. Other partitions, and those that do not exist, are left out, as in Kafka.
+/// Lists the ongoing reassignments. As in Kafka, requested partitions that are unknown or not being reassigned are
+/// silently omitted.
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListPartitionReassignmentsRequest = wire::decode(body, cx.version)?;
     let image = cx.directory.image();

@@ -1,4 +1,4 @@
-//! Finds the topics and partitions that a request names, and the brokers and replicas that a response shows.
+//! Lookups shared by the request handlers: topics, partitions, leader epochs, in-sync replicas and unreachable brokers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,22 +19,23 @@ pub(super) fn topic_by_id(image: &Image, id: Uuid) -> Result<&Topic, ErrorCode> 
     image.topic_by_id(TopicId(id)).map(AsRef::as_ref).ok_or(ErrorCode::UnknownTopicId)
 }
 
-/// Returns the view of a topic's partition. `UNKNOWN_TOPIC_OR_PARTITION` when the topic has no such partition,
-/// `NOT_LEADER_OR_FOLLOWER` when it is not hosted here, or not yet.
+/// Returns the view of this broker's replica of a partition. Fails with `UNKNOWN_TOPIC_OR_PARTITION` if the topic has
+/// no such partition, and with `NOT_LEADER_OR_FOLLOWER` if no replica of it is running here.
 pub(super) fn hosted(directory: &Directory, topic: &Topic, partition: i32) -> Result<Arc<PartitionView>, ErrorCode> {
     topic.assignment(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     directory.partition(&TopicPartition::new(topic.id, partition)).ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
-/// Checks the client's leader epoch by [`known`], and returns the epoch in which the replica leads.
+/// Returns this replica's leader epoch. Fails if [`known`] rejects the client's `epoch`, or if the replica does not
+/// lead.
 pub(super) fn led(view: &PartitionView, epoch: LeaderEpoch) -> Result<LeaderEpoch, ErrorCode> {
     known(view, epoch)?;
     view.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
-/// Compares the client's leader epoch with the replica's, whether the replica leads or not (KIP-320). An `epoch` of
-/// `-1` skips the comparison. A replica that is still at epoch 0 has seen no election, and yields
-/// `NOT_LEADER_OR_FOLLOWER`.
+/// Checks that the client's leader `epoch` equals the replica's epoch, on leaders and followers alike (KIP-320). An
+/// `epoch` of `-1` skips the comparison. Always fails with `NOT_LEADER_OR_FOLLOWER` if the replica has seen no election
+/// yet (epoch 0).
 pub(super) fn known(view: &PartitionView, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
     match view.epoch() {
         0 => Err(ErrorCode::NotLeaderOrFollower),
@@ -45,8 +46,8 @@ pub(super) fn known(view: &PartitionView, epoch: LeaderEpoch) -> Result<(), Erro
     }
 }
 
-/// Returns the in-sync replicas of an assignment, in the assignment's order. Without a leader, returns the reachable
-/// members of the last reported ISR, or all reachable replicas if no ISR was ever reported.
+/// Returns the in-sync members of `replicas`, in the same order. If there is no `leader`, returns the reachable members
+/// of the last reported ISR, or all reachable replicas if no ISR was ever reported.
 pub(super) fn in_sync(
     directory: &Directory,
     at: &TopicPartition,
@@ -62,12 +63,11 @@ pub(super) fn in_sync(
     last.into_iter().filter(|id| directory.is_reachable(*id)).collect()
 }
 
-/// Returns the registered brokers that are hidden from clients: those that have been unreachable for more than a
-/// moment. Clients send some requests to every broker that they know, for example to list groups, and an unreachable
-/// one would fail them.
+/// Returns the brokers to hide from clients because they are unreachable, except brokers that were lost only just now.
+/// Clients send some requests, such as ListGroups, to every known broker, and fail if any broker is down.
 ///
-/// Empty while this broker cannot reach a majority. Then this broker itself is isolated, and a client that knew only
-/// this one would never find the others.
+/// Returns an empty set if this broker cannot reach a majority. It may be the isolated one, and hiding the rest of the
+/// cluster would strand its clients.
 pub(super) fn silent(directory: &Directory, image: &Image) -> BTreeSet<BrokerId> {
     let registered = image.brokers();
     let mut silent: BTreeSet<BrokerId> = registered.keys().copied().filter(|id| !directory.is_reachable(*id)).collect();

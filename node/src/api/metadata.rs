@@ -78,12 +78,12 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
 }
 
-/// Removes the duplicates of a short list. For a long list, [`response::answer`] does that on a worker thread.
+/// Deduplicates `values` if the list is short. [`response::answer`] deduplicates long lists on a worker thread.
 fn distinct_if_few<T: Ord + Clone>(values: Vec<T>) -> Vec<T> {
     if values.len() < LARGE { distinct(values) } else { values }
 }
 
-/// The error for a topic of an invalid request.
+/// Returns the `INVALID_REQUEST` entry for `topic`, used when the whole request is rejected.
 fn refuse(version: i16, topic: MetadataRequestTopic) -> Item {
     // Before version 12, the name in the response cannot be null.
     let unnamed = (version < BY_ID).then(StrBytes::default);

@@ -11,8 +11,8 @@ use crate::wire::{Frame, WireError};
 /// Builds the response from the result of the command.
 pub(super) type Finish = Box<dyn FnOnce(&Context<'_>, CommandResult) -> Result<Frame, WireError> + Send>;
 
-/// Sends `command` to the metadata store and answers with `finish`. After `timeout_ms` milliseconds the result is
-/// `REQUEST_TIMED_OUT`, although the command may still be carried out.
+/// Sends `command` to the metadata store; `finish` turns the result into the response. If no result arrives within
+/// `timeout_ms`, `finish` gets `REQUEST_TIMED_OUT`, although the command may still take effect.
 pub(super) fn send(cx: &mut Context<'_>, command: Command, timeout_ms: i32, finish: Finish) -> Step {
     let token = cx.call(Call::Metadata(command));
     let deadline = deadline::after_ms(cx.now, timeout_ms);
@@ -33,8 +33,8 @@ pub(super) fn failed(code: ErrorCode) -> CommandResult {
     CommandResult::Failed(ItemError::new(code, code.message()))
 }
 
-/// Returns the error of a failed command. The caller has handled the result variant that it expects, so any other
-/// variant becomes an error too.
+/// Extracts the error from a `Failed` result. Callers match their own success variant first, so every other variant is
+/// unexpected and maps to `UNKNOWN_SERVER_ERROR`.
 pub(super) fn error_of(result: CommandResult) -> ItemError {
     match result {
         CommandResult::Failed(error) => error,

@@ -16,7 +16,7 @@ use super::groups::{self, Answered};
 use super::{Api, Context, Step};
 use crate::wire::{self, Frame, WireError};
 
-/// The API `OffsetCommit`. Version 1, which Apache Kafka 4 has removed, is not in the codec.
+/// The API `OffsetCommit`. Version 1 is decoded by hand, because Apache Kafka 4 removed it and the codec lacks it.
 pub(super) const API: Api =
     Api { key: ApiKey::OffsetCommit, min: oldest::VERSION, advertised_min: oldest::VERSION, max: 9, handle };
 
@@ -57,8 +57,9 @@ struct Pending {
 }
 
 impl Pending {
-    /// Adds a topic of the request, and returns its part for the coordinator. Missing partitions get their error here.
-    /// `timestamps` yields the commit timestamp of each partition, or nothing where the version has none.
+    /// Adds `topic` to the response, with an error for each unknown partition. Returns the remaining offsets to send to
+    /// the coordinator, or `None` if there are none. `timestamps` yields one commit timestamp per partition in version
+    /// 1, and is empty in later versions.
     fn add(
         &mut self,
         image: &Image,

@@ -1,5 +1,5 @@
-//! `OffsetForLeaderEpoch` (key 23): returns the end of an epoch to a consumer that validates its position (KIP-101,
-//! KIP-320).
+//! `OffsetForLeaderEpoch` (key 23): returns the end offset of a leader epoch, which consumers use to detect log
+//! truncation (KIP-101, KIP-320).
 
 use bytes::Bytes;
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;

@@ -7,12 +7,12 @@ use millrace_types::TopicPartition;
 use super::BuildJob;
 use crate::call::Call;
 
-/// Calls, cancellations and jobs of one step, in the order of the handler's requests.
+/// The calls, cancellations and jobs that handlers queued during one step. Each list is in queueing order.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     /// Calls to other cores with their tokens.
     pub(crate) calls: Vec<(u64, Call)>,
-    /// Tokens of waits for elections. Their answers arrive although `calls` has no entry for them.
+    /// Tokens of waits for a leader election. These waits are not calls, but the connection must accept their answers.
     pub(crate) expected: Vec<u64>,
     /// Tokens of answers that are no longer awaited.
     pub(crate) given_up: Vec<u64>,

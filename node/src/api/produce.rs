@@ -1,8 +1,8 @@
 //! `Produce` (key 0): appends record batches.
 //!
-//! The connection's arbiter checks the batch of each partition; a worker thread does it if records must be decompressed
-//! or compressed. Then the partition's replica assigns offsets, appends the batch, and answers when the requested acks
-//! are reached.
+//! Each partition's batch is validated on the connection's thread, or on a worker thread if records must be
+//! decompressed or compressed. The partition's replica then assigns offsets, appends the batch, and answers once the
+//! request's `acks` setting is satisfied.
 
 mod legacy;
 mod respond;
@@ -46,8 +46,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         -1 => Ok(Acks::All),
         _ => Err(ErrorCode::InvalidRequiredAcks),
     };
-    // Only acks=all waits for other replicas. For the other values, a timeout of 0 must not fail a write that the
-    // leader completes alone.
+    // The timeout applies only to acks=all, which waits for other replicas. With acks 0 or 1 the leader completes the
+    // write alone, and a short timeout such as 0 must not fail it.
     let deadline = match acks {
         Ok(Acks::All) => deadline::after_ms(cx.now, request.timeout_ms),
         _ => Instant::NEVER,
@@ -85,7 +85,8 @@ fn writable(topic: &Topic) -> Result<&Topic, ErrorCode> {
     if topic.internal { Err(ErrorCode::InvalidTopicException) } else { Ok(topic) }
 }
 
-/// Returns the job that validates one partition's records, if the replica can accept a write.
+/// Checks that partition `number` can accept a write. Returns the append's parameters and the job that validates
+/// `records`, or the error to report.
 fn accept(
     cx: &Context<'_>,
     target: Target<'_>,
@@ -113,11 +114,11 @@ fn accept(
     Ok((Append { partition, acks: target.acks, deadline: target.deadline }, check))
 }
 
-/// Returns the limits for a batch, by the topic's settings and the request's version.
+/// Returns the validation rules for a batch, derived from the topic's settings and the request version.
 fn limits(topic: &Topic, version: i16) -> BatchLimits {
     let settings = &topic.settings;
     BatchLimits {
-        // A larger batch could not be replicated.
+        // Cap the topic's limit at `MAX_BATCH`, the largest batch that can be sent to a follower.
         max_message_bytes: usize::try_from(settings.max_message_bytes).unwrap_or(0).min(MAX_BATCH),
         timestamp_type: match settings.timestamp_type {
             TopicTimestampType::CreateTime => TimestampType::CreateTime,

@@ -60,19 +60,19 @@ pub trait Waiting: Send {
         Ok(Resume::Wait)
     }
 
-    /// Whether the request has records that were not sent to their partitions yet. Later records must not overtake
-    /// them.
+    /// Whether the request still has records to hand to their replicas. If so, later Produce requests must wait, to
+    /// keep the records in order.
     fn holds_records(&self) -> bool {
         false
     }
 
-    /// Whether later requests may begin before this one is done. That is safe if this request changes nothing and does
-    /// not read their changes.
+    /// Whether later requests on the connection may start while this request waits. This is safe if the request has no
+    /// changes left to make, and its response does not depend on what the later requests change.
     fn lets_others_begin(&self) -> bool {
         false
     }
 
-    /// Shortens the wait, because this request is blocking the finished response to a later request.
+    /// Shortens the wait, because a later request's response is ready and cannot be sent until this request finishes.
     fn hurry(&mut self, now: Instant) {
         let _ = now;
     }

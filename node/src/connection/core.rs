@@ -1,8 +1,8 @@
-//! The core of a connection: it decides when each request begins and when each response leaves.
+//! The state machine of a client connection. It decides when each request starts and when each response is sent.
 //!
-//! Kafka handles the requests of a connection one after another, and clients rely on it: a request sees the effects of
-//! earlier ones, and responses leave in the order of the requests. Requests that arrive early are held. There are two
-//! exceptions:
+//! Kafka handles a connection's requests one at a time, and clients rely on this: a request sees the effects of earlier
+//! requests, and responses arrive in request order. So a pipelined request is held until the requests before it are
+//! done, with two exceptions:
 //!
 //! - Produce requests overlap, since the mailboxes of their partitions keep the order of their records. Otherwise each
 //!   connection could write only one batch per flush.
@@ -95,8 +95,8 @@ impl Connection {
         self.requests.is_empty()
     }
 
-    /// Whether records have arrived that were not sent to their partitions yet, because earlier records of the
-    /// connection are being checked.
+    /// Whether all requests in flight are Produce requests, and some of their records have not reached a replica yet
+    /// because a worker thread is still validating a batch.
     #[must_use]
     pub fn holds_records(&self) -> bool {
         self.requests.iter().all(Request::is_produce) && !self.requests.iter().all(Request::lets_produce_follow)
@@ -121,7 +121,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Begins requests and sends responses until none is ready.
+    /// Sends finished responses and starts held requests until no more progress is possible.
     fn proceed(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), Closing> {
         loop {
             self.send_done(out);
@@ -151,7 +151,7 @@ impl Connection {
         self.requests.range(..next).all(|before| before.lets_follow(request)).then_some(next)
     }
 
-    /// Shortens the wait of the oldest request when it blocks finished responses.
+    /// Tells the oldest request to shorten its wait if a finished response is queued behind it.
     fn hurry_first(&mut self, now: Now) {
         let mut requests = self.requests.iter_mut();
         if let Some(Request { state: State::Waiting(first), .. }) = requests.next()
@@ -182,7 +182,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Continues the request `number`.
+    /// Calls `go_on` on the waiting request with sequence number `number`, and applies the result. Does nothing if that
+    /// request is no longer waiting.
     fn resume(
         &mut self,
         now: Now,
@@ -209,7 +210,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Turns the outbox of the request `number` into effects.
+    /// Drains the outbox into `out`, and records that the answers belong to the request with sequence number `number`.
     fn dispatch(&mut self, number: u64, out: &mut Vec<ConnectionEffect>) {
         for (token, partition) in self.outbox.cancelled.drain(..) {
             out.push(ConnectionEffect::CancelWatch { token, partition });
@@ -371,8 +372,8 @@ fn respond(request: &Request, body: Frame) -> Result<Frame, Closing> {
         .map_err(|error| refused(header, &error))
 }
 
-/// Returns the reason to close the connection after a malformed request or a response that cannot be encoded. Later
-/// responses would no longer line up with their requests.
+/// Logs a decode or encode error, and returns the reason for closing the connection. Skipping the response instead
+/// would leave later responses out of step with their requests.
 fn refused(header: &RequestHeader, error: &WireError) -> Closing {
     tracing::debug!(key = header.api_key, version = header.api_version, client = header.client_id, %error, "cannot decode a request or encode its response");
     match error {

@@ -4,8 +4,8 @@ use kafka_protocol::messages::ApiKey;
 
 use super::request::{Request, State};
 
-/// Counts of in-flight requests, for metrics. The requests are bounded by the connection's own limit
-/// ([`super::Connection::wants_frames`]) and by the purgatories of the replicas.
+/// Counts of in-flight requests. They feed metrics only: limits are enforced by [`super::Connection::wants_frames`] and
+/// by the replicas' purgatories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnectionLoad {
     /// The number of requests.
@@ -14,7 +14,7 @@ pub struct ConnectionLoad {
     pub bytes: usize,
     /// Produce requests that wait for their acknowledgement.
     pub produces: usize,
-    /// Bytes of the frames of these Produce requests.
+    /// The total frame size of the Produce requests that wait for their acknowledgement, in bytes.
     pub produce_bytes: usize,
     /// Fetch requests that wait for records or for pages from the disk.
     pub fetches: usize,
@@ -39,7 +39,7 @@ impl ConnectionLoad {
         load
     }
 
-    /// Returns this total after one connection's load has changed from `before` to `after`.
+    /// Returns `self - before + after`, to update a sum over many connections when one connection's load changes.
     #[must_use]
     pub fn exchanged(self, before: Self, after: Self) -> Self {
         let figure = |total: usize, before: usize, after: usize| (total + after).saturating_sub(before);

@@ -23,13 +23,13 @@ pub(super) struct Request {
 /// Held -> Waiting -> Building -> Done        Held -> Building -> Done
 /// ```
 pub(super) enum State {
-    /// The request waits for earlier ones; its body is not decoded.
+    /// The request has not started, because it waits for earlier requests. Holds the undecoded body.
     Held(Bytes),
     /// The request's handler waits for answers.
     Waiting(Box<dyn Waiting>),
     /// A worker thread builds the request's response.
     Building,
-    /// The request is done; its response, if it has one, waits for the earlier ones.
+    /// The request is done. Its response (`None` for acks 0) is sent once all earlier responses have been sent.
     Done(Option<Frame>),
 }
 
@@ -42,7 +42,7 @@ impl Request {
         self.api.key == ApiKey::Produce
     }
 
-    /// Whether `next`, behind this request, may begin before this one has its response.
+    /// Whether the later request `next` may start before this request's response is sent.
     pub(super) fn lets_follow(&self, next: &Self) -> bool {
         match &self.state {
             State::Held(_) | State::Building => false,

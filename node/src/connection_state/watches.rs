@@ -1,8 +1,7 @@
-//! The watches of a connection for high watermarks: one registration per partition, kept across requests.
+//! A connection's high watermark watches: at most one per partition, kept across requests.
 //!
-//! A registration is one-shot: the replica answers it once and drops it. It stays armed when the fetch that made it is
-//! answered for another reason. So a session with a thousand idle partitions registers each of them once, and not with
-//! every fetch.
+//! A watch fires once, and the replica then drops it. Until then it stays registered, even after the fetch that created
+//! it has been answered. So a session registers each idle partition once, not on every fetch.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -29,7 +28,7 @@ impl Watches {
         self.session
     }
 
-    /// Assigns the watches to another fetch session; returns the registrations to cancel.
+    /// Switches to fetch session `session` and forgets all existing watches. Returns them for the caller to cancel.
     #[must_use]
     pub(crate) fn assign(&mut self, session: i32) -> Vec<(u64, TopicPartition)> {
         self.session = session;

@@ -1,5 +1,4 @@
-//! The cache of the broker's fetch sessions: a bounded number of slots, and the choice of the session to evict when
-//! they are full.
+//! The broker's bounded cache of fetch sessions, and its eviction policy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +10,8 @@ use parking_lot::Mutex;
 
 use super::{FetchSession, NO_SESSION};
 
-/// A session that was created or used within this time is not evicted for another one (KIP-227: two minutes).
+/// The eviction threshold of KIP-227. Any new session can evict a session that has been unused for this long. A session
+/// still in use can be evicted only by a larger session, and only once it is this old.
 const EVICTION: Duration = Duration::from_secs(120);
 
 /// The maximum number of partitions of a session; a fetch of more partitions is served without a session.
@@ -19,7 +19,7 @@ const MAX_PARTITIONS: usize = 100_000;
 /// The maximum number of partitions of all sessions: about 300 MB with the longest topic names.
 const MAX_TOTAL_PARTITIONS: usize = 1_000_000;
 
-/// A session, shared by cache and connections. The lock is held within one step, and never across two.
+/// A fetch session, shared between the cache and the connections. The lock is never held beyond the current step.
 pub(crate) type SharedSession = Arc<Mutex<FetchSession>>;
 
 /// The cache of all incremental fetch sessions of a broker.
@@ -50,8 +50,8 @@ struct Entry {
 }
 
 impl FetchSessions {
-    /// A cache with room for `slots` sessions. Session ids are drawn from `seed`. So a client that reconnects after a
-    /// restart does not find another client's session under its old id.
+    /// Creates a cache with room for `slots` sessions. Session ids are pseudo-random, generated from `seed`, so that an
+    /// id from before a broker restart is unlikely to match another client's new session.
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
         Self { slots, cache: Mutex::new(Cache { entries: BTreeMap::new(), partitions: 0, seed }) }
@@ -75,7 +75,8 @@ impl FetchSessions {
         self.cache.lock().partitions
     }
 
-    /// Creates a session of `partitions` partitions, which the caller adds; `None` when there is no room for it.
+    /// Creates an empty session and reserves room for `partitions` partitions, which the caller then adds. May evict
+    /// another session. Returns `None` if there is no room.
     pub(crate) fn create(
         &self,
         now: Instant,
@@ -108,8 +109,8 @@ impl FetchSessions {
         self.cache.lock().entries.get(&id).map(|entry| Arc::clone(&entry.session))
     }
 
-    /// Records that the session was used and has `partitions` partitions. Closes it and returns false when it exceeds a
-    /// partition limit.
+    /// Updates the session's last-use time and partition count. If the new count exceeds the per-session or total
+    /// limit, removes the session and returns false.
     #[must_use]
     pub(crate) fn touch(&self, id: i32, now: Instant, partitions: usize) -> bool {
         let mut cache = self.cache.lock();

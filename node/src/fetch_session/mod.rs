@@ -12,7 +12,7 @@ pub(crate) use session::{FetchSession, PartitionKey, Sent, SlotId, TopicKey, Wan
 pub(crate) const NO_SESSION: i32 = 0;
 /// Session epoch of a full fetch that requests a new session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;
-/// Session epoch of a full fetch that requests no session and closes the one it names.
+/// The epoch with which a client asks for a sessionless full fetch. Any session that the request names is closed.
 pub(crate) const FINAL_EPOCH: i32 = -1;
 
 /// Returns the session epoch after `epoch`. It wraps from `i32::MAX` to 1, because 0 and -1 are reserved for opening

@@ -1,4 +1,5 @@
-//! One session: its partitions, those that the next fetch must read, and the offsets that the client last received.
+//! The state of one fetch session: its partitions, which of them the next fetch must read, and the offsets last sent to
+//! the client.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -58,8 +59,8 @@ struct Slot {
 
 /// One session.
 ///
-/// A partition is *pending* when the next fetch must read it: it had data or an error, it has not been read yet, or its
-/// watch has fired. The connection that owns the session watches all others, and they cost a fetch nothing.
+/// A partition is *pending* if the next fetch must read it: its last read returned data or an error, it has not been
+/// read yet, or its watch has fired. Fetches skip all other partitions, which the owning connection watches instead.
 #[derive(Debug)]
 pub(crate) struct FetchSession {
     id: i32,
@@ -143,7 +144,8 @@ impl FetchSession {
         self.set_pending(slot);
     }
 
-    /// Removes a partition. Returns the partition that it was resolved to, whose watch the caller cancels.
+    /// Removes `key` from the session. Returns the partition whose watch the caller must cancel, or `None` if the key
+    /// is unknown or was never resolved to a partition.
     pub(crate) fn forget(&mut self, key: &PartitionKey) -> Option<TopicPartition> {
         let slot = self.by_key.remove(key)?;
         let removed = self.slots.remove(&slot)?;
@@ -153,7 +155,8 @@ impl FetchSession {
         Some(partition)
     }
 
-    /// Makes `partition` pending, as its high watermark has moved.
+    /// Marks `partition` as pending because its watch has fired. Returns its slot, or `None` if it is not in the
+    /// session.
     pub(crate) fn fired(&mut self, partition: &TopicPartition) -> Option<SlotId> {
         let slot = *self.by_partition.get(partition)?;
         self.set_pending(slot);
@@ -187,8 +190,8 @@ impl FetchSession {
         self.slots.get_mut(&slot).is_some_and(|known| known.sent.replace(sent) != Some(sent))
     }
 
-    /// Removes a slot from the pending ones: it has been read and is watched, so no fetch reads it until the watch
-    /// fires.
+    /// Takes a slot out of the pending queue, so that fetches skip it. Used for a partition that is fully read and
+    /// watched; the slot becomes pending again when the watch fires.
     pub(crate) fn rest(&mut self, slot: SlotId) {
         if let Some(turn) = self.slots.get_mut(&slot).and_then(|known| known.turn.take()) {
             self.pending.remove(&turn);

@@ -1,24 +1,24 @@
-//! Checkpoints bound the coordinator's log: the live state is written again, then the log before it is deleted.
+//! Checkpoints keep the coordinator's log short: the live state is appended again, and older records are then deleted.
 //!
-//! A checkpoint is due when `log > max(MIN, 2 * live)`. Its records are appended like all others, one piece per batch,
-//! between the records of requests. `coordinator/src/shard/checkpoint.rs` proves that the log from the first of them on
-//! holds the whole state. The coordinator deletes the log before the first one only when the last one is committed. So
-//! a crash leaves either the whole log, or the whole log and a part of a checkpoint, or the checkpoint and the records
-//! after it. Each of them replays to the same state. A failed append drops the checkpoint, and the next one begins from
-//! the start.
+//! A checkpoint is due when the log exceeds both `MIN_LOG_BYTES` and twice the size of the live state. It is appended
+//! one piece per batch, interleaved with the records of requests. The log from the checkpoint's first record on holds
+//! the whole state (proof in `coordinator/src/shard/checkpoint.rs`). Older records are deleted only after the whole
+//! checkpoint is committed. So a crash leaves either the full log, possibly with a partial checkpoint, or the log from
+//! a complete checkpoint on. Both replay to the same state. A failed append abandons the checkpoint, and the next
+//! checkpoint starts from scratch.
 
 use std::ops::Range;
 
 use millrace_coordinator::{CheckpointCursor, GroupShard, Record};
 use millrace_types::Offset;
 
-/// The smallest log that gets a checkpoint; a shorter one is replayed within milliseconds.
+/// Logs up to this size are not checkpointed, because replaying them takes only milliseconds.
 const MIN_LOG_BYTES: u64 = 4 << 20;
 
 /// Bytes of live state that one batch adds to the checkpoint.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The length of the log, and the checkpoint in progress.
+/// Tracks the log's size, to decide when a checkpoint is due, and the progress of the current checkpoint.
 #[derive(Debug)]
 pub(super) struct Checkpoint {
     /// Bytes of log since the start of the last checkpoint.
@@ -53,7 +53,7 @@ impl Checkpoint {
     }
 
     /// If a checkpoint is due or in progress, appends its next piece to `records`. `yielded` is the number of records
-    /// produced before that piece.
+    /// queued for the log since the load, and thus the serial number of the piece's first record.
     pub(super) fn add_piece(&mut self, shard: &GroupShard, yielded: u64, records: &mut Vec<Record>) {
         if self.run.is_none() && self.log_bytes > MIN_LOG_BYTES.max(2 * shard.live_bytes() as u64) {
             self.run = Some(Run {
@@ -78,7 +78,8 @@ impl Checkpoint {
         self.log_bytes += bytes as u64;
     }
 
-    /// Notes that the records with these serial numbers are committed, starting at `base_offset`.
+    /// Notes that a batch is committed. `records` are its records' serial numbers, counted since the load, and
+    /// `base_offset` is the log offset of its first record.
     pub(super) fn note_committed(&mut self, records: Range<u64>, base_offset: Offset) {
         let offset_of = |number: u64| base_offset.saturating_add_unsigned(number - records.start);
         if let Some(run) = &mut self.run
@@ -91,8 +92,8 @@ impl Checkpoint {
         self.next_offset = offset_of(records.end);
     }
 
-    /// Returns the offset below which the log can be deleted, once the whole checkpoint is committed. `token`
-    /// identifies the deletion.
+    /// Returns the offset below which the caller should delete the log, and remembers `token` as the token of that
+    /// call. Returns `None` if no checkpoint is fully committed, or if the deletion has already begun.
     pub(super) fn begin_deletion(&mut self, token: u64) -> Option<Offset> {
         let run = self.run.as_mut()?;
         let is_complete = run.cursor.is_none() && run.end <= self.committed && run.deletion.is_none();
@@ -101,8 +102,8 @@ impl Checkpoint {
         Some(before)
     }
 
-    /// Completes the deletion; returns false when `token` belongs to another call. A failed deletion needs no retry, as
-    /// the next checkpoint deletes the same records.
+    /// Ends the checkpoint if `token` belongs to its deletion call; otherwise returns false. A failed deletion needs no
+    /// retry, because the next checkpoint deletes the same records.
     pub(super) fn end_deletion(&mut self, token: u64) -> bool {
         let Some(run) = self.run.take_if(|run| run.deletion == Some(token)) else { return false };
         self.log_bytes = self.log_bytes.saturating_sub(run.log_bytes_before);

@@ -27,7 +27,7 @@ pub struct GroupCoordinator {
     config: GroupConfig,
     commit_timeout: Duration,
     seed: u64,
-    /// Whether this broker has led the partition since its start.
+    /// Whether this broker has led the partition at any time since the coordinator was created.
     has_led: bool,
     phase: Phase,
     early: Early,
@@ -51,8 +51,8 @@ enum Phase {
 }
 
 impl GroupCoordinator {
-    /// The coordinator of the partition `view`; it does nothing before [`GroupEvent::Start`]. The host draws `seed`
-    /// from its random source, for the member ids.
+    /// Creates the coordinator for the partition of `view`. It stays idle until [`GroupEvent::Start`]. `seed` must be
+    /// random, because member ids are generated from it.
     #[must_use]
     pub fn new(view: Arc<PartitionView>, settings: &Settings, seed: u64) -> Self {
         let config = GroupConfig {
@@ -103,8 +103,8 @@ impl GroupCoordinator {
         self.next_token
     }
 
-    /// Whether these groups have another coordinator: another broker leads the partition, or this one has lost its
-    /// leadership.
+    /// Whether clients should look for their coordinator on another broker: this broker does not lead the partition,
+    /// and has either lost the leadership or knows of another leader.
     fn is_elsewhere(&self) -> bool {
         self.view.leader_epoch().is_none() && (self.has_led || self.view.leader().is_some())
     }
@@ -128,9 +128,8 @@ impl GroupCoordinator {
         self.phase = Phase::Loading(epoch, Box::new(Load::new(shard, &self.view)));
     }
 
-    /// Drops the loaded state when the leader epoch in which it was loaded ends, since the next leader may append to
-    /// the log. Waiting requests are answered with `NOT_COORDINATOR`, so that their clients look for the new
-    /// coordinator.
+    /// Reacts to leadership changes. Starts loading when this broker becomes the leader. Drops the groups when their
+    /// leader epoch ends, since the next leader may append to the log; waiting requests then get `NOT_COORDINATOR`.
     fn follow_leadership(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
         let leads = self.view.leader_epoch();
         match &self.phase {
@@ -219,7 +218,7 @@ impl GroupCoordinator {
     /// Reloads the state from the log after a failed append, because it is unknown which uncommitted records reached
     /// the log.
     fn fail(&mut self, now: Now, error: ErrorCode, out: &mut Vec<GroupEffect>) {
-        tracing::warn!(partition = %self.view.partition, %error, "records of consumer groups could not be appended");
+        tracing::warn!(partition = %self.view.partition, %error, "cannot append group records to __consumer_offsets");
         match std::mem::replace(&mut self.phase, Phase::Stopped) {
             Phase::Serving(_, serve) => self.load_again(now, *serve, error, out),
             Phase::Stopping(serve) => {
@@ -241,7 +240,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Does everything that the current phase allows: loads, answers, appends, deletes, and sets the timer.
+    /// Runs after every event. Depending on the phase, continues the load, answers queued requests, appends records and
+    /// deletes checkpointed records. Then sets the timer.
     fn advance(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
         match &mut self.phase {
             Phase::Waiting { check_again, .. } if *check_again <= now.instant => {
@@ -353,9 +353,9 @@ impl Core for GroupCoordinator {
     }
 }
 
-/// Returns the error code for requests whose records could not be appended, as Kafka's coordinator chooses it. The
-/// client looks for the coordinator again where another broker may have taken over, and retries where this coordinator
-/// may recover.
+/// Maps a failed append to the error code for the waiting requests, as Kafka's coordinator does: `NOT_COORDINATOR` if
+/// another broker may have taken over, and `COORDINATOR_NOT_AVAILABLE` if this coordinator may recover. Size errors
+/// become `UNKNOWN_SERVER_ERROR`.
 fn failure(answer: &Answer) -> ErrorCode {
     let error = match answer {
         Answer::Partition(PartitionAnswer::Refused { error, .. }) => error.error_code(),

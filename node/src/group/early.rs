@@ -10,9 +10,9 @@ use millrace_types::Instant;
 /// The maximum number of requests queued while the log is loading.
 const MAX_REQUESTS: usize = 10_000;
 
-/// Requests that arrived during a load, in arrival order. Members contact a coordinator as soon as they learn of it,
-/// and most logs are read within milliseconds, so an error would only cost each member its retry delay. All requests of
-/// one load share a deadline, in case the log is slow to load or unreadable.
+/// The requests that arrived while the log was loading, in arrival order. Members contact a new coordinator right away
+/// and most loads take milliseconds, so queueing a request is faster than making the client back off and retry. The
+/// queued requests share one deadline, in case the load is slow or stuck.
 #[derive(Debug, Default)]
 pub(super) struct Early {
     requests: VecDeque<(ReplyTo, GroupRequest)>,
@@ -31,7 +31,7 @@ impl Early {
         waits
     }
 
-    /// Takes all waiting requests in their order, when the log is read or another broker is the coordinator.
+    /// Removes and returns all queued requests, and resets the deadline. Called when the load finishes or is abandoned.
     pub(super) fn take(&mut self) -> VecDeque<(ReplyTo, GroupRequest)> {
         self.until = None;
         std::mem::take(&mut self.requests)

@@ -1,8 +1,7 @@
-//! Loading: the coordinator replays the log from its start to the end that it had when loading began, one slice per
-//! call.
+//! Loads the groups by replaying the log, one slice per call, up to the log end offset at the start of the load.
 //!
-//! The end may be above the high watermark. The coordinator waits until everything below it is committed. If it served
-//! earlier, an answer could show a record that a later leader does not have (consensus rules, section 9).
+//! That offset may be above the high watermark. The coordinator does not serve requests until all records below it are
+//! committed. Otherwise a response could reflect a record that a later leader lacks (consensus rules, section 9).
 
 use std::cmp::min;
 use std::collections::BTreeSet;
@@ -20,7 +19,7 @@ use super::event::GroupEffect;
 use super::serve::Serve;
 use crate::call::Call;
 
-/// Bytes of log replayed in one call, so that the other actors of the arbiter can run between two calls.
+/// How many bytes of log one call replays. The limit keeps a long load from blocking the thread's other actors.
 const SLICE_BYTES: usize = 1 << 20;
 
 /// How long to wait before checking again whether the start of the epoch is committed.
@@ -42,7 +41,7 @@ pub(super) struct Load {
     /// Token of the pending page-cache read or high watermark watch.
     awaited: Option<u64>,
     retry_at: Option<Instant>,
-    /// Whether the error that currently blocks the load has been logged.
+    /// Whether this load has already logged a failure, so that retries do not flood the broker's log output.
     has_logged: bool,
     /// Topics that were deleted during the load.
     forgotten: BTreeSet<Arc<str>>,
@@ -99,7 +98,7 @@ impl Load {
         serve
     }
 
-    /// Ends the wait for `token`; returns false when loading does not wait for it.
+    /// Unblocks the load if it is waiting for the read or watch identified by `token`. Returns whether it was.
     pub(super) fn resume(&mut self, token: u64) -> bool {
         self.awaited.take_if(|awaited| *awaited == token).is_some()
     }
@@ -147,7 +146,7 @@ impl Load {
                     self.next = slice.next;
                     Progress::Yield
                 }
-                None => self.fail_step(now, view, "the log has no batch where one must be"),
+                None => self.fail_step(now, view, "a read below the high watermark returned no batch"),
             },
             // A deletion that was requested before this load has moved the log start offset past `next`. Continue from
             // the new start.
@@ -162,14 +161,14 @@ impl Load {
     fn fail_step(&mut self, now: Now, view: &PartitionView, why: &str) -> Progress {
         if !std::mem::replace(&mut self.has_logged, true) {
             let offset = self.next;
-            tracing::error!(partition = %view.partition, offset, why, "a group coordinator cannot load its log; its groups have to wait");
+            tracing::error!(partition = %view.partition, offset, why, "a group coordinator cannot load its log; its groups are unavailable until a retry succeeds");
         }
         self.pause(now);
         Progress::Wait
     }
 
-    /// Replays whole batches. Unreadable records are skipped, so that the groups of all other records can still be
-    /// served.
+    /// Applies the records in `batches` to the shard. Unreadable records are logged and skipped, so that one bad record
+    /// does not make every group unavailable.
     fn replay(&mut self, batches: &Bytes) {
         self.bytes += batches.len() as u64;
         let mut rest = batches.clone();

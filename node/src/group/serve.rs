@@ -1,10 +1,10 @@
-//! Serving: the shard handles requests, its records are appended to the log, and its replies leave when the records are
-//! committed.
+//! The serving phase: passes requests to the shard, appends the resulting records to the log, and sends each reply once
+//! the records are committed.
 //!
-//! Records are numbered from 0 in the order in which the shard yields them: `committed <= appended <= yielded`. One
-//! batch is in progress at a time. Records that the shard yields meanwhile form the next batch, so a burst of commits
-//! costs one flush. Each reply is stored with the number of records yielded before it, and leaves when `committed` has
-//! reached that number.
+//! Three counters track the records that the shard has produced (`yielded`), sent to the log (`appended`) and had
+//! committed: `committed <= appended <= yielded`. Only one batch is in flight at a time. Records produced meanwhile
+//! form the next batch, so a burst of commits shares one flush. Each reply is tagged with the current value of
+//! `yielded`, and is sent when `committed` reaches that value.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -26,9 +26,8 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 /// An upper bound on the bytes that the batch header and record framing add to a record's key and value.
 const FRAME_BYTES: usize = 128;
 
-/// Returns the maximum number of bytes of key and value of one record, which may fill a batch alone. The limit follows
-/// the `max.message.bytes` of `__consumer_offsets`: a large group, or one with long assignments, needs more than the
-/// default.
+/// Returns the maximum size of one record (key plus value): `max.message.bytes` of `__consumer_offsets`, minus the
+/// batch overhead. Operators can raise that setting for groups with many members or large assignments.
 pub(super) fn max_record_bytes(log: &LogView) -> usize {
     log.max_message_bytes().saturating_sub(FRAME_BYTES)
 }
@@ -48,10 +47,11 @@ pub(super) struct Serve {
     /// Requests that the shard has not answered, by their token.
     waiting: BTreeMap<u64, ReplyTo>,
     next_token: u64,
-    /// Replies that wait for their records to commit, with the value that `committed` must reach.
+    /// Replies that wait for records to commit. Each is sent once `committed` reaches the number stored with it.
     held: VecDeque<(u64, ReplyTo, GroupResponse)>,
     queue: VecDeque<Record>,
-    /// Deleted topics whose tombstones are not committed, with the value that `committed` must reach.
+    /// Deleted topics whose offset tombstones are not committed yet. An entry is dropped once `committed` reaches the
+    /// number stored with it.
     forgotten: VecDeque<(u64, Arc<BTreeSet<Arc<str>>>)>,
     queued_bytes: usize,
     yielded: u64,
@@ -63,7 +63,7 @@ pub(super) struct Serve {
 }
 
 impl Serve {
-    /// Serves a shard that was loaded from `log_bytes` of log up to `log_end`.
+    /// Starts serving a loaded shard. `log_bytes` is the size of the replayed log, and `log_end` its end offset.
     pub(super) fn new(shard: GroupShard, log_bytes: u64, log_end: Offset) -> Self {
         Self {
             shard,
@@ -162,13 +162,14 @@ impl Serve {
         }
     }
 
-    /// Whether the first `records` records are committed: a reply must not leave earlier.
+    /// Whether at least `records` records have been committed since the load. Replies are held back until this is true.
     #[mutation(AnswerGroupBeforeCommit => true)]
     fn is_committed(&self, records: u64) -> bool {
         records <= self.committed
     }
 
-    /// Returns the next batch to append, unless one is in progress. Adds the next piece of a checkpoint that is due.
+    /// Builds the next batch from the queued records, after queueing the next checkpoint piece if one is due. Returns
+    /// `None` if an append is already in flight or nothing is queued.
     pub(super) fn next_batch(&mut self, now: Now) -> Option<Result<ValidBatches, AppendFault>> {
         if self.appending.is_some() {
             return None;

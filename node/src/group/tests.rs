@@ -56,7 +56,7 @@ impl Host {
         Self::over(world, TopicPartition::new(topic, 0))
     }
 
-    /// Starts a new process on the disk of `world`.
+    /// Starts a new coordinator on the replica of `partition` in `world`.
     fn over(world: World, partition: TopicPartition) -> Self {
         let view = world.shared.directory.partition(&partition).expect("the replica is there");
         let core = GroupCoordinator::new(view, &world.shared.settings, 7);
@@ -224,7 +224,8 @@ fn commits_and_the_fetches_that_see_them_wait_for_the_flush() {
     assert!(matches!(host.responses[&fetched], GroupResponse::Fetch(_)));
 }
 
-/// Whether an answered commit survives a power loss in the middle of its flush.
+/// Commits an offset while the flush is held back. Returns false if the commit is acknowledged and a power loss then
+/// loses it.
 fn answered_commits_are_durable() -> bool {
     let mut host = Host::new();
     host.world.hold = true;
@@ -270,7 +271,7 @@ fn join() -> GroupRequest {
     })
 }
 
-/// Commits the offset `round` for enough partitions that a checkpoint needs several pieces.
+/// Builds a commit of offset `round` for 100 partitions, with so much metadata that a checkpoint needs several pieces.
 fn many(round: i64) -> GroupRequest {
     let offsets: Vec<_> = (1..101).map(|partition| (partition, round)).collect();
     commit(&offsets, &"x".repeat(4_000))

@@ -1,4 +1,4 @@
-//! The notifications that a host sends when a replica learns of another leader, or a leader's in-sync replicas change.
+//! Decides which parts of the broker to notify when a partition's leader or in-sync replicas change.
 
 use std::sync::Arc;
 
@@ -19,21 +19,21 @@ use crate::metadata_store::MetadataEvent;
 /// A notification about one replica, from its host to other parts of the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Announcement {
-    /// The leader or the in-sync replicas have changed. [`Directory::settle`] returns the requests that waited for it.
-    /// In a cluster, the sessions with other brokers receive [`SessionsEvent::Leader`], and the table of leaders
-    /// [`LeadersEvent::View`].
+    /// The leader or the in-sync replicas have changed. The host wakes the requests that waited for a leader
+    /// ([`Directory::settle`]). In a cluster, the peer sessions also get [`SessionsEvent::Leader`], and the leader
+    /// table gets [`LeadersEvent::View`].
     Leader,
     /// The partition has its first leader: the metadata store receives [`MetadataEvent::ReplicaLed`].
     FirstLeader,
-    /// The partition's group coordinator starts with the replica's view. If the coordinator of an earlier replica is
-    /// still stopping, the new one starts after it.
+    /// Start the partition's group coordinator. If the partition's previous coordinator is still stopping, the start is
+    /// deferred until it has stopped.
     StartCoordinator,
     /// The partition's group coordinator receives [`GroupEvent::View`].
     TellCoordinator,
 }
 
-/// Derives the notifications for one replica. The replica only publishes its leader; its host calls
-/// [`Announcer::announce`] after the replica's steps.
+/// Turns changes in a replica's view into notifications. The replica itself only updates the view, so the host polls
+/// [`Announcer::announce`] after the replica has handled events.
 #[derive(Debug)]
 pub(super) struct Announcer {
     view: Arc<PartitionView>,

@@ -16,11 +16,12 @@ pub struct JournalWrite {
     pub(super) records: Vec<Bytes>,
     /// A snapshot of the metadata as of the last of `records`.
     pub(super) snapshot: Option<Vec<Bytes>>,
-    /// Whether the write fails if the snapshot does. Otherwise the snapshot only shortens the journal.
+    /// Whether a failure to write `snapshot` fails this write. False if the snapshot serves only to compact the
+    /// journal.
     pub(super) needs_snapshot: bool,
 }
 
-/// Writes a batch, and calls `done` with the result of each write. It blocks on the disk.
+/// Appends `batch` to the journal and flushes it, blocking on disk I/O. Calls `done` with the result of each write.
 pub fn write_journal(journal: &mut Journal, batch: &[JournalWrite], mut done: impl FnMut(Message)) {
     // Split the batch after each write that has a snapshot; each group shares one flush. A snapshot replaces the whole
     // journal, so the records of later writes must be appended after it, or they would be lost.

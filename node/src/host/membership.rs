@@ -7,9 +7,9 @@ use millrace_types::TopicPartition;
 use crate::front_state::FrontState;
 use crate::metadata_store::{part, target};
 
-/// Returns the event that gives a replica the target voters of its partition. `None` when the topic is deleted, since
-/// the replica is then about to stop. The host delivers it when the replica starts, and at each
-/// [`crate::metadata_store::MetadataEffect::RetargetReplica`].
+/// Builds the event that tells a replica which voters its partition should have. The host sends this event when the
+/// replica starts, and on each [`crate::metadata_store::MetadataEffect::RetargetReplica`]. Returns `None` if the topic
+/// has been deleted, since the replica is then about to stop.
 #[must_use]
 pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
     let image = node.directory.image();
@@ -17,9 +17,9 @@ pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<R
     Some(ReplicaEvent::Target(target(topic, partition.partition, &image)))
 }
 
-/// Returns the events that tell a replica or a witness whether to retire once it is no longer a Raft member. A request
-/// to retire comes with a hint naming the current leader, because the replica must ask the leader whether it is still a
-/// member.
+/// Builds the events that tell a replica or witness to retire once it is no longer a Raft member or, if `retire` is
+/// false, that cancel this request. A retiring replica must confirm its removal with the leader, so it also gets a hint
+/// naming the leader, if known.
 #[must_use]
 pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec<ReplicaEvent> {
     let mut events = vec![ReplicaEvent::Retire(retire)];
@@ -34,7 +34,8 @@ pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool)
     events
 }
 
-/// Returns the events that retire a replica or witness that is starting, unless the metadata assign it to this broker.
+/// Returns no events if the metadata gives this broker the role `is` (replica or witness) in `partition`. Otherwise
+/// returns the events that retire the replica or witness, which has just been started.
 #[must_use]
 pub(super) fn retire_unless(node: &FrontState, partition: TopicPartition, is: Part) -> Vec<ReplicaEvent> {
     if part(&node.directory.image(), partition, node.settings.broker_id) == Some(is) {

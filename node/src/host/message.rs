@@ -68,7 +68,7 @@ impl From<MetadataEvent> for Message {
 }
 
 impl Message {
-    /// Returns the message that takes a call to its callee.
+    /// Wraps `call` in a message to the core that handles it. The answer will go to `from`.
     pub(super) fn call(from: ReplyTo, call: Call) -> Self {
         match call {
             Call::Partition(partition, op) => Self::Replica(partition, ReplicaEvent::Call { from, op }),
@@ -86,8 +86,8 @@ impl Message {
         move |result| Self::Replica(partition, ReplicaEvent::Flushed { upto, epoch, result })
     }
 
-    /// Returns the receiver. Messages to a supervisor have the address of their partition, so that they keep their
-    /// order with the messages to its replica.
+    /// Returns the receiver's address. A supervisor message uses the address of the partition's replica, so that
+    /// supervisor and replica messages for one partition stay in order.
     #[must_use]
     pub const fn address(&self) -> Address {
         match self {

@@ -1,7 +1,7 @@
 //! Carries out the effects of the metadata store, which include the creation of replicas and witnesses.
 //!
-//! The first settings and target of a replica and all later changes are read from the image here, on one thread. So a
-//! replica never receives older metadata after newer ones.
+//! A replica's settings and target voters are always read from the metadata image here, on a single thread, both at its
+//! start and on later changes. So a replica never receives metadata updates out of order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -164,8 +164,8 @@ impl HostedMetadata {
         }
     }
 
-    /// Sends events to a replica or a witness. A replica whose log is being opened gets the current metadata when it
-    /// starts.
+    /// Sends events to a replica or witness. Drops them if the partition's log is still being opened, because the
+    /// replica will get the current metadata when it starts.
     fn send_events(
         &self,
         partition: TopicPartition,

@@ -53,9 +53,9 @@ pub(super) struct OpenedLog {
 }
 
 impl OpenedLog {
-    /// Returns everything needed to build the replica, using the current metadata, which may have changed while the log
-    /// was being opened. `None` when the topic is deleted. `me` is this process. `timing` holds the Raft timeouts,
-    /// except for the session timeout, which is a setting of the broker.
+    /// Collects everything needed to build the replica; `None` if the topic has been deleted. Reads the topic's
+    /// settings again, since they may have changed while the log was being opened. `me` identifies this broker process.
+    /// `timing` holds the Raft timeouts; its session timeout is overridden by the broker's setting.
     #[must_use]
     pub(super) fn into_parts(
         self,

@@ -27,7 +27,7 @@ pub struct HostedPartition {
     partition: TopicPartition,
     member: Member,
     effects: Vec<ReplicaEffect>,
-    /// Whether the supervisor waits for [`SupervisorEvent::HandedOver`].
+    /// Whether a leadership handover was requested and not yet reported as done with [`SupervisorEvent::HandedOver`].
     handing_over: bool,
     stopped: bool,
 }
@@ -73,7 +73,7 @@ impl HostedPartition {
                 ReplicaEffect::DetachedJob(job) => host.run(job),
                 ReplicaEffect::Answer { to, answer } => reply(to, Answer::Partition(answer), host),
                 ReplicaEffect::Send { to, .. } if !host.context().has_peers => {
-                    tracing::error!(%partition, %to, "a replica has a message for another broker, but this broker has no cluster");
+                    tracing::error!(%partition, %to, "dropping a replica's message to another broker: this broker runs standalone");
                 }
                 ReplicaEffect::Send { to, message, records, catch_up } => {
                     host.context().room.leave(to.broker, records.len());
@@ -111,7 +111,8 @@ impl HostedPartition {
         self.stopped
     }
 
-    /// Withdraws the stopped partition from the directory and the sessions, and reports the stop to the supervisor.
+    /// Cleans up after the core has stopped: unpublishes a replica's view, and notifies the peer sessions and the
+    /// supervisor.
     pub fn finish(&self, host: &mut impl Host) {
         let (part, is_retired, is_flushed) = match &self.member {
             Member::Replica(core, _) => {

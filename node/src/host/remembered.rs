@@ -1,4 +1,4 @@
-//! The state of a replica or a witness in the write-ahead log, from which it starts.
+//! The persisted state from which a replica or witness starts, as read from the write-ahead log.
 
 use millrace_replica::HardState;
 use millrace_storage::{Known, wal};
@@ -13,14 +13,16 @@ pub struct Remembered {
 }
 
 impl Default for Remembered {
-    /// The state of a replica that the write-ahead log does not contain: it has never acknowledged anything.
+    /// The state of a replica with no entry in the write-ahead log. It counts as clean, because it has never
+    /// acknowledged a record that it could have lost.
     fn default() -> Self {
         Self { known: Known { clean: true, ..Known::default() }, hard_state: HardState::default() }
     }
 }
 
 impl Remembered {
-    /// Reads the hard state at a start. `clean` states that no written record was lost, see [`Known::from_state`].
+    /// Converts a partition's state as read from the write-ahead log at startup. `clean` means that no written record
+    /// was lost; see [`Known::from_state`].
     #[must_use]
     pub fn of(state: &wal::HardState, clean: bool) -> Self {
         Self { known: Known::from_state(state, clean), hard_state: HardState::from(state) }

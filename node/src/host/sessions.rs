@@ -1,7 +1,7 @@
 //! Carries out the effects of the sessions with other brokers, and of the table of leaders.
 //!
-//! The two cores share a thread. The table sees each change of a session at once, so that clients are not sent to a
-//! broker that is known to be unreachable.
+//! Both cores run on one thread, so the leader table learns of every session change immediately. Clients are thus never
+//! directed to a broker that is already known to be unreachable.
 
 use millrace_cluster::leaders::{Leaders, LeadersEffect, LeadersEvent};
 use millrace_cluster::sessions::{Plane, PlaneMessage, Sessions, SessionsEffect, SessionsEvent, Start, replica_event};
@@ -80,8 +80,8 @@ impl HostedSessions {
         }
     }
 
-    /// Writes the messages queued since the last call in as few frames as possible, and publishes the lengths of the
-    /// queues.
+    /// Sends the peer messages queued since the last call, in as few frames as possible. Then publishes how many bytes
+    /// are still queued for each broker.
     pub fn end_turn(&mut self, now: Now, host: &mut impl Host) {
         if std::mem::take(&mut self.has_queued) {
             self.step(now, SessionsEvent::TurnEnded, host);

@@ -35,7 +35,7 @@ pub enum SupervisorEvent {
     CoordinatorStopped,
 }
 
-/// The stages of an orderly stop, in their order.
+/// The stages of a graceful shutdown, in order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     /// Normal operation; shutdown has not begun.
@@ -43,7 +43,7 @@ pub enum Stage {
     Serving,
     /// Leaders hand over to other brokers, and continue as followers.
     HandOver,
-    /// Group coordinators stop. They still need their replicas for appends in progress.
+    /// Group coordinators stop. They stop before the replicas, which must still complete the coordinators' appends.
     StopGroups,
     /// Replicas flush and stop, and so do witnesses.
     StopReplicas,
@@ -105,7 +105,8 @@ impl Supervisor {
         }
     }
 
-    /// Begins a shutdown stage. A host may skip [`Stage::HandOver`], and need not wait until a stage is done.
+    /// Starts a shutdown stage. The host may skip [`Stage::HandOver`], and may start a stage before the previous one is
+    /// done.
     pub fn begin(&mut self, stage: Stage, host: &mut impl Host) {
         self.stage = stage;
         match stage {
@@ -156,8 +157,8 @@ impl Supervisor {
             return host.started_twice(partition);
         }
         if self.stage >= Stage::StopGroups {
-            // The broker is shutting down, so the partition starts only after the restart. The recovered records may be
-            // only in the page cache, so report the log as unflushed.
+            // The broker is shutting down, so do not start the partition. A replica's recovered records may exist only
+            // in the page cache, so report its log as unflushed.
             if view.is_some() {
                 host.log_left_unflushed();
                 host.replica_start_ended();
@@ -190,7 +191,8 @@ impl Supervisor {
         }
     }
 
-    /// Removes a partition that does not run, and stops its group coordinator if it has one.
+    /// Starts removing the state and files of a partition that is not running, and stops its group coordinator, if any.
+    /// `retired` holds the hard state to keep for a retired replica or witness; it is `None` if the topic was deleted.
     fn remove(&mut self, partition: TopicPartition, retired: Option<(Part, Box<HardState>)>, host: &mut impl Host) {
         if let Some(coordinator) = self.coordinators.get_mut(&partition.partition) {
             coordinator.next.take_if(|next| next.partition == partition);

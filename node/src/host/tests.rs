@@ -20,7 +20,7 @@ use super::opened_log::{OpenedLog, configure};
 use super::*;
 use crate::testing::{BROKER, DIRECTORY, World, at_ms};
 
-/// Creates three brokers, with one partition replicated on each pair of them.
+/// Creates three brokers and a topic with partition 0 on brokers 1 and 2, and partition 1 on brokers 2 and 3.
 fn world(topic: &str) -> (World, TopicId) {
     let mut world = World::new(1);
     world.neighbour(2, None);

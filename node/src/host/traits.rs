@@ -15,7 +15,7 @@ use crate::connection::ConnectionEvent;
 use crate::front_state::FrontState;
 use crate::wire::Frame;
 
-/// An arbiter of the broker, or a process of the simulator.
+/// The environment in which cores run: an actor thread in the real broker, or a simulated process in the simulator.
 pub trait Host: DiskIo + Network + Timers + Threads + Observer {
     /// Returns the state that all cores of the process share.
     fn context(&self) -> &Context;
@@ -52,7 +52,8 @@ pub trait DiskIo {
     /// Makes records durable in the write-ahead log, in the order of the calls, then calls [`WalWrite::done`].
     fn write_wal(&mut self, write: WalWrite);
 
-    /// Runs [`super::write_journal`]. The next call comes only after all results of this batch were delivered.
+    /// Runs [`super::write_journal`] on `batch`. The caller submits no new batch until it has all results of this
+    /// batch.
     fn write_journal(&mut self, batch: Vec<JournalWrite>);
 
     /// Opens the logs, and delivers the results as [`super::MetadataInput::Opened`], in any order and grouping.
@@ -64,7 +65,7 @@ pub trait DiskIo {
     /// Returns the function by which a job sends its result.
     fn completer(&self) -> Completer;
 
-    /// Adds the settings that all logs of the process share to those of a topic.
+    /// Returns a topic's log `config` with the process-wide log settings filled in.
     fn log_config(&self, config: LogConfig) -> LogConfig;
 }
 
@@ -79,13 +80,14 @@ pub trait ClientSocket {
     /// Writes a response after the previous ones.
     fn respond(&mut self, frame: Frame);
 
-    /// Closes the socket after the previous responses. `why` is the reason to log.
+    /// Closes the socket once all queued responses are written. `why` is the reason to log.
     fn close(&mut self, why: &'static str);
 }
 
 /// Schedules timer events and delayed retries.
 pub trait Timers {
-    /// Delivers the timer event of a core at `at`, instead of the time set before. [`Instant::NEVER`] cancels it.
+    /// Schedules the timer event of `core` for `at`, replacing any previous timer. [`Instant::NEVER`] cancels the
+    /// timer.
     fn set_timer(&mut self, core: Address, at: Instant);
 
     /// Calls [`DiskIo::write_wal`] after `pause`.
@@ -104,8 +106,9 @@ pub enum Pool {
 
 /// The threads on which cores run, and the messages between them.
 pub trait Threads {
-    /// Delivers a message, or calls [`Message::refuse`]. Messages from one sender to one [`Address`] keep their order.
-    /// The supervisor of the calling thread handles its messages before this method returns.
+    /// Delivers a message, or calls [`Message::refuse`] if it cannot be delivered. Messages from one sender to one
+    /// [`Address`] stay in order. A message to the calling thread's own supervisor is handled before this method
+    /// returns.
     fn send(&mut self, message: Message);
 
     /// Runs a partition on the calling thread. It receives all messages that are sent after this call.
@@ -141,10 +144,11 @@ pub trait Observer {
     /// The removal of a partition from this broker begins. `retired` is `None` if its topic is deleted.
     fn removing(&mut self, _partition: TopicPartition, _retired: Option<Part>) {}
 
-    /// A session has begun with `process` of the broker, or has ended (`None`).
+    /// The session with `broker` has started or ended. `process` identifies the peer's process, or is `None` if the
+    /// session has ended.
     fn session_changed(&mut self, broker: BrokerId, process: Option<ReplicaInstance>);
 
-    /// This broker has refused a session with `broker`, or was refused by it (`by_remote`).
+    /// A session with `broker` was refused: by the peer if `by_remote` is true, otherwise by this broker.
     fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal);
 
     /// A replica answers an operator's request to force a configuration.

@@ -1,4 +1,4 @@
-//! Writes to the write-ahead log, and the step that follows each of them.
+//! The kinds of writes to the write-ahead log, and the handling of their completion.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +44,8 @@ impl WalWrite {
         Self { records: vec![Record::Seen(seen)], purpose: Purpose::SeenStart { broker: seen.broker, token } }
     }
 
-    /// Creates a write that records which of this broker's process starts a peer remembers. Nothing waits for this
-    /// write.
+    /// Creates a write that records the incarnation of this broker that a peer reports having seen. Nothing waits for
+    /// this write to complete.
     pub(super) fn reported_start(reported: ReportedStart) -> Self {
         Self { records: vec![Record::Reported(reported)], purpose: Purpose::ReportedStart }
     }
@@ -68,7 +68,8 @@ impl WalWrite {
         &self.records
     }
 
-    /// Takes the next step after the records are durable, or could not be written.
+    /// Handles the result of the write. Depending on the write's purpose, notifies the waiting core, removes the
+    /// partition's files, or schedules a retry.
     pub fn done(self, result: Result<(), DiskError>, host: &mut impl Host) {
         match (&self.purpose, result) {
             (&Purpose::Replica { partition, token }, result) => {
@@ -98,8 +99,8 @@ impl WalWrite {
     }
 }
 
-/// Removes the files of a partition. For a retired replica the metadata store then learns that a new replica of the
-/// partition may start.
+/// Removes a partition's files on a storage thread. If `retired` is set, then notifies the metadata store, which may
+/// now start a new replica of the partition.
 fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, host: &mut impl Host) {
     let mut removal = PartitionRemoval::new(Arc::clone(&host.context().disk), partition);
     let complete = host.completer();

@@ -41,13 +41,14 @@ pub enum MetadataEvent {
         /// The encoded message (`docs/metadata_protocol.md`).
         bytes: Bytes,
     },
-    /// The given process of another broker has become reachable. A later process of a broker replaces an earlier one.
+    /// A peer has become reachable. Holds the identity of its process, which supersedes any earlier process of that
+    /// peer.
     BrokerUp(Proposer),
     /// The broker is no longer reachable.
     BrokerDown(BrokerId),
-    /// A replica of this broker has its first leader, itself or another broker. This event arrives once for every
-    /// `CreateReplica` effect. The answer to the command that created the partition waits for this event, for
-    /// [`super::LEADER_WAIT`] at most.
+    /// A local replica has learned of a leader, on any broker, for the first time. Sent once per `CreateReplica`
+    /// effect. The answer to the command that created the partition is held until this event, with a timeout of
+    /// [`super::LEADER_WAIT`].
     ReplicaLed {
         /// The partition.
         partition: TopicPartition,
@@ -77,10 +78,10 @@ pub enum MetadataEvent {
 /// An operation that the metadata store asks its host to perform.
 #[derive(Debug)]
 pub enum MetadataEffect {
-    /// Append the records to the metadata journal and flush it; completes as [`MetadataEvent::Persisted`]. With a
-    /// snapshot, then replace the journal's content by it: the snapshot covers all records up to the last of `records`.
-    /// If only the snapshot fails, the `Persist` still succeeds, since the records are durable without it. The next
-    /// snapshot follows after the usual number of entries.
+    /// Append `records` to the metadata journal and flush it; completes as [`MetadataEvent::Persisted`]. If `snapshot`
+    /// is set, then replace the journal's content with the snapshot, which already includes `records`. A failure to
+    /// write the snapshot does not fail the `Persist`, since the records are durable anyway. The next snapshot follows
+    /// after the usual number of entries.
     Persist {
         /// The token that the completion event carries.
         token: u64,
@@ -104,10 +105,11 @@ pub enum MetadataEffect {
         /// The encoded message.
         bytes: Bytes,
     },
-    /// These partitions are new, and will soon have leaders: requests for them wait
-    /// ([`millrace_cluster::leaders::Leaderless::begin`]). The effect precedes the image with these partitions.
+    /// Mark these new partitions as electing a leader, so that requests for them wait instead of failing
+    /// ([`millrace_cluster::leaders::Leaderless::begin`]). Emitted before the image that contains them is published.
     Expect(Vec<TopicPartition>),
-    /// Publish a newer image to the directory, and to the settings by [`crate::Settings::refresh`].
+    /// Publish a newer metadata image in the directory, and update the dynamic settings with
+    /// [`crate::Settings::refresh`].
     Publish(Arc<Image>),
     /// This process is registered in the metadata and has been assigned a start number, which
     /// [`crate::ProducerIds::begin`] needs.
@@ -124,22 +126,23 @@ pub enum MetadataEffect {
         /// The initial voters, beginning with the preferred leader.
         voters: Vec<Voter>,
     },
-    /// Start the witness of a partition, which has no log. No answer waits for its first leader.
+    /// Start a partition's witness, a voter without a log. Unlike with `CreateReplica`, no command waits for the
+    /// witness to learn of a leader.
     CreateWitness {
         /// The partition.
         partition: TopicPartition,
         /// The initial voters.
         voters: Vec<Voter>,
     },
-    /// Tell the running replica or witness of a partition to retire, or to stay after all ([`ReplicaEvent::Retire`]),
-    /// because the metadata no longer assign it to this broker, or assign it again. Each time the host adds the current
-    /// leader, if it is known ([`ReplicaEvent::Hint`]).
+    /// Tell a partition's running replica or witness to retire ([`ReplicaEvent::Retire`]), because the metadata no
+    /// longer assigns it to this broker. If it is assigned here again, `retire: false` cancels the request. With each
+    /// request to retire, the host also names the current leader, if known ([`ReplicaEvent::Hint`]).
     ///
-    /// A replica retires when it is no longer a member. Then the host replaces its state in the write-ahead log by the
-    /// part that must outlive it, removes its data, and sends [`MetadataEvent::ReplicaRetired`]. A replica that starts
-    /// although the image does not assign it here is told at once.
+    /// The replica retires only once it is no longer a Raft member. The host then trims its state in the write-ahead
+    /// log to the hard state that must be kept, removes its data, and sends [`MetadataEvent::ReplicaRetired`]. A
+    /// replica that is already unassigned when it starts is told to retire immediately.
     ///
-    /// The store repeats the effect until the replica has retired. It has no meaning while no replica runs.
+    /// The store repeats this effect until the replica has retired. The effect is ignored if no replica is running.
     RetireReplica {
         /// The partition.
         partition: TopicPartition,
@@ -151,8 +154,9 @@ pub enum MetadataEffect {
         /// The partition.
         partition: TopicPartition,
     },
-    /// Topics are deleted: notify every group coordinator of this broker ([`GroupEvent::Forget`]). The effect precedes
-    /// the answer to the command, also on other brokers, since the answer waits for all reachable brokers.
+    /// Tell every local group coordinator that these topics were deleted ([`GroupEvent::Forget`]). Each reachable
+    /// broker emits this effect before the client gets its response, since the response waits for them to apply the
+    /// deletion.
     ForgetTopics(Arc<BTreeSet<Arc<str>>>),
     /// The settings of a replica's log changed.
     ConfigureReplica {

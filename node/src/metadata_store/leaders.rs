@@ -1,7 +1,7 @@
 //! Answers that wait for the leaders of newly created partitions.
 //!
-//! A client that created a topic requests its metadata next. When the answer waits until the partitions have leaders,
-//! that request succeeds at once. The wait is bounded, and a missing leader does not fail the command.
+//! A client that creates a topic usually requests its metadata next. Delaying the answer until the partitions have
+//! leaders lets that request succeed on the first try. If the wait times out, the command still succeeds.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +14,7 @@ use super::event::MetadataEffect;
 
 /// Command results that are held back until their new partitions have leaders.
 ///
-/// Invariant: `missing` of an answer is the number of partitions in `partitions` that carry its number.
+/// Invariant: `answers[n].missing` equals the number of entries in `partitions` whose value is `n`.
 #[derive(Debug, Default)]
 pub(super) struct Awaited {
     /// Maps each leaderless partition to the number of the answer that waits for it.
@@ -43,7 +43,8 @@ impl Awaited {
         self.deadlines.push_back((now.instant.after(LEADER_WAIT), number));
     }
 
-    /// Ends the wait for a partition that has a leader, or that this broker no longer hosts.
+    /// Stops waiting for `partition`, because it has a leader or is no longer hosted here. Sends the held answer if
+    /// that answer waits for no other partition.
     pub(super) fn led(&mut self, partition: TopicPartition, out: &mut Vec<MetadataEffect>) {
         let Some(number) = self.partitions.remove(&partition) else { return };
         let Some(waiting) = self.answers.get_mut(&number) else { return };

@@ -1,7 +1,7 @@
 //! The metadata store: one broker's copy of the replicated metadata, and the commands that change it.
 //!
-//! The log (`millrace_metadata::log`) decides the entries and makes them durable. The store hosts it, and starts,
-//! changes and stops the replicas of this broker accordingly.
+//! The metadata log (`millrace_metadata::log`) reaches consensus on entries and makes them durable. The store drives
+//! that log, and starts, reconfigures and stops this broker's replicas as entries are applied.
 
 mod event;
 mod leaders;

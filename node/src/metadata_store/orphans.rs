@@ -1,10 +1,10 @@
-//! Finds data on the disk that does not match the replayed metadata at a start: the process ended in the middle of a
-//! deletion or a move.
+//! Finds partition data at startup that does not match the replayed metadata. Such data is left when the process stops
+//! in the middle of a topic deletion or a reassignment.
 //!
-//! A deletion is first durable in the metadata. Then the write-ahead log drops the partition, and then its directory is
-//! removed. So if the replayed metadata do not have a topic, its state and its directories can both be removed.
-//! Replicas that have moved to other brokers are removed too, unless they may still be members: those run until they
-//! can retire ([`Orphans::left_behind`]).
+//! A deletion is recorded in the metadata first, then in the write-ahead log, and the directory is removed last. So if
+//! a topic is missing from the metadata, its hard state and directories can safely be removed. Replicas that were
+//! reassigned to other brokers are removed too. The exception is a replica that may still be a Raft member, which runs
+//! until it can retire ([`Orphans::left_behind`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +26,8 @@ pub struct Orphans {
     /// Partitions whose local replica or witness is no longer assigned to this broker and no longer a Raft member, each
     /// with the hard state to keep.
     retired: Vec<(TopicPartition, HardState)>,
-    /// Partitions with a witness here, and with the directory of an earlier replica. That replica has retired, but the
-    /// removal of its directory did not reach the disk.
+    /// Partitions for which this broker is now a witness, but still has the log directory of a retired replica, because
+    /// the directory's removal did not reach the disk.
     former: Vec<TopicPartition>,
     /// Partitions whose local replica or witness is no longer assigned to this broker, but may still be a Raft member.
     left: Vec<(TopicPartition, Part)>,
@@ -87,30 +87,31 @@ impl Orphans {
         }
     }
 
-    /// Returns the replicas and witnesses that run until they can retire ([`super::MetadataStore::with_left_behind`]).
+    /// Returns the replicas and witnesses that are no longer assigned to this broker but may still be Raft members.
+    /// They must run until they can retire ([`super::MetadataStore::with_left_behind`]).
     #[must_use]
     pub fn left_behind(&self) -> Vec<(TopicPartition, Part)> {
         self.left.clone()
     }
 
-    /// Returns the records that drop the orphans from the write-ahead log. They are written together, and are durable
-    /// before any data is removed: state without its data would look like a loss. For a retired replica, the log keeps
-    /// its vote and epochs.
+    /// Returns the records that drop the orphans from the write-ahead log; a retired replica keeps its vote and epochs.
+    /// The caller must write the records together and make them durable before removing any files, because hard state
+    /// without files would look like data loss.
     #[must_use]
     pub fn records(&self) -> Vec<wal::Record> {
         let forgotten = self.remembered.iter().map(|tp| wal::Record::Forget { tp: *tp });
         forgotten.chain(self.retired.iter().flat_map(|(tp, hard_state)| hard_state.retirement(*tp))).collect()
     }
 
-    /// Returns the retired replicas and witnesses, with the hard state that outlives them. Their directories are
-    /// removed before the broker serves, so that a new replica does not take them for its own.
+    /// Returns the retired replicas and witnesses, each with the hard state to keep. Their directories are removed
+    /// before the broker starts serving, so that a new replica of the same partition cannot open the stale files.
     #[must_use]
     pub fn retired(&self) -> &[(TopicPartition, HardState)] {
         &self.retired
     }
 
-    /// Returns the partitions with a witness and the directory of an earlier replica. These directories are also
-    /// removed before the broker serves.
+    /// Returns the partitions for which this broker is a witness but still has an old replica's log directory. These
+    /// directories are removed before the broker starts serving.
     #[must_use]
     pub fn former(&self) -> &[TopicPartition] {
         &self.former

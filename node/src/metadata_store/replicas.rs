@@ -19,7 +19,8 @@ pub(super) fn create_all(image: &Image, broker: BrokerId, out: &mut Vec<Metadata
     }
 }
 
-/// Applies the changes that `entries` made between two images to the replicas of `broker`.
+/// Emits the effects that bring the replicas of `broker` from image `before` to image `after`. `entries` are the log
+/// entries between the two images, and determine which topics need comparing.
 pub(super) fn follow(
     before: &Image,
     after: &Image,
@@ -70,7 +71,7 @@ pub(super) fn follow(
     retarget(after, &moved, broker, out);
 }
 
-/// Returns the partitions of the whole cluster that `entries` created between two images.
+/// Returns the partitions that `entries` created, on any broker. `entries` lead from image `before` to image `after`.
 pub(super) fn created(before: &Image, after: &Image, entries: &[Entry]) -> Vec<TopicPartition> {
     let changes = entries.iter().flat_map(|entry| &entry.changes);
     let grown = changes.filter_map(|change| match change {
@@ -84,8 +85,8 @@ pub(super) fn created(before: &Image, after: &Image, entries: &[Entry]) -> Vec<T
     grown.into_iter().flat_map(added).collect()
 }
 
-/// Returns the names of the topics that were deleted between two images, by `entries` or before a snapshot. A topic
-/// that was created again in between is included.
+/// Returns the names of the topics deleted between `before` and `after`, even if a name has since been reused.
+/// `entries` are the log entries in between, or `None` if `after` came from a snapshot.
 pub(super) fn deleted(before: &Image, after: &Image, entries: Option<&[Entry]>) -> BTreeSet<Arc<str>> {
     let name = |topic: &Arc<Topic>| Arc::clone(&topic.name);
     let Some(entries) = entries else {
@@ -96,8 +97,8 @@ pub(super) fn deleted(before: &Image, after: &Image, entries: Option<&[Entry]>) 
     ids.filter_map(|id| before.topic_by_id(id)).map(name).collect()
 }
 
-/// Sends new target voters to each local replica whose partition is also on a broker in `moved`. Those brokers have a
-/// new data directory.
+/// Sends new target voters to each local replica that shares its partition with a broker in `moved`. `moved` holds the
+/// brokers that have registered a new data directory, which changes their identity as voters.
 #[mutation(RetargetNobody)]
 fn retarget(image: &Image, moved: &BTreeSet<BrokerId>, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
     if moved.is_empty() {
@@ -138,7 +139,7 @@ fn follow_topic(before: &Image, after: &Image, id: TopicId, broker: BrokerId, ou
     }
 }
 
-/// Returns the partitions of a topic with a replica on `broker`, and those with a witness.
+/// Returns two sets of the topic's partitions: where `broker` has a replica, and where it has a witness.
 fn hosted(topic: Option<&Arc<Topic>>, broker: BrokerId) -> (BTreeSet<TopicPartition>, BTreeSet<TopicPartition>) {
     topic.map_or_else(Default::default, |topic| (replicas_on(topic, broker), topic.witnessed_on(broker).collect()))
 }
@@ -178,10 +179,10 @@ fn create(
     }));
 }
 
-/// Returns the initial voters of a partition: its replicas and its witness, with the data directories that their
-/// brokers had when the partition was created or last reassigned. A partition's only replica gets its broker's current
-/// directory instead, since there is no other copy. Empty if this broker is not among the voters: the local replica
-/// then learns them when it becomes a member.
+/// Returns a partition's initial voters: its replicas and its witness. Each is identified by the data directory that
+/// its broker had when the partition was created or last reassigned. A single-replica partition uses the broker's
+/// current directory instead, since no other copy exists. Returns an empty list if this broker is not among the voters;
+/// its replica then learns the voters when it joins the Raft group.
 fn voters(topic: &Topic, partition: i32, image: &Image) -> Vec<Voter> {
     let Some(assignment) = topic.assignment(partition) else { return Vec::new() };
     if image.local().broker.is_some_and(|here| assignment.hosts().all(|host| host != here)) {
@@ -198,7 +199,8 @@ fn voters(topic: &Topic, partition: i32, image: &Image) -> Vec<Voter> {
     assignment.hosts().zip(assignment.directories.iter().copied()).map(voter).collect()
 }
 
-/// Applies the differences between two images to the replicas of `broker`, where the second image came as a snapshot.
+/// Emits the effects that bring the replicas of `broker` from image `before` to the snapshot `after`. Compares every
+/// topic, because the log entries in between are not available.
 pub(super) fn follow_snapshot(before: &Image, after: &Image, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
     let all: BTreeSet<TopicId> = before.topics().chain(after.topics()).map(|topic| topic.id).collect();
     for id in all {
@@ -228,7 +230,7 @@ fn assignment(image: &Image, partition: TopicPartition) -> Option<&Assignment> {
     image.topic_by_id(partition.topic)?.assignment(partition.partition)
 }
 
-/// Returns whether the image assigns a replica or a witness of the partition to the broker; `None` for neither.
+/// Returns the role of `broker` in `partition` according to `image`: replica, witness, or `None` for neither.
 #[must_use]
 pub fn part(image: &Image, partition: TopicPartition, broker: BrokerId) -> Option<Part> {
     let assignment = assignment(image, partition)?;

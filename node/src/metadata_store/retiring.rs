@@ -1,11 +1,12 @@
-//! The replicas and witnesses of this broker that the metadata no longer assign to it, until they have retired.
+//! Tracks local replicas and witnesses from the time they are unassigned from this broker until they have retired.
 //!
-//! A replica retires when it is no longer a member, which may be long after the metadata changed. Until then no other
-//! replica or witness of the partition starts here, since it would not know the earlier votes.
+//! A replica can retire only once it has left the Raft group, which may be long after the metadata changed. Until then
+//! this broker starts no new replica or witness of the partition, because the newcomer would not know how its
+//! predecessor voted.
 //!
-//! A replica that is no longer a member receives no messages, so it must ask the leader. The store sends it the current
-//! leader together with the request to retire. That leader may be unknown or unreachable, or may have lost its
-//! leadership meanwhile. So the store repeats the request until the replica has retired.
+//! A replica that was removed from the Raft group receives no more messages, so it has to ask the leader about its
+//! membership. Each request to retire therefore names the current leader. Since the leader may be unknown, unreachable
+//! or already replaced, the store repeats the request until the replica has retired.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,8 +42,8 @@ impl Retiring {
         Self { parts: left.into_iter().collect(), ..Self::default() }
     }
 
-    /// Repeats the requests to retire when they are due: a replica may not have found out that it is no longer a
-    /// member.
+    /// Periodically repeats the request to retire, because a replica may not have reached the leader to confirm its
+    /// removal. Skips replicas and witnesses that `image` assigns to `broker` again.
     #[mutation(RetireOnce)]
     pub(super) fn remind(&mut self, now: Instant, image: &Image, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
         if self.parts.is_empty() {
@@ -64,8 +65,7 @@ impl Retiring {
         self.again
     }
 
-    /// Starts the replicas and witnesses that were found at the start and that the image does not assign to this
-    /// broker.
+    /// Starts the unassigned replicas and witnesses that were found on disk at startup, and tells them to retire.
     pub(super) fn start(&mut self, image: &Image, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
         self.parts.retain(|partition, part| {
             let stays = image.topic_by_id(partition.topic).is_some();
@@ -77,9 +77,9 @@ impl Retiring {
         }
     }
 
-    /// Forwards the replica changes that can be carried out now. A new replica or witness waits while the partition's
-    /// previous one is retiring. If both are of the same kind, the retirement is cancelled instead. `before` is the
-    /// image before the changes.
+    /// Copies `changes` to `out`, except for the creation of a replica or witness whose predecessor is still retiring.
+    /// If the predecessor has the same role, its retirement is cancelled and it is reused. Otherwise the creation is
+    /// left until the predecessor has retired. `before` is the image before the changes.
     pub(super) fn filter(
         &mut self,
         before: &Image,
@@ -130,7 +130,7 @@ impl Retiring {
         });
     }
 
-    /// Removes a partition whose replica or witness is gone.
+    /// Stops tracking `partition`, once its replica or witness has retired or been deleted.
     pub(super) fn done(&mut self, partition: TopicPartition) {
         self.parts.remove(&partition);
     }

@@ -1,4 +1,4 @@
-//! Answers that wait until every reachable broker has applied their entry.
+//! Holds back the answer to a metadata command until every reachable broker has applied the change.
 //!
 //! A client may send its next request to any broker, and expects to see its change there. The wait is bounded, and a
 //! slow broker does not fail the command.
@@ -19,12 +19,13 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// Holds an answer until `epoch` is applied.
+    /// Holds an answer until all reachable brokers have applied metadata epoch `epoch`, or until the wait times out.
     pub(super) fn hold(&mut self, now: Now, epoch: u64, to: ReplyTo, result: CommandResult) {
         self.waiting.push_back((now.instant.after(SPREAD_WAIT), epoch, to, result));
     }
 
-    /// Returns the answers whose epoch is applied on all reachable brokers, and those that have waited long enough.
+    /// Removes and returns the answers that have timed out or whose epoch is at most `everywhere`, the latest metadata
+    /// epoch that all reachable brokers have applied.
     pub(super) fn release(&mut self, now: Now, everywhere: u64) -> Vec<(ReplyTo, CommandResult)> {
         let (due, later): (VecDeque<_>, _) = std::mem::take(&mut self.waiting)
             .into_iter()

@@ -1,8 +1,8 @@
-//! The core of the metadata store: it hosts the metadata log, and changes the replicas of this broker accordingly.
+//! The core of the metadata store: it drives the metadata log, and keeps this broker's replicas in line with it.
 //!
-//! An image is published, and an answer sent, only when its entry is durable here. An answer then waits, for a limited
-//! time, until the other reachable brokers have the entry too and the new partitions have leaders: the client will use
-//! them next.
+//! A change is published and answered only once its entry is durable on this broker. The answer also waits, for a
+//! limited time, until the other reachable brokers have the entry and any new partitions have leaders. The client can
+//! then use its change immediately, through any broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,11 +59,12 @@ pub struct MetadataStore {
     next_ticket: u64,
     /// Whether [`MetadataEffect::Registered`] was sent.
     registered: bool,
-    /// Whether the replicas of this broker were created at the start.
+    /// Whether the store has published its first image and started this broker's replicas.
     serving: bool,
     spread: Spread,
     awaited: Awaited,
-    /// New replicas without a leader, for which no answer waits yet.
+    /// Newly created local replicas that have no leader yet. A partition moves to `awaited` when the answer to its
+    /// creation starts waiting for the leader.
     fresh: BTreeSet<TopicPartition>,
     /// Replicas and witnesses that the metadata no longer assign to this broker.
     retiring: Retiring,
@@ -188,7 +189,8 @@ impl MetadataStore {
         self.log.is_registered_directory()
     }
 
-    /// Publishes a newer metadata image, and changes the replicas accordingly.
+    /// Publishes a newer metadata image, and starts, reconfigures or stops local replicas to match. `entries` are the
+    /// newly applied log entries, or `None` if the image came from a snapshot.
     fn applied(&mut self, image: Image, entries: Option<&[Entry]>, out: &mut Vec<MetadataEffect>) {
         let before = std::mem::replace(&mut self.image, Arc::new(image));
         if !self.serving {
@@ -237,7 +239,8 @@ impl MetadataStore {
         }
     }
 
-    /// Starts the replica or witness that the image assigns to this broker, once the retired one is gone.
+    /// Handles a completed retirement. If the image has meanwhile given this broker a new replica or witness of
+    /// `partition`, starts it now.
     fn retired(&mut self, partition: TopicPartition, out: &mut Vec<MetadataEffect>) {
         self.retiring.done(partition);
         if let Some(part) = replicas::part(&self.image, partition, self.broker).filter(|_| self.serving) {
@@ -247,8 +250,8 @@ impl MetadataStore {
         }
     }
 
-    /// Proposes the end of a reassignment that a local leader has reported as complete, unless this is already
-    /// proposed.
+    /// Proposes `FinishReassignment` after a local leader has reported reaching its target voters. Does nothing if such
+    /// a command is already pending for the partition.
     fn reached(&mut self, now: Now, request: FinishReassignment, out: &mut Vec<MetadataEffect>) {
         let partition = TopicPartition::new(request.topic, request.partition);
         if self.finishing.values().any(|known| *known == partition) {
@@ -294,7 +297,8 @@ impl MetadataStore {
         }
     }
 
-    /// Sends an answer at once, or when the partitions that its command created on this broker have leaders.
+    /// Sends a command's answer. If the command created local replicas that have no leader yet, holds the answer until
+    /// they do or the wait times out.
     fn await_leaders(&mut self, now: Now, to: ReplyTo, result: CommandResult, out: &mut Vec<MetadataEffect>) {
         let created: Vec<TopicPartition> = topics(&self.image, &result)
             .into_iter()
@@ -313,9 +317,9 @@ impl MetadataStore {
 
     fn persisted(&mut self, now: Now, token: u64, result: Result<(), DiskError>, out: &mut Vec<MetadataEffect>) {
         let Err(error) = result else { return self.run(now, Event::Persisted { token }, out) };
-        // A full disk rejects the records before any is written, so the metadata log can continue. Any other failure
-        // leaves the journal's content unknown and poisons the log. Otherwise a later entry could follow one that was
-        // never published.
+        // A full disk rejects the records before any is written, so the metadata log can continue. After any other
+        // failure the journal's content is unknown, so the log is poisoned. If it continued, it could append after an
+        // entry that reached the disk but was never published.
         tracing::error!(%error, full = error.is_full(), "metadata entries could not be made durable");
         let event = if error.is_full() { Event::Refused { token } } else { Event::Poisoned };
         self.run(now, event, out);

@@ -249,7 +249,8 @@ fn an_answer_waits_for_the_disk_and_for_the_leaders() {
     assert_eq!(host.order, ["persist", "publish", "answer"]);
 }
 
-/// Whether published and answered changes survive a crash in the middle of the write.
+/// Creates a topic and restarts before the journal write completes. Returns false if the topic was already published or
+/// acknowledged, but is missing after the restart.
 fn answers_are_durable() -> bool {
     let mut host = Host::started();
     let token = host.create("t", 1);

@@ -1,4 +1,4 @@
-//! Other brokers around a [`World`], as its connections see them: registered, reachable, and leading partitions.
+//! Helpers that fake other brokers in a [`World`]: their registration, reachability and partition leadership.
 
 use std::sync::Arc;
 
@@ -51,8 +51,8 @@ impl World {
         self.shared.directory.partition(&partition).expect("it is hosted")
     }
 
-    /// Makes the local replica follow this leader; `None` for an election in progress. The next event that the replica
-    /// handles undoes this override.
+    /// Overrides the local replica's view to show it following `leader`, or in an election if `leader` is `None`. The
+    /// next event that the replica handles undoes the override.
     pub(crate) fn follow(&self, partition: TopicPartition, epoch: LeaderEpoch, leader: Option<i32>) {
         let leader = leader.map(BrokerId);
         self.view(partition).set_leadership(Leadership { epoch, leader, is_own: false });
@@ -65,7 +65,7 @@ impl World {
         view.set_in_sync(in_sync.iter().copied().map(BrokerId).collect());
     }
 
-    /// Stores another broker's hint that it leads.
+    /// Simulates an announcement by broker `leader` that it leads `partition` in `epoch`.
     pub(crate) fn hint(&self, partition: TopicPartition, epoch: LeaderEpoch, leader: i32, in_sync: &[i32]) {
         let in_sync = in_sync.iter().copied().map(BrokerId).collect();
         let hint = Hint { leader: BrokerId(leader), epoch, in_sync };

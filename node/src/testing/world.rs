@@ -256,7 +256,7 @@ impl World {
         Some((frame.get_i32(), frame))
     }
 
-    /// Takes the oldest response to a request of type `R`.
+    /// Takes the oldest response and decodes it as the response to an `R`. Returns it with its correlation id.
     pub(crate) fn receive<R: Request>(&mut self, connection: ConnectionId, version: i16) -> Option<(i32, R::Response)> {
         let (correlation, mut body) = self.receive_bytes(connection)?;
         let key = ApiKey::try_from(R::KEY).expect("known key");
@@ -293,7 +293,7 @@ impl World {
         self.run();
     }
 
-    /// Advances the time, from timer to timer.
+    /// Advances the clock by `ms` milliseconds, firing each timer at its deadline.
     pub(crate) fn advance(&mut self, ms: u64) {
         let end = Now {
             instant: self.now.instant.after(std::time::Duration::from_millis(ms)),

@@ -20,8 +20,8 @@ pub struct RequestHeader {
 }
 
 impl RequestHeader {
-    /// Reads the header and leaves the body in `frame`. After an unknown API key only the fixed fields are read, since
-    /// the rest of the header has no known layout.
+    /// Consumes the header from `frame`, leaving the body. If the API key is unknown, reads only the key, version and
+    /// correlation id, because the layout of the rest depends on the API.
     ///
     /// # Errors
     /// When the frame is too short.

@@ -1,4 +1,4 @@
-//! Reads requests of versions that the codec does not support: Kafka's oldest encoding, with fixed-size lengths.
+//! A field reader for request versions that are too old for the codec. They all use Kafka's non-flexible encoding.
 
 use std::borrow::Cow;
 
@@ -8,14 +8,14 @@ use millrace_protocol::lengths::MAX_ELEMENTS;
 
 use super::{WireError, text};
 
-/// Reads the fields of a request, and never beyond its end. It allocates nothing: the returned values are slices of the
-/// request.
+/// A bounds-checked reader of request fields. It returns slices of the request, and copies only strings that are not
+/// valid UTF-8.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
     api: i16,
     version: i16,
-    /// Array elements read so far, bounded for the whole request.
+    /// The total element count of all arrays read so far; at most `MAX_ELEMENTS` are allowed per request.
     elements: usize,
 }
 

@@ -1,8 +1,8 @@
 //! Decodes strings that are not valid UTF-8: each invalid byte becomes U+FFFD, as in Java.
 //!
-//! Clients send strings as they were configured, also in Latin-1. Apache Kafka accepts them all, so groups, clients and
-//! metadata texts have the same names here as there. The codec rejects such a request, so the request is encoded again
-//! in UTF-8.
+//! Some clients send configured strings unchanged, for example in Latin-1. Apache Kafka accepts such strings, and
+//! Millrace must arrive at the same group ids, client ids and offset metadata. The codec rejects invalid UTF-8, so the
+//! request is rewritten with valid strings and decoded again.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use millrace_protocol::lengths::{InvalidText, invalid_texts};
@@ -13,8 +13,8 @@ pub(super) fn read(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     String::from_utf8_lossy(bytes)
 }
 
-/// Returns the request with its strings in UTF-8. `None` when they already are, or when one becomes too long for its
-/// length field.
+/// Returns a copy of the request `body` with invalid UTF-8 in its strings replaced. Returns `None` if all strings are
+/// already valid, or if a repaired string is too long for its length prefix.
 pub(super) fn in_utf8(api: i16, version: i16, body: &[u8]) -> Option<Bytes> {
     let invalid = invalid_texts(api, version, body);
     if invalid.is_empty() {

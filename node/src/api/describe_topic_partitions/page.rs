@@ -1,4 +1,4 @@
-//! One page of topics and partitions, and the cursor of the next one.
+//! Builds one page of a `DescribeTopicPartitions` response, including the cursor for the next page.
 
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -26,8 +26,8 @@ impl<'a> Page<'a> {
         Self { cx, image, room: limit, response: DescribeTopicPartitionsResponse::default().with_next_cursor(None) }
     }
 
-    /// Adds the topic `name` from its partition `first` on; returns `false` when the page is full. Topics must be added
-    /// in the order of their names, since the next page begins at a name.
+    /// Adds the topic `name`, starting at partition `first`. If the topic does not fit completely, sets the cursor and
+    /// returns `false`. Topics must be added in name order, because the cursor resumes by name.
     pub(super) fn add(&mut self, name: &str, first: i32) -> bool {
         if self.room == 0 {
             self.next(name, 0);

@@ -14,8 +14,8 @@ use crate::wire::{self, WireError};
 pub(super) struct Electing {
     pub(super) response: ElectLeadersResponse,
     pub(super) deadline: Instant,
-    /// The token of each election call, in ascending order, with the topic and partition index of its entry in the
-    /// response.
+    /// Maps the token of each election call to the (topic, partition) position of its result in `response`. Sorted by
+    /// token.
     slots: Vec<(u64, (usize, usize))>,
     left: usize,
 }
@@ -40,7 +40,7 @@ impl Electing {
         }
     }
 
-    /// Answers at once if no election is in progress.
+    /// Waits for the elections that the request started, or responds at once if there are none.
     pub(super) fn begin(self, cx: &Context<'_>) -> Result<Step, WireError> {
         if self.left > 0 { Ok(Step::Wait(Box::new(self))) } else { cx.reply(&self.response) }
     }

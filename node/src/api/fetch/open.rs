@@ -96,7 +96,7 @@ fn outside(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
     Opened { session: None, full: true, targets }
 }
 
-/// Opens the full fetch that begins a session, if there is room for one.
+/// Opens a full fetch and creates a session for it. Falls back to a sessionless fetch if the session cache is full.
 fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
     let (owner, by_id) = (cx.connection.id, cx.version >= TOPIC_ID_FROM);
     let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, owner, targets.len()) else {
@@ -161,7 +161,7 @@ fn pending(session: &crate::fetch_session::FetchSession) -> Vec<Target> {
     session.pending().into_iter().map(target).collect()
 }
 
-/// Assigns the connection's watches to `session`; those of another session are cancelled.
+/// Makes `session` the owner of the connection's watches. Cancels any watches left over from a different session.
 fn belong_to(cx: &mut Context<'_>, session: i32) {
     if cx.connection.watches.session() != session {
         let cancelled = cx.connection.watches.assign(session);

@@ -18,7 +18,7 @@ const MAX_COLD: usize = 8;
 /// The result for one partition.
 #[derive(Debug)]
 pub(super) struct Outcome {
-    /// The partition; `None` when it does not exist here.
+    /// The partition; `None` if the fetch failed before the topic was resolved.
     pub(super) partition: Option<TopicPartition>,
     pub(super) error: ErrorCode,
     pub(super) high_watermark: Offset,
@@ -28,12 +28,12 @@ pub(super) struct Outcome {
     /// Kept apart from `high_watermark`, which is unset in an error response.
     pub(super) seen: Offset,
     pub(super) records: Bytes,
-    /// Whether the fetch offset is at the readable end of the log. If not, empty `records` only means that the fetch
-    /// had reached its size limit.
+    /// Whether the fetch offset is at the readable end of the log. Empty `records` does not imply this, because the
+    /// fetch may have reached its size limit.
     pub(super) caught_up: bool,
     /// Whether the log has more records after `records`, or `records` came from an older segment.
     pub(super) has_more: bool,
-    /// The job that reads the records from the disk; `records` is empty until it is done.
+    /// Set if the records are not in the page cache: the job that loads them. `records` is empty in that case.
     pub(super) cold: Option<WarmJob>,
     /// The replica that the consumer should read from instead (KIP-392).
     pub(super) preferred: Option<BrokerId>,
@@ -96,7 +96,7 @@ impl Outcome {
         }
     }
 
-    /// Whether the result has neither records, nor an error, nor another replica to read from.
+    /// Whether there is nothing to return yet: no records, and no final result such as a redirect.
     pub(super) fn is_idle(&self) -> bool {
         self.records.is_empty() && !self.is_final()
     }
@@ -142,8 +142,8 @@ pub(super) fn read(
     Outcome { known_epoch, ..found.unwrap_or_else(failed) }
 }
 
-/// Checks that this consumer may read from the replica: the replica leads, or it follows a reachable leader and the
-/// consumer supports reads from followers. On a follower that cannot reach its leader, the consumer would wait forever.
+/// Checks that this replica may serve the consumer. A leader may. A follower may if the consumer supports follower
+/// reads and the leader is reachable; without a leader, the consumer would wait forever for new records.
 fn serves(
     cx: &Context<'_>,
     view: &PartitionView,
@@ -256,11 +256,11 @@ impl Budget {
     }
 }
 
-/// Returns the error code of a failed read. Corruption was logged when it was found; a failing disk is logged each
-/// time.
+/// Returns the error code for a failed read, and logs disk errors. Corruption is not logged here, because it was logged
+/// when it was detected.
 fn read_error(view: &PartitionView, error: &ReadError) -> ErrorCode {
     if let ReadError::Storage(error) = error {
-        tracing::error!(partition = %view.partition, %error, "a segment cannot be read");
+        tracing::error!(partition = %view.partition, %error, "cannot read a log segment for a fetch");
     }
     error.error_code()
 }

@@ -12,13 +12,13 @@ use crate::api::{Context, leaders::Leaders};
 use crate::fetch_session::{NO_SESSION, PartitionKey, TopicKey};
 use crate::wire::{self, Frame, WireError};
 
-/// Returns a response with only an error for the whole request.
+/// Encodes a response with a top-level error and no partitions.
 pub(super) fn refusal(cx: &Context<'_>, error: ErrorCode) -> Result<Frame, WireError> {
     let response = FetchResponse::default().with_error_code(error.code()).with_session_id(NO_SESSION);
     wire::encode_fetch(&response, cx.version)
 }
 
-/// Returns the response with these partitions, in their order. Consecutive partitions of one topic share its entry.
+/// Encodes a response with `answers` in the given order. Consecutive partitions of a topic share one topic entry.
 pub(super) fn response<'a>(
     cx: &Context<'_>,
     session: i32,

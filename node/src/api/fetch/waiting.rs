@@ -22,8 +22,8 @@ use crate::deadline;
 use crate::fetch_session::{NO_SESSION, Sent};
 use crate::wire::WireError;
 
-/// How many times a fetch loads its ranges into the page cache before it responds without them. The pages may be
-/// evicted again while the fetch waits.
+/// How many times a fetch tries to load its records into the page cache before it responds without them. One try may
+/// not be enough, because the pages can be evicted before the fetch reads them.
 const MAX_WARM_ROUNDS: u32 = 3;
 
 /// A fetch in progress.
@@ -91,7 +91,8 @@ impl Fetching {
         Ok(Resume::Wait)
     }
 
-    /// Responds, unless the response would only redirect the consumer and the new leaders will soon be known.
+    /// Finishes the fetch, unless it has no records and hit `NOT_LEADER_OR_FOLLOWER` on a partition that is electing a
+    /// leader. In that case waits for the election, so that the response can name the new leader.
     fn finish_or_await_leaders(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         let led_elsewhere = |outcome: &Outcome| outcome.error == ErrorCode::NotLeaderOrFollower;
         let has_records = self.bytes > 0 || self.outcomes.iter().any(|outcome| outcome.cold.is_some());
@@ -126,10 +127,10 @@ impl Fetching {
         Ok(Resume::Wait)
     }
 
-    /// Whether to respond without waiting: the fetch has `min_bytes`, or some partition has a final result or records
-    /// that must be read from disk. A fetch with any records also responds if a partition has more than the limits
-    /// allow: the consumer is behind, and waiting would only delay it. As in Kafka, a read from an older segment counts
-    /// as being behind.
+    /// Whether to respond now. True if the fetch has `min_bytes`, or if some partition has a final result or records
+    /// that must be read from disk. Also true if the fetch has some records and the consumer is behind, since waiting
+    /// would only delay it. The consumer is behind if a size limit cut a read short or, as in Kafka, if it reads an
+    /// older segment.
     fn is_enough(&self) -> bool {
         let found_any = self.bytes > 0;
         let settled =
@@ -137,7 +138,7 @@ impl Fetching {
         self.bytes >= self.min_bytes || self.outcomes.iter().any(settled)
     }
 
-    /// Watches the high watermark of every target. Outside a session, the watches of other partitions are cancelled.
+    /// Watches the high watermark of every target. A sessionless fetch also cancels the connection's other watches.
     fn watch(&self, cx: &mut Context<'_>) {
         if self.opened.session.is_none() {
             let foreign = |partition: &&TopicPartition| !self.positions.contains_key(partition);

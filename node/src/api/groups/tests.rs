@@ -28,7 +28,7 @@ use crate::api::{Outbox, api};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::testing::{LISTENER, World};
 
-/// The connection that the handlers see, and coordinators that answer at once.
+/// A test harness for the group handlers: one connection, and coordinator shards that answer synchronously.
 struct GroupApis {
     world: World,
     connection: ConnectionState,
@@ -78,7 +78,7 @@ impl GroupApis {
         response
     }
 
-    /// Sends the body of a request and returns that of its response.
+    /// Passes an encoded request body to the handler of API `key`, and returns the encoded response body.
     fn send(&mut self, key: i16, version: i16, body: Bytes) -> Bytes {
         let api = api(key).expect("it is served");
         assert!((api.min..=api.max).contains(&version));

@@ -15,9 +15,8 @@ use crate::call::{Answer, Call};
 use crate::deadline;
 use crate::wire::WireError;
 
-/// The time limit for the creation, in milliseconds, since the request has none. Kafka does not wait, but reports an
-/// error for a new topic so that the client tries again. Here, the client gets this error only if the creation times
-/// out.
+/// How long a Metadata request, which has no timeout field, waits for its topics to be created. On timeout the client
+/// gets a retriable error. Kafka does not wait, and always returns a retriable error for a new topic.
 const WAIT_MS: i32 = 5_000;
 
 /// A request that waits for the creation of its missing topics.

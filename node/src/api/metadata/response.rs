@@ -17,7 +17,7 @@ use crate::api::answer::{Answered, LARGE, Source};
 use crate::api::{Context, authorized, lookup};
 use crate::wire::WireError;
 
-/// From this version on, a specific error code reports that the leader lacks the client's listener.
+/// From this version on, `LISTENER_NOT_FOUND` is returned if the leader has no endpoint on the client's listener.
 const LISTENER_NOT_FOUND: i16 = 6;
 /// From this version on, the response lists offline replicas: those on unreachable brokers (KIP-112).
 const OFFLINE_FROM: i16 = 5;

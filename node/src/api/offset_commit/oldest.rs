@@ -23,8 +23,8 @@ pub(super) const VERSION: i16 = 1;
 /// The lowest version that the codec supports.
 const CODEC_FROM: i16 = 2;
 
-/// Decodes a request into the struct of later versions, and the timestamps of its partitions in their order. A
-/// timestamp of `-1` means the time of the commit.
+/// Decodes a version 1 request. `OffsetCommitRequest` has no field for the per-partition commit timestamps, so they are
+/// returned separately, in request order. A timestamp of `-1` means the current time.
 pub(super) fn decode(body: &Bytes) -> Result<(OffsetCommitRequest, Vec<Timestamp>), WireError> {
     let mut reader = Reader::new(body, ApiKey::OffsetCommit, VERSION);
     let text = |value: Cow<'_, str>| StrBytes::from_string(value.into_owned());

@@ -1,7 +1,7 @@
 //! Decodes Produce versions 0 to 2 only as far as needed to answer each partition with `UNSUPPORTED_VERSION`.
 //!
-//! These versions have message sets of the formats v0 and v1, which neither the logs nor the codec support. An old
-//! client learns more from this answer in its own version than from a closed connection.
+//! These versions carry message formats v0 and v1, which neither the log nor the codec supports. An error response that
+//! the old client can decode is more helpful than closing the connection.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;

@@ -85,12 +85,12 @@ impl Verdict {
         !matches!(self.error, ErrorCode::None)
     }
 
-    /// Returns the partition if another broker leads it.
+    /// Returns the partition if the error is `NOT_LEADER_OR_FOLLOWER`, so that the caller can look up its leader.
     pub(super) fn led_elsewhere(&self) -> Option<TopicPartition> {
         self.partition.filter(|_| self.error == ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Returns the partition's entry of the response, without its leader.
+    /// Builds the response entry for partition `number`. `current_leader` is left for `add_leader` to fill in.
     pub(super) fn response(self, version: i16, number: i32) -> PartitionProduceResponse {
         let mut response = PartitionProduceResponse::default()
             .with_index(number)
@@ -110,7 +110,7 @@ impl Verdict {
     }
 }
 
-/// Adds the leader of a partition that this broker does not lead.
+/// Sets `current_leader` in a `NOT_LEADER_OR_FOLLOWER` entry, if the leader is known and the version has the field.
 pub(super) fn add_leader(
     cx: &Context<'_>,
     partition: TopicPartition,

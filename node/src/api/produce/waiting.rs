@@ -43,8 +43,8 @@ pub(super) struct Producing {
     response: ProduceResponse,
     /// The partitions that this broker does not lead.
     led_elsewhere: Vec<(TopicPartition, Place)>,
-    /// Set while an otherwise finished request waits to learn the leaders of `led_elsewhere`. Without the leader in the
-    /// response, the client needs more requests, with backoff between them.
+    /// Set while an otherwise finished request waits for the partitions in `led_elsewhere` to elect leaders. Naming the
+    /// new leader in the response saves the client further requests and retry backoffs.
     wait: Option<Wait>,
     /// Whether the client gets no response (acks 0).
     silent: bool,
@@ -131,7 +131,8 @@ impl Producing {
         (topic, responses.partition_responses.len() - 1)
     }
 
-    /// Answers at once if every partition has a result.
+    /// Called once all partitions are added. Starts the first queued validation, if any, and waits for the outstanding
+    /// results. Finishes the request if there are none.
     pub(super) fn begin(mut self, cx: &mut Context<'_>) -> Result<Step, WireError> {
         self.check_next(cx);
         if self.left > 0 {
@@ -147,7 +148,8 @@ impl Producing {
         })
     }
 
-    /// Answers when every partition has a result and the leaders for redirected partitions are known.
+    /// Called once every partition has a result. Responds, unless acks is 0. If a partition in `led_elsewhere` is
+    /// electing a leader, waits for the election first.
     fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.silent {
             return Ok(if self.failed { Resume::Close(CLOSING) } else { Resume::Silent });
@@ -174,7 +176,7 @@ impl Producing {
         if goes_on { Ok(Resume::Wait) } else { self.reply(cx) }
     }
 
-    /// Stores the result of a partition in the response, and answers if it was the last one.
+    /// Stores a partition's result at `place` in the response. Finishes the request if no other result is outstanding.
     fn conclude(
         &mut self,
         cx: &mut Context<'_>,

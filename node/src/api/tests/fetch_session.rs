@@ -30,13 +30,13 @@ fn all(partitions: i32) -> Vec<(i32, Offset)> {
     (0..partitions).map(|partition| (partition, 0)).collect()
 }
 
-/// Returns a fetch of a session that changes these partitions.
+/// Builds a fetch in `session` that sets a new fetch offset for each partition in `changes`.
 fn incremental(session: i32, epoch: i32, changes: &[(i32, Offset)]) -> FetchRequest {
     let request = fetch("t", changes).with_session_id(session).with_session_epoch(epoch);
     if changes.is_empty() { request.with_topics(Vec::new()) } else { request }
 }
 
-/// Begins a session with empty partitions; returns its id.
+/// Opens a fetch session on the first `partitions` partitions, which have no records yet. Returns the session id.
 fn begin(world: &mut World, connection: ConnectionId, partitions: i32) -> i32 {
     let request = incremental(0, 0, &all(partitions)).with_max_wait_ms(0);
     let response = world.request(connection, VERSION, &request);

@@ -12,7 +12,8 @@ use crate::testing::{World, batch, fetch, produce, topic_name};
 
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// A partition with ten records here, and with replicas on brokers 2 (rack b) and 3 (rack c). This broker is in rack a.
+/// Sets up a partition with ten records on broker 1 (rack a, under test) and replicas on brokers 2 (rack b) and 3 (rack
+/// c). `selector` enables the rack-aware replica selector.
 fn scene(selector: bool) -> (World, ConnectionId, TopicPartition) {
     let config = [("replica.selector.class", RACK_AWARE)];
     let mut world = World::with_config(1, if selector { &config } else { &[] });

@@ -37,7 +37,7 @@ fn request(wanted: &[(i32, i64, i32)]) -> ListOffsetsRequest {
     ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic])
 }
 
-/// Returns the error, timestamp, offset and epoch of the only partition.
+/// Looks up `timestamp` in partition 0. Returns the response's error code, timestamp, offset and leader epoch.
 fn list(world: &mut World, connection: ConnectionId, version: i16, timestamp: i64) -> (ErrorCode, i64, i64, i32) {
     let epoch = if version >= 4 { -1 } else { 0 };
     let mut wanted = request(&[(0, timestamp, epoch)]);
@@ -197,7 +197,7 @@ fn the_offset_of_a_corrupt_record_is_never_returned_as_the_log_end() {
     assert_eq!(epoch_end(&mut world, connection, -1, 1), (storage, -1, -1));
     for (offset, expected) in [(0, ErrorCode::None), (2, storage), (3, storage), (5, storage), (6, storage)] {
         world.send(connection, 12, 1, &fetch("t", &[(0, offset)]));
-        // The fetch waits, as the records might be repaired in the meantime.
+        // A fetch that hits corruption waits out its timeout in case the records are repaired, so advance the clock.
         world.advance(if expected == storage { 1_000 } else { 0 });
         let (_, response) = world.receive::<FetchRequest>(connection, 12).expect("a response");
         let answer = &response.responses[0].partitions[0];

@@ -50,7 +50,7 @@ fn the_broker_compresses_with_the_topics_level() {
     assert!(gzip("9") < gzip("1") && gzip("-1") == gzip("6"));
 }
 
-/// Compression runs on a worker thread. Later records of the connection must not overtake the compressed ones.
+/// The broker compresses batches on a worker thread. Later batches from the same connection must not be appended first.
 #[test]
 fn records_that_the_broker_compresses_keep_their_order() {
     let (mut world, connection) = scene(&[("compression.type", "gzip")]);
@@ -100,7 +100,7 @@ fn every_version_appends() {
     }
 }
 
-/// Records for a deleted topic do not reach a new one of the same name.
+/// An unknown topic id is rejected, so records meant for a deleted topic cannot reach a new topic of the same name.
 #[test]
 fn a_topic_of_another_id_is_unknown() {
     let (mut world, connection) = scene(&[]);

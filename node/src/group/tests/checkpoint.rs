@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Partitions whose offsets are committed once; they are the first and the last in a checkpoint.
+/// Partitions whose offsets are committed only once, so only a checkpoint can preserve them. They sort first and last,
+/// to cover both ends of the checkpoint.
 const EARLY: [i32; 2] = [0, 9_999];
 
 #[test]

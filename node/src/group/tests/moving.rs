@@ -1,4 +1,4 @@
-//! Tests of coordinators on the replicas of a partition: groups move with its leader.
+//! Tests that the groups move to the new leader when a replicated offsets partition changes its leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use millrace_metadata::config::BrokerConfig;
 struct Hosts {
     cluster: Cluster,
     cores: BTreeMap<usize, (GroupCoordinator, Instant, u64)>,
-    /// Calls to replicas without an answer, with their coordinator and token.
+    /// Unanswered calls to replicas: maps the test cluster's call id to the calling coordinator's index and token.
     calls: BTreeMap<u64, (usize, u64)>,
     responses: BTreeMap<u64, GroupResponse>,
     next: u64,
@@ -113,7 +113,7 @@ impl Hosts {
         self.next
     }
 
-    /// Returns the answer, which must come within two seconds.
+    /// Sends `request` to the coordinator on broker `at` and returns the response. Panics after two simulated seconds.
     fn answer(&mut self, at: usize, request: GroupRequest) -> GroupResponse {
         let token = self.ask(at, request);
         for _ in 0..2_000 {

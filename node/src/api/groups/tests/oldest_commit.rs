@@ -1,4 +1,4 @@
-//! Tests of `OffsetCommit` version 1, which the codec does not support, byte by byte.
+//! Tests of `OffsetCommit` version 1. The codec does not support this version, so requests are encoded by hand.
 
 use bytes::BufMut;
 use kafka_protocol::messages::ApiKey;

@@ -1,4 +1,4 @@
-//! Tests of requests with repetitions: the response has each item once, so that it cannot outgrow the request.
+//! Tests that an item repeated in a request is answered only once, so that repetition cannot inflate the response.
 
 use super::*;
 

@@ -56,7 +56,7 @@ fn hosts(cluster: &Cluster) -> (Vec<i32>, Vec<i32>) {
     (with(&|node| !node.replicas.is_empty()), with(&|node| !node.witnesses.is_empty()))
 }
 
-/// A replica is told to retire when the target is reached, not when it is set.
+/// The old replica is told to retire when the reassignment completes, not when it starts.
 fn a_replica_moves() {
     let (mut cluster, partition) = scene(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
@@ -131,7 +131,7 @@ fn a_new_replica_waits_until_the_old_one_has_retired() {
     cluster.step(1, led);
     finish(&mut cluster, 2, partition);
     assert_eq!(cluster.nodes[&1].retiring.len(), 2);
-    // The replica retires again, and is deleted with its topic.
+    // Move the partition off broker 1 again, then delete the topic while broker 1's replica is still retiring.
     move_to(&mut cluster, Some(&[2, 3]));
     finish(&mut cluster, 2, partition);
     assert_eq!(cluster.nodes[&1].retiring.last(), Some(&(partition, true)));
