@@ -105,7 +105,7 @@ impl Fetching {
 /// Groups the contiguous, complete batches below `upto` into spans by epoch. Checksums are verified later, on append.
 fn spans_of(records: &Bytes, upto: Offset, log: &LogWriter) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
-    let (start, end) = (log.stored().log_start(), log.log().log_end());
+    let (start, end) = (log.stored().log_start(), log.stored().log_end());
     for (header, _) in Batches(records.clone()).take_while(|(header, _)| header.last_offset() < upto) {
         // After a reset, the log start offset may lie inside the first fetched batch. The span then begins at the log
         // start offset, not at the batch's base offset.

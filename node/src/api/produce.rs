@@ -66,7 +66,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             let target = found.and_then(|topic| Ok(Target { acks: acks?, deadline, topic: writable(topic)? }));
             match target.map_err(Verdict::refused).and_then(|target| accept(cx, target, data.index, data.records)) {
                 Ok((append, check)) => producing.take(cx, append, check),
-                Err(verdict) => producing.settle(cx.version, data.index, verdict),
+                Err(verdict) => producing.record_verdict(cx.version, data.index, verdict),
             }
         }
     }
