@@ -294,6 +294,16 @@ impl Admin {
         Ok(self.lookup(|core, now| core.offsets(now, specs)).await?.into_iter().collect())
     }
 
+    /// Connects to the leaders of `partitions`, and waits up to `patience` for that. Returns the partitions whose
+    /// leader is missing or not connected by then, each with the reason.
+    pub async fn reach_leaders(
+        &self,
+        partitions: &[TopicPartition],
+        patience: Duration,
+    ) -> BTreeMap<TopicPartition, ClientError> {
+        self.host.reach_leaders(partitions, patience).await
+    }
+
     /// Waits up to `timeout` until every partition of `topic` has a leader.
     ///
     /// # Errors

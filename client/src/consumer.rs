@@ -207,6 +207,42 @@ impl Consumer {
         })
     }
 
+    /// Connects to the leaders of `partitions`, and waits up to `patience` for that. Returns the partitions whose
+    /// leader is missing or not connected by then, each with the reason.
+    pub async fn reach_leaders(
+        &self,
+        partitions: &[TopicPartition],
+        patience: Duration,
+    ) -> BTreeMap<TopicPartition, ClientError> {
+        self.host.reach_leaders(partitions, patience).await
+    }
+
+    /// Returns the reason if the consumer is connected to no broker, or not to its group's coordinator. The consumer
+    /// keeps trying, so the reason may be gone a moment later.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<ClientError> {
+        self.host.peek(|front, _| {
+            let cluster = front.core.cluster();
+            cluster.trouble().or_else(|| cluster.coordinator_error())
+        })
+    }
+
+    /// Leaves these partitions without a position when the group assigns them, until [`Consumer::release`]. Positions
+    /// are looked up together, so a partition with an unreachable leader would otherwise delay the others.
+    pub fn hold(&self, partitions: &[TopicPartition]) {
+        self.host.peek(|front, _| front.core.hold(partitions));
+    }
+
+    /// Ends [`Consumer::hold`] for these partitions. Each starts at the group's committed offset, or else at its offset
+    /// in `fallbacks`. If it has neither, `offset_reset` applies.
+    pub fn release(&self, partitions: &[TopicPartition], fallbacks: &BTreeMap<TopicPartition, Offset>) {
+        self.host.with(|front, _| {
+            for partition in partitions {
+                front.core.release(partition, fallbacks.get(partition).copied());
+            }
+        });
+    }
+
     /// Returns the next records, in offset order within each partition, or an empty list after `timeout`. Calling
     /// `poll` also marks the records of earlier polls as processed, so auto-commit may commit them.
     ///

@@ -206,6 +206,16 @@ pub enum ClientError {
         /// Id of the cluster at the advertised address.
         found: Arc<str>,
     },
+    /// The client cannot connect to a broker that it needs, such as the leader of a partition.
+    #[error("broker {broker} cannot be reached at {address}: {reason}")]
+    BrokerUnreachable {
+        /// Id of the broker.
+        broker: i32,
+        /// The address that the broker advertises.
+        address: Arc<str>,
+        /// Why there is no connection.
+        reason: Arc<str>,
+    },
 }
 
 impl ClientError {
@@ -217,6 +227,7 @@ impl ClientError {
             Self::NotDelivered { cause, .. } => cause.is_retriable(),
             Self::Timeout { .. } | Self::Disconnected { .. } | Self::NoBroker { .. } | Self::BufferFull => true,
             Self::Corrupt { .. } | Self::AdvertisedUnreachable { .. } | Self::NoLeader { .. } => true,
+            Self::BrokerUnreachable { .. } => true,
             // The cluster may have been recreated with a new id, which the next metadata refresh would reveal.
             Self::OtherCluster { .. } => true,
             Self::NotKafka { .. }

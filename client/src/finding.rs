@@ -1,5 +1,6 @@
 //! Connects a new client to its cluster, or finds the reason why that is not possible.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use tokio::time::Instant;
 
 use crate::core::Machine;
 use crate::core::cluster::{Finding, Goal};
-use crate::error::Result;
+use crate::error::{ClientError, Result};
+use crate::model::TopicPartition;
 use crate::net::{Front, Host};
 use crate::recognise;
 
@@ -21,6 +23,9 @@ const FIRST_PROBE: Duration = Duration::from_millis(1500);
 
 /// Time limit for identifying the protocol at an address.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// The interval at which a wait for connections to leaders checks them.
+const LEADER_CHECK: Duration = Duration::from_millis(5);
 
 /// Upper bound for waits, since the runtime's clock overflows with [`Duration::MAX`].
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -55,6 +60,27 @@ impl<F: Front> Host<F> {
         }
         let outcome = self.found_by(goal, end).await;
         outcome.unwrap_or_else(|| Err(self.with(|front, _| front.machine().cluster().obstacle())))
+    }
+
+    /// Waits up to `patience` for connections to the leaders of `partitions`. Returns the partitions that have none,
+    /// each with the reason.
+    pub(crate) async fn reach_leaders(
+        self: &Arc<Self>,
+        partitions: &[TopicPartition],
+        patience: Duration,
+    ) -> BTreeMap<TopicPartition, ClientError> {
+        let end = Instant::now() + patience.min(LONGEST);
+        loop {
+            let unreached: BTreeMap<_, _> = self.with(|front, now| {
+                let cluster = front.machine().cluster();
+                let reach = |one: &TopicPartition| cluster.reach_leader(now.instant, one).map(|why| (one.clone(), why));
+                partitions.iter().filter_map(reach).collect()
+            });
+            if unreached.is_empty() || Instant::now() >= end {
+                return unreached;
+            }
+            tokio::time::sleep(LEADER_CHECK).await;
+        }
     }
 
     /// Waits until the attempt to reach `goal` has succeeded or failed for good. Returns `None` if the deadline `end`

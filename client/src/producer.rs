@@ -284,6 +284,13 @@ impl Producer {
         }
     }
 
+    /// Returns the reason if buffered records wait for a leader or a connection. The producer keeps trying, so the
+    /// reason may be gone a moment later.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<ClientError> {
+        self.host.peek(|front, _| front.core.obstacle())
+    }
+
     /// Returns the number of buffer bytes in use.
     #[must_use]
     pub fn buffered_bytes(&self) -> usize {

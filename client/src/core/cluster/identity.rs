@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use super::Cluster;
 use super::link::LinkKey;
-use crate::error::ClientError;
 
 impl Cluster {
     /// Enables the cluster id check: each new connection to an advertised address verifies the broker's cluster id
@@ -23,14 +22,5 @@ impl Cluster {
         let id = self.metadata.cluster_id.as_ref().filter(|id| self.checks_cluster_id && !id.is_empty())?;
         let mut bootstrap = (0..self.config.bootstrap.len()).filter_map(|at| self.address(LinkKey::Bootstrap(at)));
         (!bootstrap.any(|known| (&*known.0, known.1) == (host, port))).then(|| Arc::clone(id))
-    }
-
-    /// Returns an error if the partition has no leader, or if the leader's address leads to another cluster.
-    pub(crate) fn leader_error(&self, topic: &Arc<str>, partition: i32) -> Option<ClientError> {
-        let Some((leader, _)) = self.metadata.leader(topic, partition) else {
-            return self.metadata.leaderless(topic, partition);
-        };
-        let error = self.links.get(&LinkKey::Data(leader))?.error.clone();
-        error.filter(|error| matches!(error, ClientError::OtherCluster { .. }))
     }
 }

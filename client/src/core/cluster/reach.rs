@@ -14,6 +14,7 @@ use super::link::LinkKey;
 use super::{Cluster, ConnectionId};
 use crate::core::connection::Connection;
 use crate::error::{ClientError, OtherProtocol};
+use crate::model::TopicPartition;
 
 /// Maximum number of simultaneous connection attempts to advertised addresses.
 const AT_ONCE: usize = 3;
@@ -172,6 +173,55 @@ impl Cluster {
                 ClientError::NoBroker { addresses: Arc::from(format!("{host}:{port}")), reason }
             }
             None => self.unreachable(),
+        }
+    }
+
+    /// Returns an error if the partition has no leader, or if the client has tried to connect to it without success.
+    pub(crate) fn leader_error(&self, topic: &Arc<str>, partition: i32) -> Option<ClientError> {
+        match self.metadata.leader(topic, partition) {
+            Some((leader, _)) => self.link_error(LinkKey::Data(leader)),
+            None => self.metadata.leaderless(topic, partition),
+        }
+    }
+
+    /// Starts connecting to the partition's leader. Returns `None` once it is connected, and until then the reason.
+    pub(crate) fn reach_leader(&mut self, now: Instant, partition: &TopicPartition) -> Option<ClientError> {
+        self.metadata.want(now, &partition.topic);
+        match self.metadata.leader(&partition.topic, partition.partition) {
+            Some((leader, _)) if self.is_connected(LinkKey::Data(leader)) => return None,
+            _ if self.stopped => return Some(ClientError::Closed),
+            Some((leader, _)) => self.connect(now, LinkKey::Data(leader)),
+            None if self.metadata.asking.is_none() => self.metadata.look_again(),
+            None => {}
+        }
+        let error = self.leader_error(&partition.topic, partition.partition);
+        error.or_else(|| Some(ClientError::timeout("finding the leader", self.trouble())))
+    }
+
+    /// Returns an error if the client has tried to connect to a group coordinator, and is connected to none.
+    pub(crate) fn coordinator_error(&self) -> Option<ClientError> {
+        let mut keys = self.links.keys().copied().filter(|key| matches!(key, LinkKey::Group(_)));
+        if keys.clone().any(|key| self.is_connected(key)) { None } else { keys.find_map(|key| self.link_error(key)) }
+    }
+
+    fn is_connected(&self, key: LinkKey) -> bool {
+        let connection = self.links.get(&key).and_then(|link| self.connections.get(&link.connection?));
+        connection.is_some_and(|(_, connection)| connection.is_ready())
+    }
+
+    /// Returns an error if the link's last connection has failed, or if its connection is not ready yet.
+    fn link_error(&self, key: LinkKey) -> Option<ClientError> {
+        let link = self.links.get(&key).filter(|_| !self.is_connected(key))?;
+        match &link.error {
+            Some(error @ ClientError::OtherCluster { .. }) => Some(error.clone()),
+            // A request has timed out on a working connection, so the address is not at fault.
+            Some(ClientError::Timeout { .. }) => None,
+            None if link.connection.is_none() => None,
+            _ => {
+                let (host, port) = self.address(key)?;
+                let (address, reason) = (format!("{host}:{port}").into(), self.reason(key).into());
+                Some(ClientError::BrokerUnreachable { broker: key.broker()?, address, reason })
+            }
         }
     }
 

@@ -30,6 +30,10 @@ pub struct ConsumerCore {
     pub(super) lookups: Lookups,
     pub(super) selection: Selection,
     pub(super) readers: BTreeMap<TopicPartition, Reader>,
+    /// Partitions that get no position until the application releases them.
+    pub(super) held: BTreeSet<TopicPartition>,
+    /// Where released partitions start if the group has no committed offset.
+    pub(super) fallbacks: BTreeMap<TopicPartition, Offset>,
     pub(super) topics_seen: TopicsSeen,
     pub(super) fetches: BTreeMap<RequestId, Fetch>,
     pub(super) purposes: BTreeMap<LookupId, Purpose>,
@@ -68,6 +72,8 @@ impl ConsumerCore {
             lookups: Lookups::default(),
             selection: Selection::Nothing,
             readers: BTreeMap::new(),
+            held: BTreeSet::new(),
+            fallbacks: BTreeMap::new(),
             topics_seen: TopicsSeen::default(),
             fetches: BTreeMap::new(),
             purposes: BTreeMap::new(),

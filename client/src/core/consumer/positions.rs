@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::Instant;
+use millrace_types::{Instant, Offset};
 use uuid::Uuid;
 
 use super::ahead;
@@ -22,6 +22,18 @@ use crate::error::{ClientError, Result};
 use crate::model::{FoundOffset, OffsetSpec, TopicPartition};
 
 impl ConsumerCore {
+    /// Keeps newly assigned readers of these partitions from asking for their committed offsets.
+    pub(crate) fn hold(&mut self, partitions: &[TopicPartition]) {
+        self.held.extend(partitions.iter().cloned());
+    }
+
+    /// Lets a held partition find its position. It starts at `fallback` if the group has no committed offset.
+    pub(crate) fn release(&mut self, partition: &TopicPartition, fallback: Option<Offset>) {
+        if self.held.remove(partition) {
+            self.fallbacks.extend(fallback.map(|offset| (partition.clone(), offset)));
+        }
+    }
+
     /// Starts the lookups for partitions without a valid position.
     pub(super) fn locate(&mut self, now: Instant) {
         self.update_recreated_topics();
@@ -68,7 +80,7 @@ impl ConsumerCore {
         let wanting: Vec<TopicPartition> = self
             .readers
             .iter()
-            .filter(|(_, r)| r.stage == Stage::Committed && r.retry_at <= now)
+            .filter(|(p, r)| r.stage == Stage::Committed && r.retry_at <= now && !self.held.contains(p))
             .map(|(p, _)| p.clone())
             .collect();
         let Some(group) = self.group_id() else {
@@ -104,9 +116,10 @@ impl ConsumerCore {
                     let Some(reader) = self.readers.get_mut(partition).filter(|r| r.stage == Stage::Committed) else {
                         continue;
                     };
-                    match offsets.get(partition) {
-                        Some(found) => reader.start_at(found.offset, found.leader_epoch),
-                        None => reader.begin(stage),
+                    match (offsets.get(partition), self.fallbacks.remove(partition)) {
+                        (Some(found), _) => reader.start_at(found.offset, found.leader_epoch),
+                        (None, Some(offset)) => reader.start_at(offset, -1),
+                        (None, None) => reader.begin(stage),
                     }
                 }
             }

@@ -321,6 +321,14 @@ impl ProducerCore {
         }
     }
 
+    /// Why buffered records cannot be sent, if known: no broker is reachable, or a partition has no usable leader.
+    pub(crate) fn obstacle(&self) -> Option<ClientError> {
+        let waits = |place: &Place| self.accumulator.peek(*place).is_some_and(|queue| !queue.is_idle());
+        self.active().into_iter().filter(waits).find_map(|place| {
+            self.cluster.trouble().or_else(|| self.cluster.leader_error(&self.accumulator.topic(place), place.1))
+        })
+    }
+
     /// Gives up the records whose delivery timeout has passed.
     pub(super) fn expire(&mut self, now: Instant) {
         let timeout = self.config.delivery_timeout;
