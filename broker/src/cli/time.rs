@@ -62,6 +62,9 @@ fn number(text: &str) -> Option<Result<Timestamp, String>> {
     if let (8, Some(date)) = (text.len(), date(text)) {
         return Some(Ok(date));
     }
+    if let Some(date) = compact_date(text) {
+        return Some(Err(format!("{text:?} looks like a date without separators; write it as {date}")));
+    }
     let too_large = || format!("{text:?} is too large for a time");
     let Ok(value) = whole.parse::<i64>() else { return Some(Err(too_large())) };
     if value > 0 && value < SMALLEST {
@@ -79,6 +82,14 @@ fn number(text: &str) -> Option<Result<Timestamp, String>> {
     let part = digits.get(..9).and_then(|digits| digits.parse::<i128>().ok()).unwrap_or(0);
     let nanoseconds = i128::from(value) * unit + part * unit / 1_000_000_000;
     Some(Timestamp::from_nanosecond(nanoseconds).map_err(|_| too_large()))
+}
+
+/// Reads `YYYYMMDDhhmm` or `YYYYMMDDhhmmss` in the years 1970 to 2099. As milliseconds, these numbers would be times in
+/// 1976 or centuries ahead.
+fn compact_date(text: &str) -> Option<DateTime> {
+    let (day, time) =
+        text.split_at_checked(8).filter(|(_, time)| matches!(time.len(), 4 | 6) && !time.contains('.'))?;
+    format!("{day}T{time}").parse().ok().filter(|date: &DateTime| (1970..2100).contains(&date.year()))
 }
 
 /// Parses a duration before now: `-2h`, `2 hours ago`, `2h` or `P2D`. A duration without a sign means the past, since
@@ -162,7 +173,9 @@ mod tests {
     fn an_impossible_time_is_refused_with_its_cause() {
         for (text, cause) in [
             ("12345", "too small"),
-            ("20260131120000", "in the future: 2612"),
+            ("202601311200", "write it as 2026-01-31T12:00:00"),
+            ("20260131120005", "write it as 2026-01-31T12:00:05"),
+            ("20261331120000", "in the future: 2612"),
             ("2027-01-31", "in the future: 2027-01-31T00:00:00Z, and it is 2026-01-31T12:00:00Z now"),
             ("1969-12-31", "before 1970"),
             ("99999999999999999999999999999999999999999999", "too large"),

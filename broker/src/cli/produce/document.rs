@@ -9,6 +9,9 @@ use crate::cli::time;
 
 type Fields = Map<String, Value>;
 
+/// Numbers that are probably seconds since 1970. As milliseconds, they are times between January 1970 and March 1973.
+const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
+
 /// Fills in `record` from a line of JSON. A partition or timestamp already set in `record` overrides the JSON value.
 ///
 /// # Errors
@@ -18,6 +21,14 @@ pub(super) fn read(line: &[u8], mut record: ProducerRecord) -> Result<ProducerRe
         serde_json::from_slice(line).map_err(|error| format!("no JSON object (column {})", error.column()))?;
     (record.key, record.value) = (bytes(&mut fields, "key")?, bytes(&mut fields, "value")?);
     let partition = take(&mut fields, "partition").map(|value| partition(&value)).transpose()?;
+    // A line with `offset` comes from `consume --json`, which always prints milliseconds.
+    if let Some(number) = fields.get("timestamp").and_then(Value::as_i64)
+        && SECONDS.contains(&number)
+        && !fields.contains_key("offset")
+        && record.timestamp.is_none()
+    {
+        return Err(format!("`timestamp` counts milliseconds, but looks like seconds (write {number}000, or a date)"));
+    }
     let timestamp = take(&mut fields, "timestamp").map(|value| timestamp(&value)).transpose()?.flatten();
     (record.partition, record.timestamp) = (record.partition.or(partition), record.timestamp.or(timestamp));
     let headers = match take(&mut fields, "headers") {

@@ -48,7 +48,8 @@ impl Form {
         let text = line.strip_suffix(b"\n").unwrap_or(line);
         // Windows ends lines with CR LF.
         let text = text.strip_suffix(b"\r").filter(|_| text.len() < line.len()).unwrap_or(text);
-        if text.is_empty() && !self.empty_lines {
+        let is_empty = if self.is_json { text.trim_ascii().is_empty() } else { text.is_empty() };
+        if is_empty && !self.empty_lines {
             return Ok(None);
         }
         let mut record = ProducerRecord::to(Arc::clone(&self.topic));
