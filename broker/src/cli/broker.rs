@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use futures_util::{StreamExt, stream};
 use millrace_client::admin::TopicDescription;
-use millrace_client::{Admin, Broker, ClientConfig};
+use millrace_client::{Admin, Broker, ClientConfig, ClientError};
 use serde_json::json;
 
 use super::CliResult;
@@ -63,9 +63,12 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
     let cluster = admin.describe_cluster().await?;
     let rows = rows(cluster.brokers, &admin.list_topics().await?);
     let patience = PATIENCE.min(connect.timeout());
+    let cluster_id = cluster.cluster_id.as_deref();
     let ask = |(id, row): (i32, Row)| async move {
         let reached = match &row.address {
-            Some(address) => reach(connect.client(), address, patience).await,
+            Some(address) => {
+                reach(connect.client(), address, cluster_id, patience).await.map_err(|error| error.to_string())
+            }
             None => Err("the cluster does not reach this broker, which has replicas of partitions".to_owned()),
         };
         (id, row, reached)
@@ -117,12 +120,25 @@ fn rows(brokers: Vec<Broker>, topics: &[TopicDescription]) -> BTreeMap<i32, Row>
     rows
 }
 
-/// Connects to one broker at its advertised address, as clients do.
-async fn reach(config: ClientConfig, address: &str, patience: Duration) -> Result<(), String> {
+/// Connects to one broker at its advertised address, as clients do, and checks that it belongs to this cluster.
+async fn reach(
+    config: ClientConfig,
+    address: &str,
+    cluster_id: Option<&str>,
+    patience: Duration,
+) -> Result<(), ClientError> {
     let config = ClientConfig { bootstrap: vec![address.to_owned()], ..config };
-    let admin = Admin::connect_within(config, patience).await.map_err(|error| error.to_string())?;
+    let admin = Admin::connect_within(config, patience).await?;
+    let described = tokio::time::timeout(patience, admin.describe_cluster()).await;
     admin.close().await;
-    Ok(())
+    let described =
+        described.map_err(|_| ClientError::Timeout { what: "asking for the cluster id", cause: None })??;
+    match (cluster_id, described.cluster_id) {
+        (Some(expected), Some(found)) if expected != found => {
+            Err(ClientError::OtherCluster { address: address.into(), expected: expected.into(), found: found.into() })
+        }
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]
