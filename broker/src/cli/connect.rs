@@ -21,8 +21,12 @@ pub(super) const EXIT_MISSING: u8 = 4;
 pub(super) const EXIT_REFUSED: u8 = 5;
 
 /// The hint printed when a partition has no leader.
-pub(super) const NO_LEADER: &str =
+const NO_LEADER: &str =
     "A majority of its replicas has to run: start their brokers. `millrace topic describe TOPIC` shows where they are.";
+
+/// How long a command waits for a leader that is missing or unreachable from the start, unless `--timeout` is given.
+/// Commands wait equally long for an unreachable cluster.
+pub(super) const LEADER_WAIT: Duration = Duration::from_millis(2500);
 
 /// The default of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -158,7 +162,7 @@ impl From<std::io::Error> for CliError {
 }
 
 /// Returns the exit code of an error, and advice for the user.
-fn advice(error: &ClientError) -> (u8, &'static str) {
+pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
     match error {
         ClientError::NoBroker { .. } | ClientError::Disconnected { .. } => (
             EXIT_UNREACHABLE,
@@ -175,6 +179,10 @@ fn advice(error: &ClientError) -> (u8, &'static str) {
         ClientError::AdvertisedUnreachable { .. } | ClientError::OtherCluster { .. } => (
             EXIT_UNREACHABLE,
             "Set the brokers' advertised addresses to ones that this machine reaches: `millrace serve --advertise`.",
+        ),
+        ClientError::BrokerUnreachable { .. } => (
+            EXIT_UNREACHABLE,
+            "Start that broker, or let it advertise an address that this machine reaches: `millrace serve --advertise`.",
         ),
         ClientError::NoLeader { .. } => (EXIT_UNREACHABLE, NO_LEADER),
         ClientError::Timeout { cause: Some(cause), .. } | ClientError::NotDelivered { cause, .. } => advice(cause),

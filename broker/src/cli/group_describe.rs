@@ -55,7 +55,7 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
             found => groups.extend(failures.keep(found)),
         }
     }
-    let ends = ends(admin, &groups).await?;
+    let ends = ends(connect, admin, &groups).await?;
     for group in &groups {
         print(connect, &group.described, &group.rows(&ends.offsets))?;
     }
@@ -72,7 +72,7 @@ async fn group(admin: &Admin, name: &str) -> Result<Group, ClientError> {
 }
 
 /// Returns the end offsets of the partitions that `groups` consume, omitting missing and leaderless partitions.
-async fn ends(admin: &Admin, groups: &[Group]) -> Result<Found, CliError> {
+async fn ends(connect: &Connect, admin: &Admin, groups: &[Group]) -> Result<Found, CliError> {
     let wanted: BTreeSet<&TopicPartition> = groups.iter().flat_map(Group::partitions).collect();
     let topics: BTreeSet<&str> = wanted.iter().map(|partition| &*partition.topic).collect();
     if topics.is_empty() {
@@ -81,7 +81,7 @@ async fn ends(admin: &Admin, groups: &[Group]) -> Result<Found, CliError> {
     let topics = admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await?;
     let mut led = offsets::led(topics.iter().filter_map(|(_, topic)| topic.as_ref().ok()));
     led.retain(|partition| wanted.contains(partition));
-    offsets::find(admin, &led, OffsetSpec::Latest).await
+    offsets::find(connect, admin, &led, OffsetSpec::Latest).await
 }
 
 impl Group {

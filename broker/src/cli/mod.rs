@@ -13,6 +13,7 @@ mod group_describe;
 mod http;
 mod missing;
 mod offsets;
+mod outage;
 mod partition;
 mod printer;
 mod produce;

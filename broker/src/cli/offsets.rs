@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_client::admin::TopicDescription;
 use millrace_client::{Admin, OffsetSpec, TopicPartition};
 
-use super::connect::CliError;
+use super::connect::{CliError, Connect, LEADER_WAIT};
 
 /// The result of a lookup: offsets by partition, and the first failure.
 #[derive(Debug, Default)]
@@ -26,16 +26,30 @@ pub(super) fn led<'a>(topics: impl IntoIterator<Item = &'a TopicDescription>) ->
 }
 
 /// Looks up the offsets of all partitions at once. One lookup per topic would take quadratic time, because each lookup
-/// also refreshes the metadata of all topics looked up before.
+/// also refreshes the metadata of all topics looked up before. Partitions with an unreachable leader are left out.
 ///
 /// # Errors
 /// The cluster cannot be reached.
-pub(super) async fn find(admin: &Admin, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Found, CliError> {
+pub(super) async fn find(
+    connect: &Connect,
+    admin: &Admin,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+) -> Result<Found, CliError> {
     let mut found = Found::default();
-    if partitions.is_empty() {
+    let mut unreached = admin.reach_leaders(partitions, LEADER_WAIT.min(connect.timeout())).await;
+    if let Some((partition, error)) = unreached.first_key_value()
+        && let Some(rest) = connect.patience().and_then(|patience| patience.checked_sub(LEADER_WAIT))
+    {
+        super::complain(&format!("waiting: {partition}: {error}"));
+        unreached = admin.reach_leaders(partitions, rest).await;
+    }
+    found.failed = unreached.first_key_value().map(|(partition, error)| CliError::about(&partition.to_string(), error));
+    let reached = partitions.iter().filter(|partition| !unreached.contains_key(partition));
+    let specs: BTreeMap<_, _> = reached.map(|partition| (partition.clone(), spec)).collect();
+    if specs.is_empty() {
         return Ok(found);
     }
-    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
     for (partition, outcome) in admin.offsets(&specs).await? {
         match outcome {
             Ok(at) => {

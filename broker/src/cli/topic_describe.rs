@@ -28,8 +28,10 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
     }
     let mut configs = configs(admin, &topics).await?;
     let led = offsets::led(&topics);
-    let ends = offsets::find(admin, &led, OffsetSpec::Latest).await?;
-    let starts = offsets::find(admin, &led, OffsetSpec::Earliest).await?;
+    let ends = offsets::find(connect, admin, &led, OffsetSpec::Latest).await?;
+    // Leave out the partitions that have just failed, so as not to wait for them twice.
+    let answered: Vec<TopicPartition> = ends.offsets.keys().cloned().collect();
+    let starts = offsets::find(connect, admin, &answered, OffsetSpec::Earliest).await?;
     for topic in &topics {
         // The topic may have been deleted since its metadata was fetched.
         let Some(configs) = failures.keep(configs.remove(&topic.name).unwrap_or(Ok(Vec::new()))) else { continue };

@@ -5,6 +5,8 @@ mod partitions;
 mod run;
 mod start;
 
+use std::time::Duration;
+
 use clap::Args;
 use format::Format;
 use run::Run;
@@ -12,7 +14,10 @@ use start::Start;
 
 use super::CliResult;
 use super::connect::{CliError, Connect, run_to_end};
-use crate::signals::Signals;
+use crate::signals::{Ending, Signals};
+
+/// How long committing and leaving the group may take after a signal. This is enough to elect a new coordinator.
+const CLOSE_WAIT: Duration = Duration::from_secs(5);
 
 /// Flags of `millrace consume`.
 #[derive(Debug, Args)]
@@ -69,14 +74,27 @@ async fn consume(args: &ConsumeArgs) -> Result<(), CliError> {
         run = Run::start(args) => run?,
         signal = signals.wait() => return Err(CliError::ended_by(signal)),
     };
-    let result = tokio::select! {
-        result = run.print_all() => result,
-        signal = signals.wait() => Err(CliError::ended_by(signal)),
+    let (result, signal) = tokio::select! {
+        result = run.print_all() => (result, None),
+        signal = signals.wait() => (Err(CliError::ended_by(signal)), Some(signal)),
     };
     tokio::select! {
         result = run.close(result) => result,
-        () = signals.insisted() => Err(CliError::ended_by(crate::signals::Ending::Interrupt)),
+        error = give_up_closing(&mut signals, signal) => Err(error),
     }
+}
+
+/// Returns [`CLOSE_WAIT`] after the first signal, or at a second Ctrl-C. `received` is a signal that has already come.
+async fn give_up_closing(signals: &mut Signals, received: Option<Ending>) -> CliError {
+    let signal = match received {
+        Some(signal) => signal,
+        None => signals.wait().await,
+    };
+    if tokio::time::timeout(CLOSE_WAIT, signals.insisted()).await.is_ok() {
+        return CliError::ended_by(Ending::Interrupt);
+    }
+    let text = "the group's coordinator does not answer, so the group may read the last printed records again";
+    CliError::with_code(signal.exit_code(), text)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Tracks the topic's partitions while `millrace consume` runs, to notice new and leaderless partitions.
+//! Tracks the topic's partitions while `millrace consume` runs, to notice new and leaderless partitions. A
+//! partition also counts as leaderless while this machine cannot reach its leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,9 +9,14 @@ use millrace_client::{ClientError, PartitionDescription, TopicPartition};
 
 use super::ConsumeArgs;
 use super::start::some;
+use crate::cli::connect::{CliError, EXIT_UNREACHABLE, advice};
+use crate::cli::outage::NOTICE;
 
-/// How long a partition may be leaderless before the command warns about it. A normal election finishes sooner.
-const NOTICE: Duration = Duration::from_secs(1);
+/// How the error begins when `--exit-at-end` gives up.
+pub(super) const NOT_ALL_READ: &str = "not all records were read";
+
+/// The partitions without a connection to a leader, each with the reason.
+type Unreached = BTreeMap<TopicPartition, ClientError>;
 
 /// The partitions that the command reads. All times are relative to the start of the command.
 pub(super) struct Partitions {
@@ -23,7 +29,7 @@ pub(super) struct Partitions {
 
 struct Leaderless {
     since: Duration,
-    replicas: Arc<[i32]>,
+    cause: ClientError,
     /// Whether the partition has had no leader since the start, so that reading has not begun.
     is_postponed: bool,
     is_reported: bool,
@@ -41,19 +47,19 @@ pub(super) struct Changes {
 }
 
 impl Leaderless {
-    fn new(partition: &PartitionDescription, since: Duration, is_postponed: bool) -> Self {
-        Self { since, replicas: partition.replicas.as_slice().into(), is_postponed, is_reported: false }
+    fn new(cause: &ClientError, since: Duration, is_postponed: bool) -> Self {
+        Self { since, cause: cause.clone(), is_postponed, is_reported: false }
     }
 }
 
 impl Partitions {
-    pub(super) fn new(args: &ConsumeArgs, described: &[PartitionDescription]) -> Self {
-        let leaderless = described.iter().filter(|one| one.leader < 0);
+    pub(super) fn new(args: &ConsumeArgs, described: &[PartitionDescription], unreached: &Unreached) -> Self {
+        let postponed = |cause| Leaderless::new(cause, Duration::ZERO, true);
         Self {
             topic: args.topic.as_str().into(),
             selected: described.iter().map(|one| one.partition).collect(),
             grows: args.group.is_none() && args.partition.is_empty() && !args.exit_at_end,
-            leaderless: leaderless.map(|one| (one.partition, Leaderless::new(one, Duration::ZERO, true))).collect(),
+            leaderless: unreached.iter().map(|(one, cause)| (one.partition, postponed(cause))).collect(),
         }
     }
 
@@ -62,35 +68,45 @@ impl Partitions {
         self.leaderless.get(&number).is_some_and(|one| one.is_postponed)
     }
 
-    /// Applies the current metadata.
-    pub(super) fn update(&mut self, now: Duration, described: &[PartitionDescription]) -> Changes {
+    /// Returns those of the topic's partitions that the command has to read.
+    pub(super) fn wanted(&self, described: &[PartitionDescription]) -> Vec<TopicPartition> {
+        let wanted = described.iter().filter(|one| self.grows || self.selected.contains(&one.partition));
+        wanted.map(|one| TopicPartition::new(Arc::clone(&self.topic), one.partition)).collect()
+    }
+
+    /// Applies the current state of the `wanted` partitions.
+    pub(super) fn update(&mut self, now: Duration, wanted: Vec<TopicPartition>, unreached: &Unreached) -> Changes {
         let mut changes = Changes::default();
-        for one in described {
-            let number = one.partition;
-            let partition = || TopicPartition::new(Arc::clone(&self.topic), number);
-            if one.leader >= 0 {
-                if self.leaderless.remove(&number).is_some_and(|was| was.is_postponed) {
-                    changes.led.push(partition());
-                } else if self.grows && self.selected.insert(number) {
-                    changes.added.push(partition());
-                }
-            } else if self.grows || self.selected.contains(&number) {
-                let state = self.leaderless.entry(number).or_insert_with(|| Leaderless::new(one, now, false));
+        for partition in wanted {
+            let number = partition.partition;
+            if let Some(cause) = unreached.get(&partition) {
+                let state = self.leaderless.entry(number).or_insert_with(|| Leaderless::new(cause, now, false));
+                state.cause = cause.clone();
                 if !state.is_reported && now >= state.since + NOTICE {
                     state.is_reported = true;
                     changes.overdue.push(number);
                 }
+            } else if self.leaderless.remove(&number).is_some_and(|was| was.is_postponed) {
+                changes.led.push(partition);
+            } else if self.selected.insert(number) {
+                changes.added.push(partition);
             }
         }
         changes
     }
 
-    /// Builds a message that lists the given leaderless partitions and their replicas.
+    /// Builds a message that lists the given leaderless partitions, each with the cause.
     pub(super) fn explain(&self, numbers: &[i32]) -> String {
-        let text = |number: &i32| {
-            let replicas = Arc::clone(&self.leaderless.get(number)?.replicas);
-            Some(ClientError::NoLeader { topic: Arc::clone(&self.topic), partition: *number, replicas }.to_string())
+        let text = |number: &i32| match &self.leaderless.get(number)?.cause {
+            cause @ ClientError::NoLeader { .. } => Some(cause.to_string()),
+            cause => Some(format!("{}-{number}: {cause}", self.topic)),
         };
         some(&numbers.iter().filter_map(text).collect::<Vec<_>>())
+    }
+
+    /// Returns the error for giving up these partitions, or `None` if none of them is leaderless.
+    pub(super) fn failure(&self, numbers: &[i32]) -> Option<CliError> {
+        let (_, hint) = advice(&numbers.iter().find_map(|number| self.leaderless.get(number))?.cause);
+        Some(CliError::with_code(EXIT_UNREACHABLE, format!("{NOT_ALL_READ}: {}\n  {hint}", self.explain(numbers))))
     }
 }

@@ -1,7 +1,7 @@
 //! One run of `millrace consume`: polls and prints records. On exit, a group member commits offsets only for records
 //! that were actually printed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millrace_client::{
-    Assignor, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, OffsetSpec, RebalanceListener,
-    TopicPartition,
+    Assignor, ClientError, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, OffsetSpec,
+    PartitionDescription, RebalanceListener, TopicPartition,
 };
-use parking_lot::Mutex;
 
 use super::ConsumeArgs;
 use super::format::document;
-use super::partitions::{Changes, Partitions};
-use super::start::{Range, Start, ends, some};
-use crate::cli::connect::{CliError, EXIT_REFUSED, EXIT_UNREACHABLE, NO_LEADER, describe_partitions};
+use super::partitions::{Changes, NOT_ALL_READ, Partitions};
+use super::start::{Offsets, Range, Start, ends, some};
+use crate::cli::connect::{CliError, EXIT_REFUSED, LEADER_WAIT, describe_partitions};
+use crate::cli::outage::{NOTICE, Outage};
 use crate::cli::printer::{self, Printer};
 use crate::cli::progress::Progress;
 use crate::clock::Clock;
@@ -43,10 +43,6 @@ const POLLS: u64 = 64;
 /// The maximum age of the metadata. Each refresh may find new partitions.
 const METADATA_AGE: Duration = Duration::from_secs(2);
 
-/// How long `--exit-at-end` waits for a partition that has been leaderless since the command started, unless
-/// `--timeout` is given. Commands wait equally long for an unreachable cluster.
-const LEADER_WAIT: Duration = Duration::from_millis(2500);
-
 const NOT_COMMITTED: &str =
     "the offsets of the printed records are not committed, and the group will read these records again";
 
@@ -67,6 +63,9 @@ pub(super) struct Run<'a> {
     polls: u64,
     silence: Duration,
     partitions: Partitions,
+    outage: Outage,
+    /// When the command started, in milliseconds since 1970.
+    started: i64,
     clock: Clock,
     /// The time of the next metadata check, counted from the start of `clock`.
     next_look: Duration,
@@ -76,16 +75,11 @@ pub(super) struct Run<'a> {
 #[derive(Default)]
 struct Joined {
     is_assigned: AtomicBool,
-    /// Partitions that are paused until they have a leader, so that they do not delay the others.
-    postponed: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl RebalanceListener for Joined {
-    fn assigned<'a>(&'a self, consumer: &'a Consumer, partitions: &'a [TopicPartition]) -> BoxFuture<'a, ()> {
+    fn assigned<'a>(&'a self, _: &'a Consumer, _: &'a [TopicPartition]) -> BoxFuture<'a, ()> {
         self.is_assigned.store(true, Ordering::Relaxed);
-        let postponed = self.postponed.lock();
-        let paused: Vec<TopicPartition> = partitions.iter().filter(|one| postponed.contains(one)).cloned().collect();
-        let _already_lost = consumer.pause(&paused);
         Box::pin(std::future::ready(()))
     }
 
@@ -101,12 +95,23 @@ impl RebalanceListener for Joined {
 impl<'a> Run<'a> {
     /// Connects the consumer, looks up the topic's partitions, and sets the offsets at which reading starts.
     pub(super) async fn start(args: &'a ConsumeArgs) -> Result<Self, CliError> {
+        let started = Clock::start().now().wall;
         let admin = args.connect.admin().await?;
         let described = describe_partitions(&admin, &args.topic, &args.partition).await?;
         admin.close().await;
+        let consumer = Consumer::connect(config(args)).await?;
+        let clock = Clock::start();
+        let partition = |one: &PartitionDescription| TopicPartition::new(args.topic.as_str(), one.partition);
+        let led: Vec<TopicPartition> = described.iter().filter(|one| one.leader >= 0).map(partition).collect();
+        let mut unreached = consumer.reach_leaders(&led, NOTICE).await;
+        let has_waited = !unreached.is_empty();
+        unreached.extend(described.iter().filter(|one| one.leader < 0).map(|one| {
+            let (topic, replicas) = (args.topic.as_str().into(), one.replicas.as_slice().into());
+            (partition(one), ClientError::NoLeader { topic, partition: one.partition, replicas })
+        }));
         let mut run = Self {
             args,
-            consumer: Consumer::connect(config(args)).await?,
+            consumer,
             joined: Arc::default(),
             left: args.max.unwrap_or(u64::MAX),
             unread: None,
@@ -116,17 +121,19 @@ impl<'a> Run<'a> {
             progress: Progress::new(std::io::stderr().is_terminal() && !std::io::stdout().is_terminal(), None),
             polls: 0,
             silence: Duration::ZERO,
-            partitions: Partitions::new(args, &described),
-            clock: Clock::start(),
+            partitions: Partitions::new(args, &described, &unreached),
+            outage: Outage::default(),
+            started,
+            clock,
             next_look: Duration::ZERO,
         };
-        let all = described.iter().map(|one| TopicPartition::new(args.topic.as_str(), one.partition));
+        let all = described.iter().map(partition);
         let (postponed, led): (Vec<_>, Vec<_>) = all.partition(|one| run.partitions.is_postponed(one.partition));
         // A leaderless partition's end offset is unknown, so `i64::MAX` stands in until it has a leader.
         run.unread = args.exit_at_end.then(|| postponed.iter().map(|one| (one.partition, i64::MAX)).collect());
-        run.begin(led, postponed.is_empty()).await?;
+        run.begin(led, postponed.is_empty(), has_waited).await?;
         if args.group.is_some() {
-            run.joined.postponed.lock().extend(postponed);
+            run.consumer.hold(&postponed);
             let joined: Arc<dyn RebalanceListener> = Arc::clone(&run.joined) as _;
             run.consumer.subscribe_with(&[&args.topic], joined)?;
         }
@@ -134,13 +141,22 @@ impl<'a> Run<'a> {
     }
 
     /// Starts reading `partitions`, which must have leaders. `are_all` is true if the command reads no other
-    /// partitions.
-    async fn begin(&mut self, partitions: Vec<TopicPartition>, are_all: bool) -> Result<(), CliError> {
+    /// partitions. `is_late` is true if the command has had to wait for a leader.
+    async fn begin(&mut self, partitions: Vec<TopicPartition>, are_all: bool, is_late: bool) -> Result<(), CliError> {
         if partitions.is_empty() {
             return Ok(());
         }
+        // Records may have arrived during the wait. Starting at the present end would skip them.
+        let late = match records_before_end(self.args).filter(|_| is_late) {
+            Some(count) => Some(Range::before(&self.consumer, self.started, count, &partitions).await?.from),
+            None => None,
+        };
         if self.args.group.is_some() {
-            return self.begin_in_group(partitions).await;
+            return self.begin_in_group(&partitions, &late.unwrap_or_default()).await;
+        }
+        if let Some(from) = late {
+            self.assign(&partitions)?;
+            return self.seek(&from);
         }
         let start = match self.args.offset {
             // No seek is needed: the consumer's `offset_reset` policy selects the start offset.
@@ -163,19 +179,21 @@ impl<'a> Run<'a> {
         if start == Start::Beginning {
             return Ok(());
         }
+        self.seek(&from)
+    }
+
+    fn seek(&self, from: &Offsets) -> Result<(), CliError> {
         from.iter().try_for_each(|(partition, offset)| Ok(self.consumer.seek(partition, *offset)?))
     }
 
-    async fn begin_in_group(&mut self, partitions: Vec<TopicPartition>) -> Result<(), CliError> {
+    /// Lets the group read `partitions`. Postponed ones without a committed offset start at their offset in `from`.
+    async fn begin_in_group(&mut self, partitions: &[TopicPartition], from: &Offsets) -> Result<(), CliError> {
         if let Some(unread) = &mut self.unread {
-            let ends = ends(&self.consumer, &partitions).await?;
+            let ends = ends(&self.consumer, partitions).await?;
             unread.extend(ends.into_iter().map(|(partition, end)| (partition.partition, end)));
         }
-        let led = BTreeSet::from_iter(partitions);
-        self.joined.postponed.lock().retain(|partition| !led.contains(partition));
-        let mut own = self.consumer.assignment();
-        own.retain(|partition| led.contains(partition));
-        Ok(self.consumer.resume(&own)?)
+        self.consumer.release(partitions, from);
+        Ok(())
     }
 
     /// Adds partitions to the assignment.
@@ -190,8 +208,15 @@ impl<'a> Run<'a> {
             return Ok(());
         }
         self.next_look = now + POLL;
-        let Changes { added, led, overdue } =
-            self.partitions.update(now, &self.consumer.known_partitions(&self.args.topic));
+        let obstacle = self.consumer.obstacle();
+        self.outage.update(now, obstacle.as_ref());
+        // If no broker is reachable, one notice covers all partitions.
+        if matches!(obstacle, Some(ClientError::NoBroker { .. })) {
+            return Ok(());
+        }
+        let wanted = self.partitions.wanted(&self.consumer.known_partitions(&self.args.topic));
+        let unreached = self.consumer.reach_leaders(&wanted, Duration::ZERO).await;
+        let Changes { added, led, overdue } = self.partitions.update(now, wanted, &unreached);
         if !overdue.is_empty() {
             crate::cli::complain(&format!("waiting: {}", self.partitions.explain(&overdue)));
         }
@@ -200,7 +225,7 @@ impl<'a> Run<'a> {
             // Read new partitions from the beginning, since all their records were written after the command started.
             added.iter().try_for_each(|partition| self.consumer.seek_to(partition, OffsetSpec::Earliest))?;
         }
-        self.begin(led, false).await?;
+        self.begin(led, false, true).await?;
         if now < self.args.connect.patience().unwrap_or(LEADER_WAIT) { Ok(()) } else { self.give_up_leaderless() }
     }
 
@@ -215,8 +240,7 @@ impl<'a> Run<'a> {
         if own.is_empty() || !own.iter().all(|number| self.partitions.is_postponed(*number)) {
             return Ok(());
         }
-        let text = format!("not all records were read: {}\n  {NO_LEADER}", self.partitions.explain(&own));
-        Err(CliError::with_code(EXIT_UNREACHABLE, text))
+        self.partitions.failure(&own).map_or(Ok(()), Err)
     }
 
     /// Prints records until the `--max` limit or, with `--exit-at-end`, the end offsets. If the future is cancelled,
@@ -285,7 +309,8 @@ impl<'a> Run<'a> {
         if printer::is_closed() {
             return Err(CliError::with_code(0, "standard output is closed"));
         }
-        let waits = self.args.group.is_some() && !self.joined.is_assigned.load(Ordering::Relaxed);
+        let obstacle = self.consumer.obstacle();
+        let waits = self.args.group.is_some() && !self.joined.is_assigned.load(Ordering::Relaxed) && obstacle.is_none();
         if waits && self.silence == JOIN_NOTICE {
             crate::cli::complain(
                 "waiting for partitions: the group removes dead members only when their sessions expire",
@@ -300,6 +325,10 @@ impl<'a> Run<'a> {
         let patience = if waits { patience.max(JOIN_MAX) } else { patience };
         if unread.is_empty() || self.silence < patience {
             return Ok(());
+        }
+        let cause = obstacle.map(|error| CliError::about(NOT_ALL_READ, &error));
+        if let Some(error) = cause.or_else(|| self.partitions.failure(&unread.keys().copied().collect::<Vec<_>>())) {
+            return Err(error);
         }
         let at =
             |number: i32| position(number).map_or_else(|| "no offset".to_owned(), |offset| format!("offset {offset}"));
@@ -350,6 +379,17 @@ impl<'a> Run<'a> {
             }
             (result, _) => result,
         }
+    }
+}
+
+/// How many records before the end of each partition the command starts. `None` if it starts elsewhere, or does not
+/// wait for new records.
+fn records_before_end(args: &ConsumeArgs) -> Option<i64> {
+    match args.offset {
+        _ if args.from_beginning || args.exit_at_end => None,
+        None | Some(Start::End) => Some(0),
+        Some(Start::Last(count)) => Some(count),
+        Some(_) => None,
     }
 }
 

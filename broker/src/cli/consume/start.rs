@@ -90,6 +90,22 @@ impl Range {
         };
         Ok(Self { from, ends })
     }
+
+    /// Like [`Range::find`] with [`Start::Last`], but counts back from where the partitions ended at `time`. The
+    /// timestamps of the records tell where that was.
+    ///
+    /// # Errors
+    /// The leaders did not answer.
+    pub(super) async fn before(
+        consumer: &Consumer,
+        time: i64,
+        count: i64,
+        partitions: &[TopicPartition],
+    ) -> Result<Self, CliError> {
+        let Self { from, ends } = Self::find(consumer, Start::Time(time), partitions, false).await?;
+        let firsts = offsets(consumer, partitions, OffsetSpec::Earliest).await?;
+        Ok(Self { from: last(count, &firsts, &from), ends })
+    }
 }
 
 async fn offsets(consumer: &Consumer, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Offsets, CliError> {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io::IsTerminal;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -12,6 +13,7 @@ use super::ProduceArgs;
 use super::input::Input;
 use super::line::Form;
 use crate::cli::connect::CliError;
+use crate::cli::outage::Outage;
 use crate::cli::printer::Printer;
 use crate::cli::progress::Progress;
 
@@ -24,6 +26,9 @@ const UNACKNOWLEDGED_BYTES_MAX: usize = 8 << 20;
 
 /// The maximum bytes of printed acknowledgements that are buffered while standard output is slow.
 const TEXT_MAX: usize = 1 << 20;
+
+/// The interval between checks whether records are waiting for a broker.
+const WATCH: Duration = Duration::from_millis(250);
 
 /// An unacknowledged record.
 struct Sent {
@@ -67,6 +72,7 @@ impl Run {
         // Show progress only on a terminal that is not also used for typed input or for `--json` output.
         let wanted =
             std::io::stderr().is_terminal() && !input.is_terminal() && !(args.connect.json && output.is_terminal());
+        tokio::spawn(watch(producer.clone()));
         Ok(Self {
             form: Form::new(args),
             producer,
@@ -229,6 +235,15 @@ impl Run {
             });
             self.printer.text.extend(format!("{document}\n").into_bytes());
         }
+    }
+}
+
+/// Tells the user why records are waiting. Runs until the command ends.
+async fn watch(producer: Producer) {
+    let mut outage = Outage::default();
+    for tick in 0..u32::MAX {
+        tokio::time::sleep(WATCH).await;
+        outage.update(WATCH * tick, producer.obstacle().as_ref());
     }
 }
 
