@@ -393,3 +393,50 @@ fn the_log_names_a_group_that_exceeds_max_message_bytes() {
     let line = shell.broker.logged("exceed max.message.bytes");
     assert!(line.contains("readers") && line.contains("needed_bytes"), "{line}");
 }
+
+#[test]
+fn json_input_refuses_seconds_and_skips_blank_lines() {
+    let shell = Shell::new(1, &[("retention.ms", "-1")]);
+    let input = b" \t\n{\"timestamp\":1700000000,\"offset\":0}\n{\"timestamp\":1700000001}\n";
+    let errors = String::from_utf8(shell.run("produce t --json-input", input).stderr).expect("text");
+    assert!(errors.contains("line 3") && errors.contains("write 1700000001000"), "{errors}");
+    assert_eq!(shell.printed("consume t -e -f %T"), b"1700000000");
+}
+
+#[test]
+fn consume_reports_a_lost_broker_once_and_still_ends_at_a_signal() {
+    let shell = Shell::new(2, &[]);
+    shell.produce("produce t", b"1\n");
+    // With this timeout, an unbounded wait for the commit would exceed the test's deadline.
+    let readers = ["consume t -b", "consume t -b -g g --timeout 600"].map(|line| {
+        let mut child = shell.spawn(line);
+        child.stdout.as_mut().expect("piped").read_exact(&mut [0; 2]).expect("a record");
+        child
+    });
+    shell.broker.kill();
+    for (mut child, is_member) in readers.into_iter().zip([false, true]).rev() {
+        let mut lines = BufReader::new(child.stderr.take().expect("piped")).lines().map(|line| line.expect("text"));
+        let notice = lines.next().expect("a line");
+        signal(child.id(), Signal::TERM);
+        assert!(notice.contains("waiting: no broker can be reached"), "{notice}");
+        assert_eq!(wait(&mut child).signal(), Some(Signal::TERM.as_raw()));
+        let rest: String = lines.collect();
+        assert!(!rest.contains("waiting") && rest.contains("records again") == is_member, "{rest}");
+    }
+}
+
+#[test]
+fn config_check_prints_the_values_or_every_fault_of_a_file() {
+    let directory = tempdir().expect("a directory");
+    let check = |text: &str| {
+        std::fs::write(directory.path().join("server.properties"), text).expect("written");
+        let line = ["config", "check", "server.properties", "--values"];
+        let output = program().current_dir(directory.path()).args(line).output().expect("it runs");
+        (output.status.code(), String::from_utf8(output.stdout).expect("text"))
+    };
+    let (code, text) = check("num.partitions=37\nnum.io.threads=8\n");
+    assert!(code == Some(0) && text.contains("a broker would start") && text.contains("num.io.threads"), "{text}");
+    assert!(text.lines().any(|line| line.starts_with("num.partitions") && line.contains(" 37 ")), "{text}");
+    let (code, text) = check("num.partitions=many\nlog.retention.ms=soon\n");
+    assert!(code == Some(1) && text.contains("num.partitions") && text.contains("log.retention.ms"), "{text}");
+}

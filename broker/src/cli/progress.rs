@@ -63,3 +63,21 @@ impl Progress {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_line_appears_only_for_long_work_on_a_terminal() {
+        for wanted in [true, false] {
+            let mut progress = Progress::new(wanted, Some(100));
+            progress.advance(1000, 10);
+            assert!(!progress.shown);
+            progress.bar = progress.bar.with_elapsed(PATIENCE);
+            progress.advance(234, 20);
+            let expected = if wanted { (true, "1,234 records", 30) } else { (false, "", 0) };
+            assert_eq!((progress.shown, progress.bar.message().as_str(), progress.bar.position()), expected);
+        }
+    }
+}

@@ -156,6 +156,13 @@ impl Cluster {
         self.brokers[id - 1] = Some(starting.unwrap_or_else(|starting| starting.give_up()));
     }
 
+    /// Starts a broker again, with another advertised address.
+    pub fn restart_advertising(&mut self, id: usize, address: &str) {
+        let mut command = self.command(id);
+        command.args(["--advertise", address]);
+        self.brokers[id - 1] = Some(Starting::run(command).within(DEADLINE).unwrap_or_else(|late| late.give_up()));
+    }
+
     /// Waits until a running broker reports a leader of the partition, and returns that leader. The broker in `not`, if
     /// any, is neither asked nor accepted as the leader.
     pub fn leader(&self, topic: &str, partition: usize, not: Option<usize>) -> usize {
