@@ -215,7 +215,16 @@ impl Opening<'_> {
             why,
             file: Some(&ReadAhead::new(file)),
         };
-        let scan = scan(&bytes, expected, |header| segment.content().write().add(header));
+        let mut last_base = base;
+        let mut scan = scan(&bytes, expected, |header| {
+            last_base = header.base_offset;
+            segment.content().write().add(header);
+        });
+        if self.must_verify_last_batch(scan.next, following) {
+            *segment.content().write() = Content::new(base, self.config.index_interval_bytes);
+            let expected = Expected { trusted_below: last_base, ..expected };
+            scan = self::scan(&bytes, expected, |header| segment.content().write().add(header));
+        }
         self.scanned += scan.scanned;
         (self.next, self.epoch) = (scan.next, scan.epoch);
         segment.set_sealed(sealed);
@@ -235,12 +244,22 @@ impl Opening<'_> {
         Ok(false)
     }
 
+    /// Whether a scan that skipped checksums has ended at corruption, at offset `end`. The corruption may begin inside
+    /// the last accepted batch, and falsify its offset count. The log would then end in the middle of a batch of the
+    /// leader, and this replica could never append the records that it fetches.
+    fn must_verify_last_batch(&self, end: Offset, following: Option<Offset>) -> bool {
+        self.known.clean && following != Some(end) && self.lacks_flushed(end)
+    }
+
+    /// Whether flushed records are missing if the log ends at `end`. Deleted records do not count.
+    fn lacks_flushed(&self, end: Offset) -> bool {
+        end < self.flushed() && self.flushed() > self.known.log_start.unwrap_or(0)
+    }
+
     /// Called when no valid batch follows offset `self.next`. Records corruption if flushed records are missing.
     /// Otherwise this is just the end of the log, or a torn tail.
     fn ends_at(&mut self, file: &str, position: u64, reason: String) {
-        // Records below the log start offset are deleted and may be missing.
-        let lacks_flushed = self.next < self.flushed() && self.flushed() > self.known.log_start.unwrap_or(0);
-        if lacks_flushed && self.corruption.is_none() {
+        if self.lacks_flushed(self.next) && self.corruption.is_none() {
             self.corruption = Some(Corruption {
                 file: self.home.dir.join(file),
                 position,

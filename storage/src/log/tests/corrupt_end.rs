@@ -1,0 +1,27 @@
+//! Where recovery ends a log whose flushed records are corrupt.
+
+use super::*;
+
+/// Zeros that begin inside a header make a batch of three records look like a batch of one. A log that ended after that
+/// record could not be continued with the batches of another replica.
+#[test]
+fn a_corrupt_log_ends_at_a_batch_boundary() {
+    let disk = sim();
+    let mut log = open_log(&disk, config());
+    let batch = BatchBuilder::new(WALL, Codec::None)
+        .push(None, None)
+        .push(None, None)
+        .push(None, None)
+        .build()
+        .expect("builds");
+    for _ in 0..3 {
+        log.append(ValidBatches::check(batch.clone(), &BatchLimits::default(), WALL).expect("valid"), 1, now(0))
+            .expect("appends");
+    }
+    flush(&mut log);
+    let (file, size) = (log.segments()[0].file().expect("open"), batch.len() as u64);
+    // The checksum begins at byte 17 of a batch, and the last offset delta at byte 23.
+    file.zero(size + 17..3 * size).expect("zeroed");
+    let (log, recovery) = open_known(&disk, config(), &Known { clean: true, flushed: Some(9), ..Known::default() });
+    assert_eq!((recovery.corruption.map(|corruption| corruption.offset), log.log_end()), (Some(3), 3));
+}
