@@ -181,7 +181,7 @@ pub enum ConfigOperation {
     Incremental(Vec<(String, ConfigOperationKind, Option<String>)>),
 }
 
-/// The change of one key (KIP-339).
+/// The operation that IncrementalAlterConfigs applies to one configuration key (KIP-339).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigOperationKind {
     /// Set the value.

@@ -7,7 +7,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// R1: a replica's log position uses its current epoch instead of the last epoch in its log.
+    /// R1: the follower adds the leader's epoch to its log before it has fetched the records that precede that epoch.
     AdoptEpochBeforeLog,
     /// R1: votes are granted to candidates with shorter logs.
     VoteForAnyPosition,

@@ -144,7 +144,7 @@ impl Raft {
     }
 
     /// Starts an election after a pre-vote request from `other`, since this replica is the better candidate. Either its
-    /// log is longer, or it is the preferred leader of a new partition.
+    /// log is more recent, or it is the preferred leader of a new partition.
     fn campaign_instead(&mut self, now: Instant, other: ReplicaKey, out: &mut Vec<Effect>) {
         match self.role {
             Role::Unattached(_) if self.state.may_campaign() && !self.state.election.has_open_election() => {

@@ -1,4 +1,4 @@
-//! `millrace docs`: prints the tables that the documents are generated from.
+//! `millrace docs`: prints the reference table of configuration keys, metrics or supported APIs as Markdown.
 
 use std::io::Write;
 

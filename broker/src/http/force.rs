@@ -84,7 +84,7 @@ pub(crate) async fn force(
             Ok(Json(answer(topic, partition, forced)))
         }
         Err(error) => {
-            tracing::warn!(%topic, partition, voters = ?wanted.voters, %error, "a forced configuration was refused");
+            tracing::warn!(%topic, partition, voters = ?wanted.voters, %error, "a forced configuration was refused, or not confirmed in time");
             Err(error)
         }
     }

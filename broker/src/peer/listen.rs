@@ -61,7 +61,7 @@ async fn greet(io: Rc<Io>, mut stream: TcpStream) {
         Ok(Ok(frame)) => frame,
         Ok(Err(error)) => {
             io.meters.refused.increment(1);
-            return tracing::debug!(%error, "a peer connection has sent no hello");
+            return tracing::debug!(%error, "closed a peer connection: cannot read its hello");
         }
         Err(_late) => {
             io.meters.refused.increment(1);

@@ -53,7 +53,7 @@ pub struct Log {
     /// The image after the last durable entry. The rest of the broker reads only this image.
     pub(super) durable: Image,
     pub(super) tail: Tail,
-    /// The ballots that this acceptor has promised and accepted in the next slot.
+    /// This acceptor's Paxos state (promised ballot, accepted entry) for the first slot that it has not seen decided.
     pub(super) cell: Option<Cell>,
     pub(super) journal: Journal,
     pub(super) sessions: Sessions,

@@ -19,7 +19,7 @@ pub(super) fn send(cx: &mut Context<'_>, command: Command, timeout_ms: i32, fini
     Step::Wait(Box::new(Commanding { token, deadline, finish: Some(finish) }))
 }
 
-/// Returns the result of the command from an answer.
+/// Extracts the metadata command's result from `answer`. Any other kind of answer becomes a failure.
 pub(super) fn result(answer: Answer) -> CommandResult {
     match answer {
         Answer::Metadata(result) => result,

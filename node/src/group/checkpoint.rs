@@ -42,7 +42,7 @@ struct Run {
     end: u64,
     /// The size of the log before the checkpoint, in bytes.
     log_bytes_before: u64,
-    /// The token of the call that deletes the log before the checkpoint, which is the final step.
+    /// The token of the call that deletes the records preceding the checkpoint; `None` until this last step begins.
     deletion: Option<u64>,
 }
 

@@ -71,7 +71,8 @@ pub trait DiskIo {
 
 /// The sockets to other brokers.
 pub trait Network {
-    /// Opens, writes to or closes a connection, in the order of the calls.
+    /// Opens, writes to or closes a connection to another broker. Effects must be carried out in the order in which
+    /// they are passed.
     fn peer_socket(&mut self, effect: SocketEffect);
 }
 

@@ -80,7 +80,7 @@ impl World {
         self.run();
     }
 
-    /// Answers the requests that waited to learn whether a broker is reachable.
+    /// Answers `Elected`, with no error, to the requests waiting to learn whether broker `id` is reachable.
     pub(crate) fn resolve(&mut self, id: i32) {
         for to in self.shared.directory.leaderless().resolve(BrokerId(id)) {
             self.answer(to, Answer::Elected(ErrorCode::None));

@@ -40,7 +40,7 @@ pub enum WireError {
         api: i16,
         /// Version of the request.
         version: i16,
-        /// The name of the field and of its struct.
+        /// The field's name: `Struct.field` from the length check, a bare name from the hand-written reader.
         field: String,
         /// The length as read.
         length: i64,

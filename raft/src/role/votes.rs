@@ -60,7 +60,7 @@ impl Votes {
             return Outcome::Won { electors: BTreeMap::new() };
         }
         let wins_without_clean_majority =
-            granted == voters || self.has_all_data_voters(state) || state.has_waited_for_all(now);
+            granted == voters || self.has_all_data_voters(state) || state.has_stopped_waiting_for_all(now);
         if granted >= majority && wins_without_clean_majority && state.may_give_up_records() {
             let electors = self.granted.iter().map(|(key, grant)| (*key, grant.incarnation)).collect();
             return Outcome::Won { electors };

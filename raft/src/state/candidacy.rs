@@ -43,7 +43,7 @@ impl State {
     /// Whether the timeout of `UncleanRecovery::After` has expired, so that a majority may elect a leader without the
     /// missing voters (rule R13).
     #[mutation(GiveUpAtOnce => matches!(self.settings.unclean_recovery, UncleanRecovery::After(_)))]
-    pub(crate) fn has_waited_for_all(&self, now: Instant) -> bool {
+    pub(crate) fn has_stopped_waiting_for_all(&self, now: Instant) -> bool {
         let UncleanRecovery::After(patience) = self.settings.unclean_recovery else { return false };
         self.election.was_leaderless_for(patience, now)
     }

@@ -1,15 +1,16 @@
 //! Whether a replica may have lost records that it had acknowledged (rule R11).
 
-/// The recovering flag: its value in memory, and its value in the write-ahead log, which the next start reads.
+/// Whether the replica may have lost acknowledged records. `is_recovering` is the current value.
+/// `is_recovering_in_wal` is the value in the WAL, which stays true until the end of the recovery is written.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Recovery {
     is_recovering: bool,
-    is_written: bool,
+    is_recovering_in_wal: bool,
 }
 
 impl Recovery {
     pub(crate) const fn new(is_recovering: bool) -> Self {
-        Self { is_recovering, is_written: is_recovering }
+        Self { is_recovering, is_recovering_in_wal: is_recovering }
     }
 
     pub(crate) const fn is_recovering(self) -> bool {
@@ -23,10 +24,10 @@ impl Recovery {
 
     /// Whether the end of the recovery is not yet written to the write-ahead log.
     pub(crate) const fn is_end_unwritten(self) -> bool {
-        self.is_written && !self.is_recovering
+        self.is_recovering_in_wal && !self.is_recovering
     }
 
     pub(crate) const fn end_written(&mut self) {
-        self.is_written = false;
+        self.is_recovering_in_wal = false;
     }
 }

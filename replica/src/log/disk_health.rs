@@ -137,8 +137,9 @@ impl LogWriter {
         self.health.write.note(now, self.writes.oldest());
         let hangs = self.health.is_overdue(now);
         if std::mem::replace(&mut self.health.hangs, hangs) != hangs {
-            let (flush, write) = (self.health.flush.0.is_some(), self.health.write.0.is_some());
-            tracing::debug!(%partition, hangs, flush, write, "the disk has started or stopped hanging");
+            let (flush_pending, write_pending) = (self.health.flush.0.is_some(), self.health.write.0.is_some());
+            let change = if hangs { "disk I/O is overdue" } else { "disk I/O is no longer overdue" };
+            tracing::debug!(%partition, flush_pending, write_pending, "{change}");
         }
         if self.health.no_space.is_some_and(|no_space| no_space.over_at() <= now) {
             self.health.no_space = None;

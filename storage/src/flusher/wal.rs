@@ -293,7 +293,7 @@ impl SharedWal {
         let mut inner = self.inner.lock();
         self.append_flushed(&mut inner, self.take_flushed(|| false));
         if let Err(error) = inner.wal.write_suspects([]) {
-            tracing::error!(%error, "cannot record a failed flush in the write-ahead log");
+            tracing::error!(%error, "while stopping, cannot record in the write-ahead log which partitions had a failed flush");
         }
         inner.wal.flush()?;
         inner.failure.take().map_or(Ok(()), Err)

@@ -348,7 +348,8 @@ fn records_left_in_the_page_cache_by_a_failed_flush_are_written_again() {
         let (mut journal, _, _) = open(&disk).unwrap();
         journal.append(&[b"first"]).unwrap();
         journal.flush().unwrap();
-        // Write more than a page, so that the next append does not dirty all of these pages again.
+        // Span more than one page. Otherwise appending `last` after the restart would dirty the same page, and the test
+        // would pass without the rewrite.
         journal.append(&[&record(1, 3900), &record(2, 3900)]).unwrap();
         disk.inject(Fault::new(Operation::Flush, 1).on("j/"));
         journal.flush().unwrap_err();

@@ -113,8 +113,8 @@ impl ProducerState {
 
     /// When the next producer expires, by the wall clock.
     pub(crate) fn next_expiry(&self, expiration_ms: i64) -> Option<Timestamp> {
-        let open = self.entries.values().filter(|entry| entry.transaction_start.is_none());
-        open.map(|entry| entry.last_timestamp.saturating_add(expiration_ms)).min()
+        let expirable = self.entries.values().filter(|entry| entry.transaction_start.is_none());
+        expirable.map(|entry| entry.last_timestamp.saturating_add(expiration_ms)).min()
     }
 
     /// First offset of the oldest open transaction.

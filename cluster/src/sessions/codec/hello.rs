@@ -90,7 +90,8 @@ impl Hello {
         self.starts.last().copied()
     }
 
-    /// Whether the hello lists at least one process start, the incarnations ascend, and the shard number is in range.
+    /// Whether `starts` is non-empty with ascending incarnations, `shards` is at least 1, and `shard` is at most
+    /// `shards + 1` (the catch-up shard).
     #[must_use]
     pub fn is_well_formed(&self) -> bool {
         let grow = self.starts.is_sorted_by(|one, next| one.incarnation < next.incarnation);

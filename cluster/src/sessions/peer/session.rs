@@ -96,8 +96,9 @@ impl Peer {
         self.record_reported_start(out);
     }
 
-    /// Resets a shard after its connection has failed. `close` is whether the host still has to close the socket. If
-    /// the connection was open, its queued messages are dropped. Losing the control connection ends the session.
+    /// Handles the loss of the session's connection number `shard`: drops its queued messages if it was open, and
+    /// schedules a redial if this side dials. `close` asks the host to close the socket. Losing the control connection
+    /// ends the session.
     pub(super) fn lose(&mut self, now: Instant, shard: u8, why: &'static str, close: bool, out: &mut Output<'_>) {
         let dials = self.dials();
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
