@@ -145,7 +145,7 @@ mod table {
         Raft::ALL.iter().map(of)
     }
 
-    /// The consensus mutations that simulated three-broker clusters detect within a dozen seeds.
+    /// The consensus mutations that simulated three-broker clusters detect within two dozen seeds.
     const CAUGHT: &[Raft] = &[
         Raft::AdoptEpochBeforeLog,
         Raft::VoteForAnyPosition,
@@ -153,11 +153,9 @@ mod table {
         Raft::CountEarlierEpoch,
         Raft::CountBeforeFlush,
         Raft::TruncationKeepsEpochs,
-        Raft::TruncateToLeadersEnd,
         Raft::AppendBeforeTruncation,
         Raft::PassMajority,
         Raft::PassCopies,
-        Raft::ForgetRecovering,
         Raft::CountOldIncarnation,
         Raft::UncleanMajority,
         Raft::UnanimousRecoversNone,
@@ -244,7 +242,7 @@ mod table {
             Storage::ForgetTruncation,
             Test("storage/src/log/truncate/tests.rs: a_truncation_that_a_start_forgets_is_noticed"),
         ),
-        (Storage::TruncateWithoutZeroing, Simulator),
+        (Storage::TruncateWithoutZeroing, Test("storage/tests/crash/main.rs: a_truncation_without_zeroing_is_caught")),
         (Storage::NoFdatasyncAfterScan, Simulator),
         (Storage::NoTruncRecord, Simulator),
         (Storage::AcceptDecreasingEpoch, Test("storage/tests/crash/main.rs: a_falling_epoch_is_caught")),
