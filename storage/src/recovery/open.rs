@@ -223,7 +223,12 @@ impl Opening<'_> {
         if self.must_verify_last_batch(scan.next, following) {
             *segment.content().write() = Content::new(base, self.config.index_interval_bytes);
             let expected = Expected { trusted_below: last_base, ..expected };
-            scan = self::scan(&bytes, expected, |header| segment.content().write().add(header));
+            // Only the accepted batches are read again, since each attempt on an unreadable page may take seconds.
+            let verified =
+                self::scan(&bytes[..scan.position], expected, |header| segment.content().write().add(header));
+            if verified.next < scan.next {
+                scan = verified;
+            }
         }
         self.scanned += scan.scanned;
         (self.next, self.epoch) = (scan.next, scan.epoch);
