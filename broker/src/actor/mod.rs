@@ -24,6 +24,7 @@ mod local_connection;
 mod mail;
 mod metadata;
 mod open_logs;
+mod own_command;
 mod pace;
 mod partition;
 mod router;

@@ -9,7 +9,7 @@ use millrace_replica::ReplicaEvent;
 
 use super::arbiter::Local;
 use super::host::ArbiterHost;
-use super::{connection, local_connection};
+use super::{connection, local_connection, own_command};
 use crate::inbox::WakeUps;
 use crate::inbox::parcel::{Completion, ForceRequest, Parcel};
 use crate::pulse::BEAT;
@@ -55,6 +55,7 @@ impl Router {
                 Parcel::Message(message) => local.deliver(message),
                 Parcel::Accept(accepted) => connection::serve(local, *accepted),
                 Parcel::Local(request) => local_connection::serve(local, request),
+                Parcel::Command(command) => own_command::submit(local, *command),
                 Parcel::Force(ForceRequest { partition, voters, reply }) => {
                     let token = local.forcing.add(reply);
                     local.deliver(Message::Replica(partition, ReplicaEvent::Force { token, voters }));

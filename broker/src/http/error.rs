@@ -4,6 +4,7 @@ use std::fmt;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, ResponseError};
+use millrace_metadata::ItemError;
 use millrace_types::ErrorCode;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -52,6 +53,19 @@ impl ApiError {
     /// The error for a missing resource.
     pub(crate) fn missing(code: ErrorCode, message: String) -> Self {
         Self::new(StatusCode::NOT_FOUND, &name(code), message)
+    }
+
+    /// The error for a failed change of membership. The request was well-formed, so a refusal is a conflict with the
+    /// state of the cluster.
+    pub(super) fn of_membership(ItemError { code, message }: ItemError) -> Self {
+        let status = match code {
+            ErrorCode::BrokerIdNotRegistered | ErrorCode::ResourceNotFound => StatusCode::NOT_FOUND,
+            ErrorCode::RequestTimedOut => StatusCode::GATEWAY_TIMEOUT,
+            ErrorCode::BrokerNotAvailable | ErrorCode::ThrottlingQuotaExceeded => StatusCode::SERVICE_UNAVAILABLE,
+            ErrorCode::KafkaStorageError | ErrorCode::UnknownServerError => StatusCode::INTERNAL_SERVER_ERROR,
+            _ => StatusCode::CONFLICT,
+        };
+        Self::new(status, &name(code), message)
     }
 
     /// Converts a Kafka error code to an HTTP error response. Returns `Ok` for code 0 (no error).

@@ -16,10 +16,13 @@ mod guard;
 mod head;
 mod health;
 mod log_dirs;
+pub(crate) mod membership;
 mod metrics;
 mod offsets;
 mod openapi;
+pub(crate) mod operation;
 mod partitions;
+pub(crate) mod status;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -118,6 +121,8 @@ fn configure(config: &mut ServiceConfig) {
     let api = web::scope("/api/v1")
         .service(brokers::cluster)
         .service(brokers::list)
+        .service(status::cluster_status)
+        .configure(membership::routes)
         .service(topics::list)
         .service(topics::create)
         .service(topics::describe)

@@ -7,7 +7,9 @@ use actix_web::web::Json;
 use utoipa::OpenApi;
 use utoipa::openapi::PathItem;
 
-use super::{brokers, console, force, group_list, groups, health, log_dirs, metrics, partitions, topics};
+use super::{
+    brokers, console, force, group_list, groups, health, log_dirs, membership, metrics, partitions, status, topics,
+};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -27,6 +29,13 @@ use super::{brokers, console, force, group_list, groups, health, log_dirs, metri
         console::style,
         brokers::cluster,
         brokers::list,
+        status::cluster_status,
+        membership::begin,
+        membership::list_operations,
+        membership::describe_operation,
+        membership::cancel,
+        membership::finalize,
+        membership::forget,
         topics::list,
         topics::create,
         topics::describe,

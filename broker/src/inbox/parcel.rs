@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_metadata::{Command, CommandResult};
 use millrace_node::host::{Message, Stage, WalWrite};
 use millrace_replica::{ForceRefusal, Forced};
 use millrace_storage::DiskError;
@@ -24,6 +25,8 @@ pub(crate) enum Parcel {
     Accept(Box<Accepted>),
     /// Serve a request that the broker sends to itself.
     Local(LocalRequest),
+    /// Submit a command of the broker's own code to the metadata store.
+    Command(Box<OwnCommand>),
     /// Ask a replica to force a configuration.
     Force(ForceRequest),
     /// Publish the lengths of the actors' queues, for `/metrics`.
@@ -61,6 +64,13 @@ pub(crate) struct LocalRequest {
     pub(crate) frame: Bytes,
     /// The channel for the response. Dropped when the core closes the connection instead of answering.
     pub(crate) reply: oneshot::Sender<Bytes>,
+}
+
+/// A command of the broker's own code, with the channel for its result.
+#[derive(Debug)]
+pub(crate) struct OwnCommand {
+    pub(crate) command: Command,
+    pub(crate) reply: oneshot::Sender<CommandResult>,
 }
 
 /// An operator's request to force a configuration.

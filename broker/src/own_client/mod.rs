@@ -3,4 +3,5 @@
 
 mod codec;
 pub(crate) mod local;
+pub(crate) mod metadata;
 pub(crate) mod remote;

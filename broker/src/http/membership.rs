@@ -1,0 +1,120 @@
+//! The routes that change the set of brokers: operations, finalizing an upgrade, and forgetting a broker.
+
+use actix_web::http::header::ORIGIN;
+use actix_web::web::{Data, Json, Path, ServiceConfig};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse, delete, get, post};
+use millrace_metadata::membership::{MembershipCommand, MembershipResult};
+use millrace_metadata::{Command, CommandResult, ItemError};
+use millrace_types::{BrokerId, ErrorCode};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::State;
+use super::error::{ApiError, ErrorBody};
+use super::operation::{NewOperation, Operation};
+use crate::own_client::metadata::submit;
+
+/// The result of finalizing an upgrade.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Finalized {
+    /// The cluster's feature level.
+    pub(crate) feature_level: u16,
+}
+
+/// Adds the routes of this module.
+pub(super) fn routes(config: &mut ServiceConfig) {
+    config.service((begin, list_operations, describe_operation, cancel, finalize, forget));
+}
+
+/// Begins an operation, or returns the one in progress with the same aim.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", request_body = NewOperation,
+    responses((status = 202, body = Operation), (status = 409, body = ErrorBody),
+        (status = "default", body = ErrorBody)))]
+#[post("/cluster/operations")]
+pub(crate) async fn begin(state: Data<State>, wanted: Json<NewOperation>) -> Result<HttpResponse, ApiError> {
+    let kind = wanted.aim().map_err(|fault| ApiError::bad(&fault))?;
+    match change(&state, MembershipCommand::Begin { kind, bytes_per_second: wanted.bytes_per_second }).await? {
+        MembershipResult::Begun(number) => Ok(HttpResponse::Accepted().json(find(&state, number)?)),
+        MembershipResult::Done | MembershipResult::Admitted(_) => Err(unexpected()),
+    }
+}
+
+/// The operations in progress and those that have recently ended, by number.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", responses((status = 200, body = [Operation])))]
+#[get("/cluster/operations")]
+pub(crate) async fn list_operations(state: Data<State>) -> Json<Vec<Operation>> {
+    Json(operations(&state))
+}
+
+/// One operation with its progress.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("number", description = "The operation's number")),
+    responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
+#[get("/cluster/operations/{number}")]
+pub(crate) async fn describe_operation(state: Data<State>, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
+    find(&state, *number).map(Json)
+}
+
+/// Cancels an operation. Finished moves stay, and the others return to their brokers.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("number", description = "The operation's number")),
+    responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
+#[delete("/cluster/operations/{number}")]
+pub(crate) async fn cancel(state: Data<State>, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
+    change(&state, MembershipCommand::Cancel(*number)).await?;
+    find(&state, *number).map(Json)
+}
+
+/// Finalizes an upgrade. Afterwards the previous release cannot run in this cluster.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster",
+    responses((status = 200, body = Finalized), (status = 409, body = ErrorBody),
+        (status = "default", body = ErrorBody)))]
+#[post("/cluster/finalize")]
+pub(crate) async fn finalize(state: Data<State>, request: HttpRequest) -> Result<Json<Finalized>, ApiError> {
+    // A browser lets any web page send a POST without asking the server first, unless its type is JSON.
+    if request.headers().contains_key(ORIGIN) && request.content_type() != "application/json" {
+        return Err(ApiError::bad(&"a request from a web page needs the content type application/json"));
+    }
+    change(&state, MembershipCommand::Finalize).await?;
+    Ok(Json(Finalized { feature_level: state.shared.node.directory.image().membership().feature_level }))
+}
+
+/// Removes a broker at once. Refused while it has a replica or a witness, or is an acceptor.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("id", description = "The broker's id")),
+    responses((status = 204), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]
+#[delete("/brokers/{id}")]
+pub(crate) async fn forget(state: Data<State>, id: Path<i32>) -> Result<HttpResponse, ApiError> {
+    change(&state, MembershipCommand::Forget(BrokerId(*id))).await?;
+    Ok(HttpResponse::NoContent().finish())
+}
+
+async fn change(state: &State, command: MembershipCommand) -> Result<MembershipResult, ApiError> {
+    match submit(&state.shared, Command::Membership(command)).await {
+        CommandResult::Membership(result) => Ok(result),
+        CommandResult::Failed(error) => Err(ApiError::of_membership(error)),
+        _ => Err(unexpected()),
+    }
+}
+
+fn unexpected() -> ApiError {
+    let message = "the metadata store has answered with the result of another command";
+    ApiError::of_membership(ItemError::new(ErrorCode::UnknownServerError, message))
+}
+
+fn operations(state: &State) -> Vec<Operation> {
+    let directory = &state.shared.node.directory;
+    let image = directory.image();
+    let mut operations: Vec<Operation> =
+        Operation::running(&image, directory).chain(Operation::ended(&image)).collect();
+    operations.sort_by_key(|operation| operation.number);
+    operations
+}
+
+fn find(state: &State, number: u64) -> Result<Operation, ApiError> {
+    operations(state).into_iter().find(|operation| operation.number == number).ok_or_else(|| {
+        let message = if (1..=state.shared.node.directory.image().membership().last_operation).contains(&number) {
+            format!("operation {number} has ended, and the cluster keeps only more recent ones")
+        } else {
+            format!("there is no operation {number}")
+        };
+        ApiError::missing(ErrorCode::ResourceNotFound, message)
+    })
+}

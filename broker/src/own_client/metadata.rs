@@ -1,0 +1,26 @@
+//! Lets the broker's own code submit a command that has no Kafka request, such as an admission or an operation.
+
+use std::time::Duration;
+
+use millrace_metadata::{Command, CommandResult, ItemError};
+use millrace_types::ErrorCode;
+use tokio::sync::oneshot;
+
+use crate::inbox::parcel::{OwnCommand, Parcel};
+use crate::server_state::ServerState;
+
+/// How long to wait for the result. The metadata log gives up earlier, and then names the cause.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Submits `command` to the metadata store and waits for its result. After a success, this broker's image contains the
+/// change. The store's queue bounds the number of pending commands.
+pub(crate) async fn submit(shared: &ServerState, command: Command) -> CommandResult {
+    let (reply, result) = oneshot::channel();
+    shared.inbox(shared.placement.metadata()).send(Parcel::Command(Box::new(OwnCommand { command, reply })));
+    let (code, cause) = match tokio::time::timeout(TIMEOUT, result).await {
+        Ok(Ok(result)) => return result,
+        Ok(Err(_)) => (ErrorCode::BrokerNotAvailable, "The broker is stopping."),
+        Err(_) => (ErrorCode::RequestTimedOut, "The metadata store has not answered in time."),
+    };
+    CommandResult::Failed(ItemError::new(code, format!("{cause} The change may still take effect.")))
+}
