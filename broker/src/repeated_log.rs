@@ -166,13 +166,13 @@ mod tests {
             }
             tracing::warn!(partition = 1, error = "input/output error", "records are refused");
             (0..100).for_each(|broker| tracing::warn!(broker, "a broker is unreachable"));
-            (0..100).for_each(|_| tracing::info!("a line without a subject"));
+            (0..100).for_each(|_| tracing::info!("a line that names no connection, partition or peer"));
             (0..100).for_each(|connection| tracing::info!(connection, "restarted"));
             let lines = std::mem::take(&mut *log.0.lock());
             let count = |text: &str| lines.iter().filter(|line| *line == text).count();
             assert_eq!(count("records are refused"), 5 + 1, "another error is another cause");
             assert_eq!(count("a broker is unreachable"), 100);
-            assert_eq!(count("a line without a subject"), 100);
+            assert_eq!(count("a line that names no connection, partition or peer"), 100);
             assert_eq!(count("restarted"), 5);
             write_counts();
             write_counts();

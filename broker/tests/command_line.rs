@@ -407,7 +407,8 @@ fn json_input_refuses_seconds_and_skips_blank_lines() {
 fn consume_reports_a_lost_broker_once_and_still_ends_at_a_signal() {
     let shell = Shell::new(2, &[]);
     shell.produce("produce t", b"1\n");
-    // With this timeout, an unbounded wait for the commit would exceed the test's deadline.
+    // After a signal, a group member waits only briefly to commit its offsets. If it waited for `--timeout 600`
+    // instead, the test would exceed its deadline.
     let readers = ["consume t -b", "consume t -b -g g --timeout 600"].map(|line| {
         let mut child = shell.spawn(line);
         child.stdout.as_mut().expect("piped").read_exact(&mut [0; 2]).expect("a record");

@@ -216,7 +216,7 @@ impl PartitionView {
         self.generation.get().into_iter().for_each(Generation::advance);
     }
 
-    /// Publishes whether a leader reports its latest offset.
+    /// Publishes whether this leader may report its latest offset to clients; see [`Self::reports_latest`].
     pub fn set_reports_latest(&self, reports: bool) {
         self.reports_latest.store(reports, Ordering::Release);
     }

@@ -5,13 +5,15 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::layout::{Layout, Layouts, REQUESTS, RESPONSES, Struct, Type};
 use crate::varint::put_unsigned;
 
-/// Returns a request body of `api` with content from `bits`, or `None` if the API has no layout.
+/// Generates a request body of `api`, or returns `None` if the API has no layout. The random bytes `bits` choose its
+/// lengths, optional fields and values.
 #[must_use]
 pub fn request(api: i16, version: i16, bits: &[u8]) -> Option<Bytes> {
     message(&REQUESTS, api, version, bits)
 }
 
-/// Returns a response body of `api` with content from `bits`, or `None` if the API has no layout.
+/// Generates a response body of `api`, or returns `None` if the API has no layout. The random bytes `bits` choose its
+/// lengths, optional fields and values.
 #[must_use]
 pub fn response(api: i16, version: i16, bits: &[u8]) -> Option<Bytes> {
     message(&RESPONSES, api, version, bits)

@@ -119,8 +119,8 @@ impl LogWriter {
         }
         self.truncating.step = Step::Done;
         let done = self.log.finish_truncation(done).map_err(|error| self.truncation_failed(&error))?;
-        // Write the flushed offset again: the write-ahead log may have discarded it as stale during the truncation, yet
-        // the records below it may have been acknowledged.
+        // A truncation makes the write-ahead log drop this partition's flushed offset if that is not written yet. The
+        // records below that offset may have been acknowledged, so write the current flushed offset now.
         let flushed = wal::Record::Flushed { tp: self.log.partition(), upto: self.log.flushed_offset() };
         self.write(vec![done, flushed], Purpose::Truncated { end: self.log.log_end() }, out);
         Ok(self.truncating.start_after.take().and_then(|start| self.raise_start(now, start)))

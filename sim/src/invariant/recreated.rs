@@ -13,7 +13,8 @@ use crate::observed::{Ack, Outcome, Part, Partition, Sent, Tick, Value, Violatio
 
 const NAME: &str = "recreated";
 
-/// The logs of all topics that were created and deleted, one per topic id and partition.
+/// The committed records of the topics that the run deletes and creates again, including those that still exist. Each
+/// topic id and partition has one log.
 #[derive(Debug, Default)]
 pub struct Recreated {
     logs: BTreeMap<TopicPartition, FinalLog>,

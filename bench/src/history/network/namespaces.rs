@@ -30,7 +30,8 @@ pub(super) struct Namespaces {
     brokers: Node,
 }
 
-/// Generates the names of namespaces and devices. Each name contains the wrapped process id, which identifies the run.
+/// Generates the names of namespaces and devices. The field is the id of this process. Every name contains it, to
+/// identify the run.
 #[derive(Debug, Clone, Copy)]
 struct Names(u32);
 

@@ -21,7 +21,8 @@ pub(super) fn check_leader(world: &World, at: usize, epoch: LeaderEpoch) -> Chec
     Ok(())
 }
 
-/// Checks that newly committed records match earlier commits at the same offsets, and the logs of later leaders.
+/// Checks that each newly committed record equals any record committed earlier at its offset. Every current leader of a
+/// higher epoch must also hold it, unless it is below that leader's log start.
 pub(super) fn check_commit(world: &mut World, at: usize, status: &Status) -> Checked {
     let Some(commit) = status.commit else { return Ok(()) };
     let known = world.ghost.commits.get(&status.epoch).copied().unwrap_or(0);
