@@ -13,6 +13,7 @@ use crate::config::TopicSettings;
 use crate::entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
 use crate::identity::Acceptor;
 use crate::image::Image;
+use crate::membership;
 use crate::name::is_internal;
 use crate::reassignment::{TargetReached, TopicTargets};
 use crate::topic::{Assignment, Topic};
@@ -51,6 +52,9 @@ pub enum ApplyError {
     /// The partition does not exist, or has no reassignment to this target.
     #[error("partition {1} of topic {0} has no such reassignment")]
     NoReassignment(TopicId, i32),
+    /// A change of membership contradicts the image.
+    #[error("{0}")]
+    Membership(String),
     /// The entry cannot be encoded for the hash chain.
     #[error(transparent)]
     Entry(#[from] EntryError),
@@ -109,6 +113,7 @@ pub(crate) fn apply_change(image: &mut Image, change: &Change) -> Result<(), App
             image.starts = Arc::new(starts.clone());
             Ok(())
         }
+        Change::Membership(change) => membership::apply(image, change).map_err(ApplyError::Membership),
         Change::CreateTopic(record) => create_topic(image, record),
         Change::CreatePartitions(added) => create_partitions(image, added),
         Change::SetTarget(targets) => set_target(image, targets),
@@ -153,6 +158,10 @@ fn register(image: &mut Image, broker: &Broker) {
     if image.broker(broker.id).map(process) != Some(process(broker)) {
         let next = image.start_of(broker.id).map_or(1, |last| last + 1);
         Arc::make_mut(&mut image.starts).insert(broker.id, next.max(broker.incarnation));
+        membership::end_drain(image, broker.id);
+    }
+    if image.membership.admitted.get(&broker.id).is_some_and(|admission| admission.directory == broker.directory) {
+        Arc::make_mut(&mut image.membership).admitted.remove(&broker.id);
     }
     Arc::make_mut(&mut image.brokers).insert(broker.id, broker.clone());
 }
@@ -220,8 +229,12 @@ fn target_done(image: &mut Image, reached: &TargetReached) -> Result<(), ApplyEr
         known.reassignment.as_ref().is_some_and(|one| one.epoch == *epoch) && directories.len() == hosts
     };
     let known = known.filter(is_this_target).ok_or(ApplyError::NoReassignment(*id, *partition))?;
+    let operation = known.reassignment.as_ref().and_then(|reassignment| reassignment.operation);
     *known = known.completed(directories.clone());
     image.put(topic);
+    if let Some(number) = operation {
+        membership::note_finished_move(image, number);
+    }
     Ok(())
 }
 

@@ -1,5 +1,7 @@
 //! A registered broker and its advertised addresses.
 
+use std::fmt;
+
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +34,16 @@ pub struct Broker {
     /// already assigned to the broker.
     #[serde(default, skip_serializing_if = "is_data")]
     pub role: BrokerRole,
+    /// The address at which other brokers reach this one. The first release reports none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer: Option<PeerAddress>,
+    /// The highest feature level that the process supports.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub feature_level: u16,
+}
+
+fn is_zero(level: &u16) -> bool {
+    *level == 0
 }
 
 fn is_data(role: &BrokerRole) -> bool {
@@ -62,4 +74,20 @@ pub struct Endpoint {
     pub host: String,
     /// TCP port.
     pub port: u16,
+}
+
+/// The address of a broker for other brokers: TCP for sessions and knocks, UDP for gossip.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PeerAddress {
+    /// Host name or address, IPv6 without brackets.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+}
+
+impl fmt::Display for PeerAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { host, port } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    }
 }

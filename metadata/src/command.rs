@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::broker::Broker;
 use crate::identity::Acceptor;
+use crate::membership::MembershipCommand;
 
 /// A change requested by a client or by a broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +36,8 @@ pub enum Command {
         /// The acceptors: registered brokers with their registered directories.
         acceptors: Vec<Acceptor>,
     },
+    /// Admit or remove a broker, finalize an upgrade, or control an operation.
+    Membership(MembershipCommand),
 }
 
 /// Topics to create.

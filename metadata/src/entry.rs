@@ -17,6 +17,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::broker::Broker;
 use crate::identity::{Acceptor, Proposal};
+use crate::membership::MembershipChange;
 use crate::reassignment::{TargetReached, TopicTargets};
 use crate::topic::Assignment;
 
@@ -91,6 +92,8 @@ pub enum Change {
         /// The group's complete set of configuration overrides.
         overrides: BTreeMap<String, String>,
     },
+    /// Changes the feature level, the set of brokers, or an operation.
+    Membership(MembershipChange),
 }
 
 /// A new topic, as stored in a metadata log entry.
@@ -218,8 +221,11 @@ const WITH_WITNESS: u16 = 3;
 /// delete replicas that are still needed.
 const WITH_REASSIGNMENT: u16 = 4;
 
+/// The version of a change of membership.
+const WITH_MEMBERSHIP: u16 = 5;
+
 /// The latest version that this release can read.
-const READER_VERSION: u16 = 4;
+const READER_VERSION: u16 = 5;
 
 impl Entry {
     /// An entry of these changes.
@@ -294,8 +300,10 @@ impl Change {
                 let body = GroupConfigBody { group: group.clone(), overrides: overrides.clone() };
                 ("SetGroupConfig", to_raw_value(&body)?)
             }
+            Self::Membership(change) => ("Membership", to_raw_value(change)?),
         };
         let version = match self {
+            Self::Membership(_) => WITH_MEMBERSHIP,
             Self::Genesis { acceptors, .. } if !acceptors.is_empty() => GENESIS_WITH_ACCEPTORS,
             _ if self.assignments().iter().any(|one| one.reassignment.is_some()) => WITH_REASSIGNMENT,
             _ if self.mentions_witness() => WITH_WITNESS,
@@ -364,13 +372,14 @@ impl Change {
                 let GroupConfigBody { group, overrides } = read(&body)?;
                 Self::SetGroupConfig { group, overrides }
             }
+            "Membership" => Self::Membership(read(&body)?),
             _ => return Err(EntryError::UnknownKind { kind, version }),
         };
         Ok(Some(change))
     }
 }
 
-const KINDS: [&str; 14] = [
+const KINDS: [&str; 15] = [
     "Genesis",
     "Proposed",
     "SetAcceptors",
@@ -385,6 +394,7 @@ const KINDS: [&str; 14] = [
     "SetBrokerConfig",
     "SetClientMetrics",
     "SetGroupConfig",
+    "Membership",
 ];
 
 fn read<T: DeserializeOwned>(body: &RawValue) -> Result<T, EntryError> {
@@ -405,7 +415,7 @@ mod tests {
         let partitions = vec![Assignment::new(vec![BrokerId(1), BrokerId(2)])];
         let witnessed = vec![Assignment { witness: Some(BrokerId(3)), ..partitions[0].clone() }];
         let witness = crate::Broker { role: crate::BrokerRole::Witness, ..crate::image::tests::broker(3) };
-        let target = |witness| PartitionTarget { partition: 0, replicas: vec![BrokerId(4)], witness };
+        let target = |witness| PartitionTarget { partition: 0, replicas: vec![BrokerId(4)], witness, operation: None };
         let directories = vec![DirectoryId::from_u128(1); 2];
         let moving = vec![partitions[0].retargeted(&target(None), 9, directories.clone())];
         let by = Proposer { broker: BrokerId(1), directory: DirectoryId::from_u128(7), incarnation: 2 };
@@ -470,9 +480,9 @@ mod tests {
         let unknown = br#"[{"kind":"Decommission","version":3,"minReader":1,"body":{}}]"#;
         let error = Entry::decode(unknown).unwrap_err();
         assert!(matches!(error, EntryError::UnknownKind { ref kind, version: 3 } if kind == "Decommission"), "{error}");
-        let newer = br#"[{"kind":"DeleteTopic","version":9,"minReader":5,"body":{}}]"#;
+        let newer = br#"[{"kind":"DeleteTopic","version":9,"minReader":6,"body":{}}]"#;
         let error = Entry::decode(newer).unwrap_err();
-        assert!(matches!(error, EntryError::TooNew { min_reader: 5, supported: 4, .. }), "{error}");
+        assert!(matches!(error, EntryError::TooNew { min_reader: 6, supported: 5, .. }), "{error}");
     }
 
     #[test]

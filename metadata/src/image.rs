@@ -9,6 +9,7 @@ use crate::broker::Broker;
 use crate::chain::ChainHash;
 use crate::config::{BrokerConfig, Defaults, DynamicConfigs, Layers, TopicSettings};
 use crate::identity::{Acceptor, Proposal};
+use crate::membership::Membership;
 use crate::named::{Colliding, Identified, Named};
 use crate::shards::Shards;
 use crate::topic::Topic;
@@ -46,6 +47,7 @@ pub struct Image {
     /// For each broker, a counter that grows with every registered process start, even after a change of data
     /// directory.
     pub(crate) starts: Arc<BTreeMap<BrokerId, u64>>,
+    pub(crate) membership: Arc<Membership>,
     by_name: Shards<Named>,
     by_id: Shards<Identified>,
     /// The topic names that contain `.` or `_`, and so could collide with another topic in metric names.
@@ -73,6 +75,7 @@ impl Image {
             proposal: None,
             brokers: Arc::default(),
             starts: Arc::default(),
+            membership: Arc::default(),
             by_name: Shards::new(),
             by_id: Shards::new(),
             collisions: Shards::new(),
@@ -147,9 +150,20 @@ impl Image {
         self.starts.get(&id).copied()
     }
 
-    /// The brokers that may hold replicas, by id.
+    /// The feature level, the brokers that join or were removed, and the operations.
+    #[must_use]
+    pub fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
+    /// The registered brokers that no operation is removing, by id.
+    pub fn staying_brokers(&self) -> impl Iterator<Item = &Broker> {
+        self.brokers.values().filter(|broker| !self.membership.is_leaving(broker.id))
+    }
+
+    /// The brokers that may get new replicas, by id.
     pub fn data_brokers(&self) -> impl Iterator<Item = &Broker> {
-        self.brokers.values().filter(|broker| broker.holds_data())
+        self.staying_brokers().filter(|broker| broker.holds_data())
     }
 
     /// The topic named `name`.
@@ -338,6 +352,8 @@ pub(crate) mod tests {
             directory: DirectoryId(Uuid::from_u128(u128::try_from(id).unwrap())),
             incarnation: 1,
             role: crate::BrokerRole::Data,
+            peer: None,
+            feature_level: 0,
         }
     }
 

@@ -12,6 +12,7 @@
 
 #![forbid(unsafe_code)]
 
+mod acceptor_choice;
 mod apply;
 mod ballot;
 mod broker;
@@ -22,6 +23,7 @@ mod entry;
 mod identity;
 mod image;
 pub mod log;
+pub mod membership;
 pub mod mutation;
 mod name;
 mod named;
@@ -34,9 +36,10 @@ mod shards;
 mod topic;
 mod topic_ids;
 
+pub use acceptor_choice::acceptor_count;
 pub use apply::{ApplyError, apply, apply_encoded};
 pub use ballot::{Ballot, Cell, Value};
-pub use broker::{Broker, BrokerRole, Endpoint};
+pub use broker::{Broker, BrokerRole, Endpoint, PeerAddress};
 pub use chain::ChainHash;
 pub use command::{
     AlterReassignments, Command, ConfigOperation, ConfigOperationKind, ConfigResource, CreatePartitions, CreateTopics,
@@ -48,7 +51,7 @@ pub use image::{ClientMetrics, GroupConfigs, Image, Local};
 pub use name::{CONSUMER_OFFSETS, check_topic_name, is_internal, is_reserved};
 pub use outcome::{CommandResult, CreatedTopic, DeletedTopic, ItemError, Outcome};
 pub use placement::{Placement, place};
-pub use plan::{Planned, plan};
+pub use plan::{Planned, outdated_brokers, plan};
 pub use reassignment::{PartitionTarget, Reassignment, TargetReached, TopicTargets};
 pub use record::{Replay, ReplayError, Restored, entry_record, snapshot_records};
 pub use topic::{Assignment, Topic};

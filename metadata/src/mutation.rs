@@ -64,6 +64,24 @@ pub enum Mutation {
     WitnessOnFirst,
     /// Reassignment: a late completion report for an earlier target completes the current reassignment.
     BelieveLateTarget,
+    /// Membership J3: a directory that asks again gets a second broker id.
+    AdmitTwice,
+    /// Membership J4: the id of a reachable broker is given to another directory.
+    AdmitOverLiving,
+    /// Membership J8: a new cluster opens before a majority of its founders has joined.
+    OpenWithoutMajority,
+    /// Membership J12: the acceptors change although most of the new ones are unreachable.
+    AcceptorsUnheard,
+    /// Membership J14: answers wait for brokers that are still fetching the log.
+    WaitForNewcomers,
+    /// Membership U2: a command of this release is forwarded to a broker that may not know it.
+    ForwardUnknownCommand,
+    /// Membership U4: an upgrade is finalized although a broker runs the previous release.
+    FinalizeEarly,
+    /// I26: a broker is removed although a partition or the acceptors name it.
+    RemoveNamed,
+    /// I26: the directory of a removed broker registers again.
+    RegisterRemoved,
 }
 
 impl Mutation {

@@ -6,6 +6,7 @@ use millrace_types::{ErrorCode, TopicId};
 use serde::{Deserialize, Serialize};
 
 use crate::command::{ConfigResource, TopicRef};
+use crate::membership::MembershipResult;
 
 /// The result of a [`crate::Command`], answered once its entry is durable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,8 @@ pub enum CommandResult {
         /// The number of partitions.
         partitions: i32,
     },
+    /// The result of `Membership`.
+    Membership(MembershipResult),
     /// The whole command has failed, and nothing has changed.
     Failed(ItemError),
 }

@@ -31,7 +31,7 @@ pub struct Placement {
 #[must_use]
 pub fn place(image: &Image, placement: Placement) -> Vec<Assignment> {
     let wanted = usize::try_from(placement.replication_factor).unwrap_or(0);
-    let candidates = || image.brokers().values().filter(|broker| may_hold_replicas(broker));
+    let candidates = || image.staying_brokers().filter(|broker| may_hold_replicas(broker));
     let reachable = by_alternating_racks(candidates().filter(|broker| !is_avoided(image, broker.id)));
     let order = if reachable.len() < wanted { by_alternating_racks(candidates()) } else { reachable };
     let witnesses = Witnesses::of(image);
@@ -114,7 +114,7 @@ impl<'a> Witnesses<'a> {
 /// The brokers that hold witnesses and no replicas.
 #[mutation(PassOverDedicated => Vec::new())]
 fn dedicated_brokers(image: &Image) -> Vec<Racked<'_>> {
-    by_alternating_racks(image.brokers().values().filter(|broker| !broker.holds_data()))
+    by_alternating_racks(image.staying_brokers().filter(|broker| !broker.holds_data()))
 }
 
 /// Whether brokers with data may hold witnesses, too.

@@ -28,6 +28,9 @@ pub struct Reassignment {
     /// Brokers of earlier targets that may still be a witness.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving_witnesses: Vec<BrokerId>,
+    /// The operation that has set the target; `None` if a client has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<u64>,
 }
 
 /// Reassignment targets for partitions of one topic, as stored in a metadata log entry.
@@ -49,6 +52,9 @@ pub struct PartitionTarget {
     /// The target broker of the witness.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<BrokerId>,
+    /// The operation that has set the target; `None` if a client has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<u64>,
 }
 
 /// A completed reassignment, as stored in a metadata log entry.

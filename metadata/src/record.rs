@@ -21,6 +21,7 @@ use crate::broker::Broker;
 use crate::chain::ChainHash;
 use crate::entry::{Change, Entry, EntryError, TopicRecord};
 use crate::image::{Image, Local};
+use crate::membership::{Membership, MembershipChange};
 
 /// The snapshot format version. A reader refuses any other version.
 const FORMAT: u16 = 1;
@@ -254,7 +255,10 @@ fn snapshot_changes(image: &Image) -> impl Iterator<Item = Change> {
         .iter()
         .map(|(group, overrides)| Change::SetGroupConfig { group: group.clone(), overrides: overrides.clone() });
     let configs = all.into_iter().chain(each).chain(client_metrics).chain(groups);
-    genesis.into_iter().chain(proposed).chain(brokers).chain(configs).chain(topics)
+    // The first release can read the snapshot as long as there is no state of membership (membership U5).
+    let membership = Some(&*image.membership).filter(|membership| **membership != Membership::default());
+    let membership = membership.map(|state| Change::Membership(MembershipChange::Restore(Box::new(state.clone()))));
+    genesis.into_iter().chain(proposed).chain(brokers).chain(membership).chain(configs).chain(topics)
 }
 
 /// The approximate size of a change in bytes, used only to split a snapshot into parts.

@@ -77,6 +77,8 @@ fn broker(id: i32, incarnation: u64) -> Broker {
         directory: DirectoryId(Uuid::from_u128(1)),
         incarnation,
         role: if id == 3 { BrokerRole::Witness } else { BrokerRole::Data },
+        peer: None,
+        feature_level: 0,
     }
 }
 
@@ -134,6 +136,7 @@ fn answered(result: &CommandResult, items: usize) -> bool {
         CommandResult::Registered
         | CommandResult::FinishedReassignment
         | CommandResult::AcceptorsSet
+        | CommandResult::Membership(_)
         | CommandResult::InternalTopic { .. }
         | CommandResult::Failed(_) => return true,
     };
@@ -164,6 +167,7 @@ proptest! {
                 Command::RegisterBroker(_)
                 | Command::EnsureInternalTopic { .. }
                 | Command::FinishReassignment(_)
+                | Command::Membership(_)
                 | Command::SetAcceptors { .. } => 1,
             };
             // Replace every second command with the completion of a reassignment, if one is in progress.

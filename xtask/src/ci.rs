@@ -17,7 +17,7 @@ const PURE_CRATES: &[&str] = &[
     "millrace-node",
 ];
 /// Runtimes, actor frameworks, sockets and random sources.
-const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio", "mio", "socket2", "rand"];
+const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio", "mio", "socket2", "getrandom"];
 
 /// Runs all pre-commit checks in `root`. With `skip_tests` the caller runs `cargo test --workspace` itself.
 pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {

@@ -66,6 +66,18 @@ pub const BROKER_KEYS: &[Key] = &[
     )
     .decided_at_start(),
     key(
+        "cluster.finalize.delay.ms",
+        long(-1, 86_400_000),
+        "Time after the last broker was upgraded at which the upgrade is finalized and can no longer be undone; -1 to wait for 'millrace cluster finalize'.",
+    )
+    .unit(Unit::Millis),
+    key(
+        "cluster.key.file",
+        Kind::Text(None, Valid::NotEmpty),
+        "A file with the secret keys of the cluster, one a line, as 'openssl rand -hex 32' prints them. Only brokers with a key can join, and it encrypts gossip. The broker sends with the first key, accepts all, and rereads the file while it runs.",
+    )
+    .decided_at_start(),
+    key(
         "connection.max.in.flight.requests",
         int(1, 64),
         "The most unanswered requests of one connection. Further ones are read when an answer was sent.",

@@ -28,6 +28,8 @@ pub(super) enum Origin {
     Local(u64),
     /// This broker's own registration.
     Registration,
+    /// A command that the log has submitted by itself (`upkeep.rs`).
+    Upkeep,
     /// Commands forwarded by the process `from`, which first proposed them in `slot` as its proposal `number`.
     Forwarded { from: Proposer, id: u64, slot: u64, number: u64 },
 }
@@ -261,6 +263,11 @@ impl Log {
                     self.register_at = self.now.after(self.settings.register_retry);
                 }
             }
+            Origin::Upkeep => {
+                let has_failed = matches!(results.first(), None | Some(CommandResult::Failed(_)));
+                self.upkeep.is_submitted = false;
+                self.upkeep.paused_until = has_failed.then(|| self.now.after(self.settings.register_retry));
+            }
             Origin::Forwarded { from, id, .. } => {
                 let outcome = (!results.is_empty()).then_some((epoch, results));
                 if self.awaits_forwarded(from) {
@@ -312,7 +319,7 @@ impl Log {
             self.round.stage = Stage::Idle;
         }
         for (request, _) in late {
-            self.answer_failure(request.origin, &timed_out());
+            self.answer_failure(request.origin, &self.expired());
         }
     }
 

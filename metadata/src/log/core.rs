@@ -22,6 +22,7 @@ use super::proposer::{Round, Stage};
 use super::sessions::Sessions;
 use super::settings::Settings;
 use super::tail::Tail;
+use super::upkeep::Upkeep;
 
 /// Arguments of [`Log::new`].
 #[derive(Debug, Clone)]
@@ -64,6 +65,9 @@ pub struct Log {
     pub(super) last_ballot: Option<(u64, u64)>,
     pub(super) pending_answers: VecDeque<PendingAnswer>,
     pub(super) catch_up: CatchUp,
+    pub(super) upkeep: Upkeep,
+    /// The time since which most acceptors have been unreachable.
+    pub(super) minority_since: Option<Instant>,
     /// The last sequence number that this process gave to a proposal, a barrier query or a forwarded request.
     pub(super) number: u64,
     /// Whether this process has submitted its registration and still waits for the result.
@@ -116,6 +120,8 @@ impl Log {
             last_ballot: None,
             pending_answers: VecDeque::new(),
             catch_up: CatchUp::default(),
+            upkeep: Upkeep::default(),
+            minority_since: None,
             number: 0,
             registering: false,
             register_at: Instant::ZERO,
@@ -161,7 +167,8 @@ impl Log {
         self.queue.len()
     }
 
-    /// Returns the highest epoch that this broker and all reachable brokers are known to have applied durably.
+    /// Returns the highest epoch that this broker and all reachable brokers are known to have applied durably. Brokers
+    /// that are still fetching the log do not count.
     #[must_use]
     pub fn applied_everywhere(&self) -> u64 {
         let own = self.durable.epoch();
@@ -211,6 +218,10 @@ impl Log {
             self.answer_failure(Origin::Local(ticket), &timed_out());
             return;
         }
+        if self.minority_since.is_some_and(|since| since.after(self.settings.commit_timeout) <= self.now) {
+            self.answer_failure(Origin::Local(ticket), &self.without_majority("The change was not made."));
+            return;
+        }
         let deadline = self.now.after(self.settings.commit_timeout);
         self.queue.push_back(Request { origin: Origin::Local(ticket), commands: vec![command], deadline });
     }
@@ -253,6 +264,7 @@ impl Log {
             }
         }
         if self.halted.is_none() && self.started {
+            self.note_majority();
             self.catch_up();
             self.start_write();
         }
@@ -271,6 +283,7 @@ impl Log {
             return self.sessions.ahead_of(0).is_none() && self.found_cluster();
         }
         self.register();
+        self.keep_up();
         let may_commit = self.is_registered() || self.registering;
         let behind = self.catch_up.is_in_progress() || self.sessions.ahead_of(self.head.epoch()).is_some();
         if !may_commit || behind || self.batch.is_some() || self.queue.is_empty() {
@@ -281,7 +294,8 @@ impl Log {
 
     fn session_up(&mut self, peer: Proposer) {
         self.expect_no_answer(peer.broker);
-        self.sessions.up(peer);
+        self.sessions.up(peer, self.durable.epoch());
+        self.status_at = self.status_at.min(self.now.after(self.settings.status));
         let (applied, hash) = (self.durable.epoch(), self.durable.hash());
         self.send(peer.broker, Message::Status { applied, hash });
         if self.voters().contains(&peer.broker) {

@@ -2,7 +2,6 @@
 
 use millrace_types::Instant;
 
-use super::batch::timed_out;
 use super::core::Log;
 use super::proposer::Stage;
 
@@ -26,14 +25,17 @@ impl Log {
         let fetch = self.catch_up.asked.map(|(_, until)| until);
         let due = [stage, queued, batch, fetch, self.found_at.filter(|at| *at > self.now)];
         let due = due.into_iter().flatten().min().unwrap_or(Instant::NEVER);
-        let later = [self.status_at, self.register_at, self.full_until].into_iter().filter(|at| *at > self.now);
+        let later = [self.status_at, self.register_at, self.full_until]
+            .into_iter()
+            .chain(self.upkeep.due)
+            .filter(|at| *at > self.now);
         later.fold(due, Instant::min)
     }
 
     pub(super) fn on_timer(&mut self) {
         while self.queue.front().is_some_and(|request| request.deadline <= self.now) {
             let Some(request) = self.queue.pop_front() else { break };
-            self.answer_failure(request.origin, &timed_out());
+            self.answer_failure(request.origin, &self.expired());
         }
         if self.batch.as_ref().is_some_and(|batch| batch.deadline <= self.now) {
             self.expire_batch();

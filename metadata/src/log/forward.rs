@@ -24,7 +24,7 @@ impl Log {
         }
         let commands: Vec<Command> =
             batch.requests.iter().flat_map(|(request, _)| request.commands.iter().cloned()).collect();
-        if commands.len() != batch.requests.len() || !forward_fits(&commands) {
+        if commands.len() != batch.requests.len() || !forward_fits(&commands) || !self.all_can_read(&commands) {
             return false;
         }
         let (slot, number) = (batch.slot, batch.number);
@@ -36,6 +36,12 @@ impl Log {
         self.round.stage = Stage::Forwarded { to, id, until };
         self.send(to.broker, Message::Forward { id, slot, number, commands });
         true
+    }
+
+    /// Whether every broker can decode the commands. The first release would drop the whole batch (membership U2).
+    #[mutation(ForwardUnknownCommand => true)]
+    fn all_can_read(&self, commands: &[Command]) -> bool {
+        self.head.membership().is_finalized() || !commands.iter().any(|one| matches!(one, Command::Membership(_)))
     }
 
     pub(super) fn on_forward(&mut self, from: Proposer, id: u64, (slot, number): (u64, u64), commands: Vec<Command>) {

@@ -7,6 +7,7 @@ use crate::ballot::Value;
 use crate::command::Command;
 use crate::entry::{Change, Entry};
 use crate::identity::Acceptor;
+use crate::membership::MembershipChange;
 use crate::outcome::CommandResult;
 
 use super::acceptor::founding_quorum;
@@ -35,6 +36,7 @@ impl Log {
             self.found_at = None;
             return false;
         }
+        self.upkeep.has_founded = true;
         if voters.len() == 1 {
             self.found_alone();
             return true;
@@ -53,7 +55,14 @@ impl Log {
     /// registration.
     fn found_alone(&mut self) {
         let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors: Vec::new() };
-        let entry = Entry::new(vec![genesis, Change::RegisterBroker(self.registration.clone())]);
+        let level = self.registration.feature_level;
+        // A new cluster has no release to return to, so it begins finalized. Brokers of a cluster file may run another
+        // release, so they register first (`upkeep.rs`).
+        let level = (level > 0 && self.members.is_alone()).then_some(MembershipChange::SetFeature(level));
+        let founders = self.members.founders().map(|founders| MembershipChange::Found(founders.to_vec()));
+        let membership = level.into_iter().chain(founders).map(Change::Membership);
+        let registration = Change::RegisterBroker(self.registration.clone());
+        let entry = Entry::new([genesis, registration].into_iter().chain(membership).collect());
         self.registering = true;
         let request = Request {
             origin: Origin::Registration,

@@ -1,6 +1,7 @@
 //! The learner: it applies chosen entries in their order (M6, M12).
 
 use millrace_mutation::mutation;
+use millrace_types::Instant;
 
 use crate::apply::apply_encoded;
 use crate::ballot::Value;
@@ -141,7 +142,8 @@ impl Log {
 
     /// Sends this broker's durable epoch and its hash to all reachable brokers.
     pub(super) fn broadcast_status(&mut self) {
-        if self.members.is_alone() {
+        if self.members.is_alone() && self.sessions.brokers().next().is_none() {
+            self.status_at = Instant::NEVER;
             return;
         }
         self.status_at = self.now.after(self.settings.status);

@@ -1,8 +1,11 @@
-//! The brokers listed in the cluster file, which are known before the metadata log is read.
+//! The brokers that may found the cluster, which are known before the metadata log is read.
 
 use std::collections::BTreeMap;
 
 use millrace_types::BrokerId;
+
+use crate::acceptor_choice::acceptor_count;
+use crate::membership::Founder;
 
 /// A broker's address, as listed in the cluster file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,19 +21,38 @@ pub struct Member {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
     brokers: BTreeMap<BrokerId, Member>,
+    founders: Option<Vec<Founder>>,
 }
 
 impl Members {
     /// A cluster of these brokers.
     #[must_use]
     pub const fn new(brokers: BTreeMap<BrokerId, Member>) -> Self {
-        Self { brokers }
+        Self { brokers, founders: None }
     }
 
     /// A cluster of one broker.
     #[must_use]
     pub fn alone(broker: BrokerId) -> Self {
         Self::new(BTreeMap::from([(broker, Member { host: String::new(), port: 0 })]))
+    }
+
+    /// For a broker that has joined a cluster. It never founds one, even if its journal is empty.
+    #[must_use]
+    pub const fn joined() -> Self {
+        Self::new(BTreeMap::new())
+    }
+
+    /// For the broker that `founders` have named. It founds the cluster alone, and keeps it closed until a majority of
+    /// them has joined (membership J7, J8).
+    #[must_use]
+    pub fn named_by(broker: BrokerId, founders: Vec<Founder>) -> Self {
+        Self { founders: Some(founders), ..Self::alone(broker) }
+    }
+
+    /// The founding set, if this broker was named by one.
+    pub(crate) fn founders(&self) -> Option<&[Founder]> {
+        self.founders.as_deref()
     }
 
     /// The brokers with their addresses.
@@ -49,12 +71,7 @@ impl Members {
     /// depending on the cluster's size.
     #[must_use]
     pub fn acceptors(&self) -> Vec<BrokerId> {
-        let wanted = match self.brokers.len() {
-            0..3 => 1,
-            3..7 => 3,
-            _ => 5,
-        };
-        self.brokers.keys().copied().take(wanted).collect()
+        self.brokers.keys().copied().take(acceptor_count(self.brokers.len())).collect()
     }
 
     /// Returns the brokers that must report an empty log before the cluster is founded, normally the acceptors. In a

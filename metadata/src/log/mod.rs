@@ -35,6 +35,7 @@ mod forward;
 mod founding;
 mod journal;
 mod learner;
+mod majority;
 mod members;
 mod message;
 #[cfg(any(test, feature = "mutations"))]
@@ -43,6 +44,7 @@ mod proposer;
 mod sessions;
 mod settings;
 mod tail;
+mod upkeep;
 
 pub use codec::{DecodeError, MAX_MESSAGE_BYTES};
 pub use core::{Log, LogOptions};

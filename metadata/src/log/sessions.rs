@@ -18,9 +18,22 @@ pub(super) struct Session {
     pub(super) reaches: u64,
     /// The id of the last request that the peer forwarded to this broker.
     pub(super) forwarded: u64,
+    /// This broker's durable epoch when the session began.
+    began_at: u64,
 }
 
 impl Session {
+    /// Whether the peer has applied the entries that this broker had when the session began.
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.applied.is_some_and(|applied| applied >= self.began_at)
+    }
+
+    /// Whether answers wait until the peer has their entry. A broker that joins would delay them all (membership J14).
+    #[mutation(WaitForNewcomers => true)]
+    fn is_awaited(&self) -> bool {
+        self.has_caught_up()
+    }
+
     /// Whether the forwarded request `id` counts as a duplicate: this id or a higher one has already arrived. The
     /// request ids of a process only increase (M11).
     #[mutation(ForwardTwice => false)]
@@ -39,11 +52,11 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    pub(super) fn up(&mut self, peer: Proposer) {
+    pub(super) fn up(&mut self, peer: Proposer, epoch: u64) {
         let known = self.live.get(&peer.broker).map(|session| (session.peer, session.forwarded));
         let forwarded = known.or_else(|| self.ended.get(&peer.broker).copied());
         let forwarded = forwarded.filter(|(process, _)| *process == peer).map_or(0, |(_, last)| last);
-        self.live.insert(peer.broker, Session { peer, applied: None, reaches: 0, forwarded });
+        self.live.insert(peer.broker, Session { peer, applied: None, reaches: 0, forwarded, began_at: epoch });
     }
 
     pub(super) fn down(&mut self, broker: BrokerId) {
@@ -80,9 +93,8 @@ impl Sessions {
         (farthest.1.reaches > epoch).then_some(*farthest.0)
     }
 
-    /// Returns the lowest durably applied epoch among the reachable peers, or `None` if no peer is reachable. A peer
-    /// that has not reported yet counts as 0.
+    /// Returns the lowest durably applied epoch among the peers that answers wait for, or `None` if there is none.
     pub(super) fn least_applied(&self) -> Option<u64> {
-        self.live.values().map(|session| session.applied.unwrap_or(0)).min()
+        self.live.values().filter(|session| session.is_awaited()).map(|session| session.applied.unwrap_or(0)).min()
     }
 }

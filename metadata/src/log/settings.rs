@@ -22,6 +22,14 @@ pub struct Settings {
     pub fetch_timeout: Duration,
     /// The delay before retrying after a failed registration or a full disk.
     pub register_retry: Duration,
+    /// How long the choice of acceptors must be stable before they change.
+    pub acceptors_settle: Duration,
+    /// How long an acceptor may be unreachable before another broker replaces it.
+    pub acceptor_timeout: Duration,
+    /// How long an admitted broker may take to register.
+    pub admission_timeout: Duration,
+    /// How long all brokers must support a feature level before it is finalized; `None` to wait for the operator.
+    pub finalize_after: Option<Duration>,
     /// The maximum number of queued commands. Further ones are answered `REQUEST_TIMED_OUT`, which clients retry.
     pub max_queued: usize,
     /// The maximum number of commands in one batch.
@@ -55,6 +63,10 @@ impl Default for Settings {
             forward_timeout: Duration::from_secs(2),
             fetch_timeout: Duration::from_millis(500),
             register_retry: Duration::from_secs(1),
+            acceptors_settle: Duration::from_secs(5),
+            acceptor_timeout: Duration::from_secs(300),
+            admission_timeout: Duration::from_secs(600),
+            finalize_after: Some(Duration::from_secs(86_400)),
             max_queued: 4_096,
             max_batch_commands: 1_000,
             max_batch_bytes: 1024 * 1024,

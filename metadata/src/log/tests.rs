@@ -1,5 +1,8 @@
 //! Tests that drive a single metadata log and check its effects.
 
+mod fleet;
+mod membership;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

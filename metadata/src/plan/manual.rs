@@ -23,6 +23,9 @@ pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], factor: Optio
         if !broker.holds_data() {
             return error(format!("includes broker {id}, which is a witness and holds no records."));
         }
+        if image.membership().is_leaving(*id) {
+            return error(format!("includes broker {id}, which is leaving the cluster."));
+        }
         if at > 0 && sorted.get(at - 1) == Some(id) {
             return error(format!("includes the broker {id} more than once."));
         }
@@ -40,8 +43,12 @@ pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], factor: Optio
 /// The error for a replication factor above the number of brokers.
 pub(super) fn too_few_brokers(factor: i16, image: &Image) -> ItemError {
     let brokers = image.data_brokers().count();
-    // Use Kafka's message, but add "that hold data" if the count leaves out witness-only brokers.
-    let kind = if brokers == image.brokers().len() { "broker(s)" } else { "broker(s) that hold data" };
+    // Use Kafka's message, but say so if the count leaves out witness-only or leaving brokers.
+    let kind = match image.staying_brokers().count() {
+        staying if staying < image.brokers().len() => "broker(s) that hold data and are not leaving",
+        staying if brokers < staying => "broker(s) that hold data",
+        _ => "broker(s)",
+    };
     let message = format!(
         "Unable to replicate the partition {factor} time(s): The target replication factor of {factor} cannot be \
          reached because only {brokers} {kind} are registered."

@@ -4,6 +4,7 @@
 //! a command is accepted or refused on its own. The accepted items become one entry, so a command takes one epoch.
 
 mod acceptors;
+mod brokers;
 mod client_metrics;
 mod create_partitions;
 mod create_topics;
@@ -12,6 +13,7 @@ mod edit;
 mod group_config;
 mod internal_topic;
 mod manual;
+mod operations;
 mod reassignments;
 mod set_configs;
 mod topic_config;
@@ -20,9 +22,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::ErrorCode;
 
+pub use self::brokers::outdated_brokers;
 use crate::command::Command;
 use crate::entry::{Change, Entry};
 use crate::image::Image;
+use crate::membership::MembershipCommand;
 use crate::outcome::{CommandResult, ItemError};
 use crate::topic_ids::TopicIds;
 
@@ -55,26 +59,32 @@ impl Planned {
 #[must_use]
 pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
     match command {
+        _ if !image.membership().is_open() && !helps_to_open(&command) => {
+            Planned::refused(ErrorCode::BrokerNotAvailable, "The cluster is new, and waits for its founders to join.")
+        }
         Command::CreateTopics(request) => create_topics::plan(image, ids, request),
         Command::DeleteTopics(request) => delete_topics::plan(image, request),
         Command::CreatePartitions(request) => create_partitions::plan(image, request),
         Command::SetConfigs(request) => set_configs::plan(image, request),
-        Command::RegisterBroker(broker) => {
-            let known = image.broker(broker.id) == Some(&broker);
-            let newer = |other: &crate::broker::Broker| {
-                other.directory == broker.directory && other.incarnation > broker.incarnation
-            };
-            if image.broker(broker.id).is_some_and(newer) {
-                return Planned::refused(ErrorCode::StaleBrokerEpoch, "A later process of this broker has registered.");
-            }
-            let changes = if known { Vec::new() } else { vec![Change::RegisterBroker(broker)] };
-            Planned::new(changes, CommandResult::Registered)
-        }
+        Command::RegisterBroker(broker) => brokers::register(image, broker),
+        Command::Membership(command) => brokers::plan(image, command),
         Command::AlterReassignments(request) => reassignments::alter(image, &request),
         Command::FinishReassignment(request) => reassignments::finish(image, &request),
         Command::SetAcceptors { acceptors } => acceptors::plan(image, acceptors),
         Command::EnsureInternalTopic { name } => internal_topic::plan(image, ids, &name),
     }
+}
+
+/// Whether a cluster that is not open yet decides the command. Such a cluster may be abandoned, so it must hold nothing
+/// that a client relies on (membership J8).
+fn helps_to_open(command: &Command) -> bool {
+    use MembershipCommand::{Admit, ForgetAdmission, Open};
+    matches!(
+        command,
+        Command::RegisterBroker(_)
+            | Command::SetAcceptors { .. }
+            | Command::Membership(Admit(_) | ForgetAdmission(..) | Open)
+    )
 }
 
 /// The items that appear more than once.

@@ -65,7 +65,7 @@ fn target(
         }
     };
     let witness = witness(witnesses, known, &replicas, wanted.partition);
-    Ok((topic.id, PartitionTarget { partition: wanted.partition, replicas, witness }))
+    Ok((topic.id, PartitionTarget { partition: wanted.partition, replicas, witness, operation: None }))
 }
 
 fn find<'a>(image: &'a Image, wanted: &ReassignPartition) -> Outcome<(&'a Topic, &'a Assignment)> {

@@ -97,6 +97,7 @@ impl Assignment {
             witness: *witness,
             leaving: leaving.into_iter().collect(),
             leaving_witnesses: leaving_witnesses.into_iter().collect(),
+            operation: target.operation,
         };
         let directories = if self.directories.is_empty() { registered } else { self.directories.clone() };
         let moved = Self { directories, reassignment: Some(reassignment), ..self.clone() };

@@ -60,6 +60,8 @@ impl Host {
             directory: DirectoryId::from_u128(self.directory),
             incarnation: self.incarnation,
             role: BrokerRole::Data,
+            peer: None,
+            feature_level: 0,
         }
     }
 

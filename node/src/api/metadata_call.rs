@@ -46,6 +46,7 @@ pub(super) fn error_of(result: CommandResult) -> ItemError {
         | CommandResult::FinishedReassignment
         | CommandResult::Registered
         | CommandResult::AcceptorsSet
+        | CommandResult::Membership(_)
         | CommandResult::InternalTopic { .. } => {
             ItemError::new(ErrorCode::UnknownServerError, ErrorCode::UnknownServerError.message())
         }

@@ -27,6 +27,8 @@ pub enum MetadataEvent {
         /// The command.
         command: Command,
     },
+    /// A command whose sender needs no answer, because it sees the result in a later image.
+    Propose(Command),
     /// The records of a `Persist` effect are durable, or could not be written.
     Persisted {
         /// The token of the effect.

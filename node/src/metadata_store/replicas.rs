@@ -37,6 +37,7 @@ pub(super) fn follow(
             | Change::Proposed(_)
             | Change::SetAcceptors { .. }
             | Change::BrokerStarts(_)
+            | Change::Membership(_)
             | Change::SetClientMetrics { .. }
             | Change::SetGroupConfig { .. } => {}
             Change::CreateTopic(topic) => {

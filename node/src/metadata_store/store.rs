@@ -89,7 +89,7 @@ impl MetadataStore {
         let settings = Settings { max_queued: MAX_QUEUED, ..log };
         Ok(Self {
             broker: broker.id,
-            alone: members.is_alone(),
+            alone: members.is_alone() && restored.image.brokers().len() <= 1,
             image: Arc::new(restored.image.clone()),
             log: Log::new(LogOptions { cluster_id, broker, members, settings, seed }, restored),
             asked: BTreeMap::new(),
@@ -360,6 +360,7 @@ fn topics(image: &Image, result: &CommandResult) -> Vec<TopicId> {
         | CommandResult::SetConfigs(_)
         | CommandResult::Registered
         | CommandResult::AcceptorsSet
+        | CommandResult::Membership(_)
         | CommandResult::Failed(_) => Vec::new(),
     }
 }
@@ -376,6 +377,10 @@ impl Core for MetadataStore {
         match event {
             MetadataEvent::Start => self.start(now, out),
             MetadataEvent::Command { from, command } => self.command(now, from, command, out),
+            MetadataEvent::Propose(command) => {
+                self.next_ticket += 1;
+                self.run(now, Event::Commit { ticket: self.next_ticket, command }, out);
+            }
             MetadataEvent::Persisted { token, result } => self.persisted(now, token, result, out),
             MetadataEvent::PeerMessage { from, bytes } => self.peer_message(now, from, &bytes, out),
             MetadataEvent::BrokerUp(peer) => self.run(now, Event::SessionUp(peer), out),

@@ -57,6 +57,8 @@ fn options(seed: u128, incarnation: u64) -> StoreOptions {
             directory: DirectoryId(Uuid::from_u128(5)),
             incarnation,
             role: BrokerRole::Data,
+            peer: None,
+            feature_level: 0,
         },
         members: Members::alone(BrokerId(1)),
         config: BrokerConfig::default(),

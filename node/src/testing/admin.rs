@@ -57,6 +57,8 @@ impl Admin {
             directory: DIRECTORY,
             incarnation: 1,
             role: BrokerRole::Data,
+            peer: None,
+            feature_level: 0,
         };
         self.world.change(Command::RegisterBroker(broker));
     }

@@ -21,6 +21,8 @@ impl World {
             directory: DirectoryId::from_u128(0xd0 + u128::from(id.unsigned_abs())),
             incarnation: 1,
             role: BrokerRole::Data,
+            peer: None,
+            feature_level: 0,
         };
         self.change(Command::RegisterBroker(broker));
         self.set_reachable(id, true);

@@ -108,6 +108,8 @@ impl World {
             directory: DIRECTORY,
             incarnation: 1,
             role: BrokerRole::Data,
+            peer: None,
+            feature_level: 0,
         };
         command(&mut image, &mut TopicIds::new(1), Command::RegisterBroker(broker));
         let directory = Arc::new(Directory::new(image));

@@ -37,7 +37,7 @@ const RULES: &[Rule] = &[
     Rule {
         folder: "metadata",
         uses: &["types", "mutation"],
-        others: Some(&["bolero", "serde", "serde_json", "sha2", "thiserror", "uuid", "proptest"]),
+        others: Some(&["bolero", "bytes", "foca", "rand", "serde", "serde_json", "sha2", "thiserror", "uuid", "proptest"]),
     },
     Rule { folder: "coordinator", uses: &["types"], others: Some(&["bytes", "thiserror", "uuid", "proptest"]) },
     Rule {
@@ -75,9 +75,14 @@ const RULES: &[Rule] = &[
             "arc-swap",
             "bolero",
             "bytes",
+            "chacha20poly1305",
             "crc-fast",
+            "hmac",
             "parking_lot",
             "proptest",
+            "serde",
+            "serde_json",
+            "sha2",
             "smallvec",
             "thiserror",
             "tracing",

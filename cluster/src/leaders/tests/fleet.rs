@@ -38,6 +38,8 @@ fn image(at: usize) -> Image {
             directory: key.directory,
             incarnation: 1,
             role: BrokerRole::Data,
+            peer: None,
+            feature_level: 0,
         };
         let planned = plan(&image, &mut TopicIds::new(1), Command::RegisterBroker(broker));
         apply(&mut image, &planned.entry.expect("an entry")).expect("applies");

@@ -1,0 +1,45 @@
+//! Tells the client why a command fails while most acceptors are unreachable.
+
+use millrace_types::{BrokerId, ErrorCode};
+
+use crate::outcome::{CommandResult, ItemError};
+
+use super::batch::timed_out;
+use super::core::Log;
+
+impl Log {
+    fn unreachable_acceptors(&self) -> Vec<BrokerId> {
+        let is_reachable = |id: &BrokerId| match self.sessions.get(*id) {
+            Some(session) => self.is_voter(session.peer),
+            None => *id == self.me.broker && self.is_voter(self.me),
+        };
+        self.voters().into_iter().filter(|id| !is_reachable(id)).collect()
+    }
+
+    /// Notes whether a majority of the acceptors is reachable. Before the first entry there are no acceptors to miss.
+    pub(super) fn note_majority(&mut self) {
+        let reachable = self.voters().len() - self.unreachable_acceptors().len();
+        let is_minority = self.head.epoch() > 0 && reachable < self.quorum();
+        self.minority_since = is_minority.then(|| self.minority_since.unwrap_or(self.now));
+    }
+
+    /// The result of a command that was not decided in time.
+    pub(super) fn expired(&self) -> CommandResult {
+        match self.minority_since {
+            Some(_) => self.without_majority("The change may still take effect when they return."),
+            None => timed_out(),
+        }
+    }
+
+    /// An error that names the unreachable acceptors, and ends with the sentence `outcome`.
+    pub(super) fn without_majority(&self, outcome: &str) -> CommandResult {
+        let list = |ids: Vec<BrokerId>| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let (all, missing) = (list(self.voters()), list(self.unreachable_acceptors()));
+        let text = format!(
+            "Topics, settings and brokers can change only with a majority of the brokers {all}, but broker {} cannot \
+             reach {missing}. {outcome}",
+            self.me.broker
+        );
+        CommandResult::Failed(ItemError::new(ErrorCode::RequestTimedOut, text))
+    }
+}

@@ -1,0 +1,158 @@
+//! The commands that the log submits by itself: it finalizes an upgrade, changes the acceptors, opens a new cluster,
+//! and forgets brokers that were admitted and never came (membership U4, J12, J8).
+//!
+//! Each command is checked again when it is planned, so two brokers that submit the same one do no harm.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{BrokerId, Instant};
+
+use crate::acceptor_choice::{Health, choose};
+use crate::command::Command;
+use crate::identity::Acceptor;
+use crate::membership::{Founder, MembershipCommand};
+use crate::plan::outdated_brokers;
+
+use super::batch::{Origin, Request};
+use super::core::Log;
+
+/// The conditions that the log waits on, each with the time since which it has held.
+#[derive(Debug, Default)]
+pub(super) struct Upkeep {
+    /// Whether a command of this module waits for its result.
+    pub(super) is_submitted: bool,
+    /// No command is submitted before this time, because the last one failed.
+    pub(super) paused_until: Option<Instant>,
+    /// Whether this process has seen that all founders had empty logs. A new cluster has no release to return to.
+    pub(super) has_founded: bool,
+    /// The time of the next command, if the conditions stay as they are.
+    pub(super) due: Option<Instant>,
+    /// All brokers support this release's feature level.
+    upgraded: Option<Instant>,
+    /// These brokers should be the acceptors, and are not.
+    wanted: Option<(Vec<Acceptor>, Instant)>,
+    /// These acceptors are unreachable.
+    unreachable: BTreeMap<BrokerId, Instant>,
+    /// These brokers are admitted and not registered.
+    admitted: BTreeMap<BrokerId, Instant>,
+}
+
+impl Log {
+    /// Queues the next command that is due.
+    pub(super) fn keep_up(&mut self) {
+        self.upkeep.due = None;
+        if self.upkeep.is_submitted || !self.is_registered() || self.queue.len() >= self.settings.max_queued {
+            return;
+        }
+        let next = if self.durable.membership().is_finalized() { self.next_duty() } else { self.finalizing() };
+        let Some((at, command)) = next else { return };
+        let at = self.upkeep.paused_until.map_or(at, |until| at.max(until));
+        if at > self.now {
+            self.upkeep.due = Some(at);
+            return;
+        }
+        self.upkeep.is_submitted = true;
+        let deadline = self.now.after(self.settings.commit_timeout);
+        self.queue.push_back(Request { origin: Origin::Upkeep, commands: vec![command], deadline });
+    }
+
+    /// Returns when to finalize the upgrade. A restart of this broker begins the wait anew.
+    fn finalizing(&mut self) -> Option<(Instant, Command)> {
+        let all_registered = self.sessions.brokers().all(|id| self.durable.broker(id).is_some());
+        if !all_registered || !outdated_brokers(&self.durable).is_empty() {
+            self.upkeep.upgraded = None;
+            return None;
+        }
+        let since = *self.upkeep.upgraded.get_or_insert(self.now);
+        let delay = if self.upkeep.has_founded { Some(Duration::ZERO) } else { self.settings.finalize_after };
+        Some((since.after(delay?), Command::Membership(MembershipCommand::Finalize)))
+    }
+
+    /// Returns the earliest command of a finalized cluster. The reachable broker with the lowest id submits it.
+    fn next_duty(&mut self) -> Option<(Instant, Command)> {
+        let health = self.health();
+        let acceptors = self.acceptor_change(&health);
+        let admission = self.stale_admission();
+        let is_lowest = !health.current.iter().any(|id| *id < self.me.broker);
+        let duties = [acceptors, admission, self.opening(&health)];
+        duties.into_iter().flatten().filter(|_| is_lowest).min_by_key(|(at, _)| *at)
+    }
+
+    fn health(&mut self) -> Health {
+        let image = &self.durable;
+        let is_current = |id: &BrokerId| {
+            let directory = image.broker(*id).map(|broker| broker.directory);
+            let session = self.sessions.get(*id).filter(|session| Some(session.peer.directory) == directory);
+            session.is_some_and(|session| session.has_caught_up())
+        };
+        let current: BTreeSet<BrokerId> = self.sessions.brokers().filter(is_current).chain([self.me.broker]).collect();
+        let unreachable = image.acceptors().iter().map(|acceptor| acceptor.broker).filter(|id| !current.contains(id));
+        keep_since(&mut self.upkeep.unreachable, unreachable, self.now);
+        let is_dead = |since: &Instant| since.after(self.settings.acceptor_timeout) <= self.now;
+        let dead = self.upkeep.unreachable.iter().filter(|(_, since)| is_dead(since)).map(|(id, _)| *id).collect();
+        let was_removed = |id: BrokerId| image.membership().removed.iter().any(|removed| removed.broker == id);
+        let listed = self.members.brokers().keys();
+        let awaited = listed.filter(|id| image.broker(**id).is_none() && !was_removed(**id)).count();
+        Health { current, dead, awaited }
+    }
+
+    /// Returns when to replace the acceptors. The choice must be stable for a while, so that brokers which join
+    /// together cause one change. A closed cluster does not wait, since it has no clients.
+    fn acceptor_change(&mut self, health: &Health) -> Option<(Instant, Command)> {
+        let is_other = |acceptors: &Vec<Acceptor>| {
+            acceptors.len() != self.durable.acceptors().len()
+                || acceptors.iter().any(|acceptor| !self.durable.acceptors().contains(acceptor))
+        };
+        let wanted = choose(&self.durable, health).filter(is_other).filter(|wanted| can_decide(wanted, health));
+        let Some(acceptors) = wanted else {
+            self.upkeep.wanted = None;
+            return None;
+        };
+        let known = self.upkeep.wanted.take().filter(|(known, _)| *known == acceptors);
+        let since = known.map_or(self.now, |(_, since)| since);
+        self.upkeep.wanted = Some((acceptors.clone(), since));
+        let delay = if self.durable.membership().is_open() { self.settings.acceptors_settle } else { Duration::ZERO };
+        Some((since.after(delay), Command::SetAcceptors { acceptors }))
+    }
+
+    fn stale_admission(&mut self) -> Option<(Instant, Command)> {
+        let admitted = &self.durable.membership().admitted;
+        keep_since(&mut self.upkeep.admitted, admitted.keys().copied(), self.now);
+        let (id, since) = self.upkeep.admitted.iter().min_by_key(|(_, since)| **since)?;
+        let command = MembershipCommand::ForgetAdmission(*id, admitted.get(id)?.directory);
+        Some((since.after(self.settings.admission_timeout), Command::Membership(command)))
+    }
+
+    /// Opens a new cluster once a majority of its founders has joined, and the acceptors are as many as they should be.
+    fn opening(&self, health: &Health) -> Option<(Instant, Command)> {
+        let founders = self.durable.membership().founders.as_ref()?;
+        let has_acceptors =
+            choose(&self.durable, health).is_some_and(|all| all.len() == self.durable.acceptors().len());
+        let may_open = has_acceptors && self.has_majority_of(founders, health);
+        may_open.then_some((self.now, Command::Membership(MembershipCommand::Open)))
+    }
+
+    /// Whether most founders have a session with this broker. A founder that was only admitted may never have learned
+    /// of it, and may found another cluster (membership J8).
+    #[mutation(OpenWithoutMajority => true)]
+    fn has_majority_of(&self, founders: &[Founder], health: &Health) -> bool {
+        let joined = health.current.iter().filter_map(|id| self.durable.broker(*id)).filter(|broker| {
+            let is_it = |one: &Founder| one.directory == broker.directory || Some(&one.peer) == broker.peer.as_ref();
+            founders.iter().any(is_it)
+        });
+        joined.count() > founders.len() / 2
+    }
+}
+
+/// Whether a majority of `acceptors` could decide the next entry now (membership J12).
+#[mutation(AcceptorsUnheard => true)]
+fn can_decide(acceptors: &[Acceptor], health: &Health) -> bool {
+    acceptors.iter().filter(|acceptor| health.current.contains(&acceptor.broker)).count() > acceptors.len() / 2
+}
+
+/// Makes `since` hold exactly `brokers`. New ones get the time `now`.
+fn keep_since(since: &mut BTreeMap<BrokerId, Instant>, brokers: impl Iterator<Item = BrokerId>, now: Instant) {
+    *since = brokers.map(|id| (id, since.get(&id).copied().unwrap_or(now))).collect();
+}

@@ -1,0 +1,82 @@
+//! Applies changes of membership to an image.
+
+use std::sync::Arc;
+
+use millrace_types::BrokerId;
+
+use super::{Ended, EndedOperation, Membership, MembershipChange, OperationKind, Removed};
+use crate::image::Image;
+
+/// The number of removed brokers whose directories are refused. An older one could join again as an empty broker.
+const MAX_REMOVED: usize = 1_024;
+
+/// The number of ended operations that operators can look up.
+const MAX_ENDED: usize = 32;
+
+/// Applies one change.
+///
+/// # Errors
+/// Describes why the change contradicts the image.
+pub(crate) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), String> {
+    let membership = Arc::make_mut(&mut image.membership);
+    match change {
+        MembershipChange::SetFeature(level) => membership.feature_level = *level,
+        MembershipChange::Found(founders) => membership.founders = Some(founders.clone()),
+        MembershipChange::Open => membership.founders = None,
+        MembershipChange::AdmitBroker(id, admission) => {
+            membership.highest_id = membership.highest_id.max(Some(*id));
+            membership.admitted.insert(*id, admission.clone());
+        }
+        MembershipChange::ForgetAdmission(id) => drop(membership.admitted.remove(id)),
+        MembershipChange::RemoveBroker(id) => return remove(image, *id),
+        MembershipChange::BeginOperation(operation) => {
+            membership.last_operation = membership.last_operation.max(operation.number);
+            membership.operations.insert(operation.number, operation.clone());
+        }
+        MembershipChange::EndOperation(number, ended) => {
+            return end(membership, *number, *ended).ok_or_else(|| format!("operation {number} is not in progress"));
+        }
+        MembershipChange::Restore(restored) => membership.clone_from(restored),
+    }
+    Ok(())
+}
+
+/// Removes a broker. Its counter of starts stays, so that a later broker with this id hands out other producer ids.
+fn remove(image: &mut Image, id: BrokerId) -> Result<(), String> {
+    let broker = Arc::make_mut(&mut image.brokers).remove(&id);
+    let broker = broker.ok_or_else(|| format!("broker {id} cannot be removed: it is not registered"))?;
+    if image.configs.brokers.contains_key(&id) {
+        Arc::make_mut(&mut image.configs).brokers.remove(&id);
+        image.resolve();
+    }
+    let membership = Arc::make_mut(&mut image.membership);
+    membership.highest_id = membership.highest_id.max(Some(id));
+    push_bounded(&mut membership.removed, Removed { broker: id, directory: broker.directory }, MAX_REMOVED);
+    Ok(())
+}
+
+fn end(membership: &mut Membership, number: u64, ended: Ended) -> Option<()> {
+    let operation = membership.operations.remove(&number)?;
+    push_bounded(&mut membership.ended, EndedOperation { operation, ended }, MAX_ENDED);
+    Some(())
+}
+
+/// Ends the drain of a broker that has registered a new process.
+pub(crate) fn end_drain(image: &mut Image, broker: BrokerId) {
+    let drain = image.membership.operation_of(broker).filter(|one| one.kind == OperationKind::Drain { broker });
+    if let Some(number) = drain.map(|operation| operation.number) {
+        end(Arc::make_mut(&mut image.membership), number, Ended::Done);
+    }
+}
+
+/// Counts a finished move of the operation `number`, if that is still in progress.
+pub(crate) fn note_finished_move(image: &mut Image, number: u64) {
+    if let Some(operation) = Arc::make_mut(&mut image.membership).operations.get_mut(&number) {
+        operation.moved += 1;
+    }
+}
+
+fn push_bounded<T>(list: &mut Vec<T>, item: T, max: usize) {
+    list.push(item);
+    list.drain(..list.len().saturating_sub(max));
+}

@@ -1,0 +1,75 @@
+//! The commands that change membership, and their results.
+
+use millrace_types::{BrokerId, DirectoryId, TopicId};
+use serde::{Deserialize, Serialize};
+
+use super::OperationKind;
+use crate::broker::PeerAddress;
+
+/// A change of membership, requested by an operator or a broker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MembershipCommand {
+    /// Finalize the upgrade, if every registered broker supports this release's feature level.
+    Finalize,
+    /// Open a new cluster (membership J8).
+    Open,
+    /// Give a broker id to a data directory. The same directory gets the same id again.
+    Admit(Applicant),
+    /// Remove a broker at once, if no partition and no acceptor names it. This is Kafka's UnregisterBroker.
+    Forget(BrokerId),
+    /// Forget a broker that was admitted with this directory, unless it has registered.
+    ForgetAdmission(BrokerId, DirectoryId),
+    /// Begin an operation. If one with the same aim is in progress, its number is the result.
+    Begin {
+        /// The aim.
+        kind: OperationKind,
+        /// The most bytes per second that the operation copies.
+        bytes_per_second: Option<u64>,
+    },
+    /// Cancel an operation. Its unfinished moves return to their assignments.
+    Cancel(u64),
+    /// Begin moves for an operation. A move whose partition has changed since the plan is skipped (membership P2).
+    Move {
+        /// The operation.
+        operation: u64,
+        /// The moves.
+        moves: Vec<Move>,
+    },
+    /// End an operation that has reached its aim, and remove its broker if that leaves.
+    Finish(u64),
+}
+
+/// A broker that asks to join.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Applicant {
+    /// Its data directory.
+    pub directory: DirectoryId,
+    /// Its `node.id`, if that is set.
+    pub id: Option<BrokerId>,
+    /// The address at which the other brokers reach it.
+    pub peer: PeerAddress,
+}
+
+/// A reassignment that an operation asks for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: i32,
+    /// The partition's replicas when the move was planned, or its target replicas if it was already moving.
+    pub from: Vec<BrokerId>,
+    /// The target replicas, the preferred leader first.
+    pub to: Vec<BrokerId>,
+}
+
+/// The result of a [`MembershipCommand`] that was not refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MembershipResult {
+    /// The command has taken effect, now or earlier.
+    Done,
+    /// The applicant has this broker id.
+    Admitted(BrokerId),
+    /// The operation has this number.
+    Begun(u64),
+}

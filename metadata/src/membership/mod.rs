@@ -1,0 +1,106 @@
+//! The part of the image that describes how the set of brokers changes: the feature level, brokers that join or were
+//! removed, and the operations in progress. The rules are in `docs/internals/brokers.md`.
+
+mod apply;
+mod change;
+mod command;
+mod operation;
+
+use std::collections::BTreeMap;
+
+use millrace_types::{BrokerId, DirectoryId};
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::apply::{apply, end_drain, note_finished_move};
+pub use self::change::MembershipChange;
+pub use self::command::{Applicant, MembershipCommand, MembershipResult, Move};
+pub use self::operation::{Ended, EndedOperation, Operation, OperationKind};
+use crate::broker::PeerAddress;
+
+/// The feature level of this release. Level 1 has joins, operations and gossip. The first release reports no level,
+/// which reads as 0.
+pub const FEATURE_LEVEL: u16 = 1;
+
+/// The highest broker id. Producer ids have no room for a greater one.
+pub const MAX_BROKER_ID: BrokerId = BrokerId(524_287);
+
+/// The replicated state of membership. It stays at its default until the first upgrade is finalized.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Membership {
+    /// The finalized feature level. Brokers use no feature above it.
+    pub feature_level: u16,
+    /// The brokers that found the cluster together, until the cluster opens (membership J8).
+    pub founders: Option<Vec<Founder>>,
+    /// The highest id that was ever admitted or removed. Registered brokers may have a higher one.
+    pub highest_id: Option<BrokerId>,
+    /// Brokers that have an id and have not registered yet.
+    pub admitted: BTreeMap<BrokerId, Admission>,
+    /// The most recently removed brokers, oldest first. Their data directories are refused.
+    pub removed: Vec<Removed>,
+    /// The operations in progress, by number.
+    pub operations: BTreeMap<u64, Operation>,
+    /// The most recently ended operations, oldest first.
+    pub ended: Vec<EndedOperation>,
+    /// The number of the newest operation.
+    pub last_operation: u64,
+}
+
+/// A member of the founding set, as the founder saw it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Founder {
+    /// The member's data directory.
+    pub directory: DirectoryId,
+    /// The member's peer address. It identifies the member if its disk is replaced before the cluster opens.
+    pub peer: PeerAddress,
+}
+
+/// A broker that has been given an id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Admission {
+    /// The data directory that owns the id.
+    pub directory: DirectoryId,
+    /// The address at which the other brokers reach it.
+    pub peer: PeerAddress,
+}
+
+/// A broker that has left the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Removed {
+    /// Its id.
+    pub broker: BrokerId,
+    /// Its data directory.
+    pub directory: DirectoryId,
+}
+
+impl Membership {
+    /// Whether all brokers support joins, operations and gossip, and the first release can no longer run.
+    #[must_use]
+    pub const fn is_finalized(&self) -> bool {
+        self.feature_level >= FEATURE_LEVEL
+    }
+
+    /// Whether the cluster serves clients. Brokers that found a cluster together open it late (membership J8).
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        self.founders.is_none()
+    }
+
+    /// Whether this data directory belongs to a removed broker.
+    #[must_use]
+    pub fn has_removed(&self, directory: DirectoryId) -> bool {
+        self.removed.iter().any(|removed| removed.directory == directory)
+    }
+
+    /// The operation whose subject is `broker`. A broker is the subject of at most one.
+    #[must_use]
+    pub fn operation_of(&self, broker: BrokerId) -> Option<&Operation> {
+        self.operations.values().find(|operation| operation.kind.subject() == Some(broker))
+    }
+
+    /// Whether an operation will remove `broker`. Such a broker gets no new replica and stops being an acceptor.
+    #[must_use]
+    pub fn is_leaving(&self, broker: BrokerId) -> bool {
+        self.operation_of(broker).is_some_and(|operation| operation.kind.leaving().is_some())
+    }
+}

@@ -1,0 +1,108 @@
+//! An operation on the cluster. The log stores its aim; the steps follow from the assignments (membership P1).
+
+use millrace_types::BrokerId;
+use serde::{Deserialize, Serialize};
+
+/// An operation in progress.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Operation {
+    /// Identifies the operation. Numbers are never used twice.
+    pub number: u64,
+    /// The aim.
+    pub kind: OperationKind,
+    /// The most bytes per second that the operation copies; `None` for `replica.catch.up.bytes.per.second`.
+    pub bytes_per_second: Option<u64>,
+    /// The number of its moves that have finished. It is shown to operators, and no step depends on it.
+    pub moved: u64,
+}
+
+/// The aim of an operation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum OperationKind {
+    /// The broker leads no partition and keeps its replicas, until it restarts or the operation is cancelled.
+    Drain {
+        /// The broker.
+        broker: BrokerId,
+    },
+    /// The broker gives up all replicas, and is then removed.
+    Decommission {
+        /// The broker.
+        broker: BrokerId,
+        /// Whether partitions may lose a replica if too few brokers remain.
+        reduce_replicas: bool,
+    },
+    /// One broker takes all replicas of another, which is then removed.
+    Replace {
+        /// The broker that leaves.
+        old: BrokerId,
+        /// The broker that takes its place.
+        new: BrokerId,
+    },
+    /// Replicas are spread evenly over the brokers.
+    Rebalance {
+        /// Partitions with fewer replicas get this many.
+        replicas: Option<u16>,
+    },
+    /// A lost broker is decommissioned, unless it returns first.
+    Heal {
+        /// The broker.
+        broker: BrokerId,
+        /// The broker's last process ([`crate::Image::start_of`]) when it was found lost.
+        start: u64,
+    },
+}
+
+impl OperationKind {
+    /// The broker that the operation is about.
+    #[must_use]
+    pub const fn subject(self) -> Option<BrokerId> {
+        match self {
+            Self::Drain { broker } => Some(broker),
+            _ => self.leaving(),
+        }
+    }
+
+    /// The broker that the operation removes at its end.
+    #[must_use]
+    pub const fn leaving(self) -> Option<BrokerId> {
+        match self {
+            Self::Decommission { broker, .. } | Self::Replace { old: broker, .. } | Self::Heal { broker, .. } => {
+                Some(broker)
+            }
+            Self::Drain { .. } | Self::Rebalance { .. } => None,
+        }
+    }
+
+    /// The name by which operators know the kind.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Drain { .. } => "drain",
+            Self::Decommission { .. } => "decommission",
+            Self::Replace { .. } => "replace",
+            Self::Rebalance { .. } => "rebalance",
+            Self::Heal { .. } => "heal",
+        }
+    }
+}
+
+/// How an operation ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Ended {
+    /// It reached its aim.
+    Done,
+    /// An operator cancelled it, or its lost broker returned.
+    Cancelled,
+}
+
+/// An operation that has ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndedOperation {
+    /// The operation.
+    pub operation: Operation,
+    /// How it ended.
+    pub ended: Ended,
+}

@@ -1,0 +1,185 @@
+//! Plans the commands by which brokers enter and leave the image: admission, registration, removal and finalizing.
+
+use millrace_mutation::mutation;
+use millrace_types::{BrokerId, DirectoryId, ErrorCode};
+
+use super::{Planned, operations};
+use crate::broker::Broker;
+use crate::entry::Change;
+use crate::image::Image;
+use crate::membership::{
+    Admission, Applicant, Ended, FEATURE_LEVEL, MAX_BROKER_ID, MembershipChange, MembershipCommand, MembershipResult,
+    OperationKind,
+};
+use crate::outcome::CommandResult;
+
+/// The most brokers that are admitted and not yet registered.
+const MAX_ADMITTED: usize = 256;
+
+/// Plans a command of membership. All but `Finalize` need a finalized cluster (membership U5).
+pub(super) fn plan(image: &Image, command: MembershipCommand) -> Planned {
+    match command {
+        MembershipCommand::Finalize => finalize(image),
+        _ if !image.membership().is_finalized() => Planned::refused(
+            ErrorCode::UnsupportedVersion,
+            "The cluster's upgrade is not finalized. Upgrade all brokers, then run `millrace cluster finalize`.",
+        ),
+        MembershipCommand::Open => done((!image.membership().is_open()).then_some(MembershipChange::Open)),
+        MembershipCommand::Admit(applicant) => admit(image, applicant),
+        MembershipCommand::Forget(id) => forget(image, id),
+        MembershipCommand::ForgetAdmission(id, directory) => {
+            let admitted = image.membership().admitted.get(&id).filter(|one| one.directory == directory);
+            done(admitted.map(|_| MembershipChange::ForgetAdmission(id)))
+        }
+        MembershipCommand::Begin { kind, bytes_per_second } => operations::begin(image, kind, bytes_per_second),
+        MembershipCommand::Cancel(number) => operations::cancel(image, number),
+        MembershipCommand::Move { operation, moves } => operations::start_moves(image, operation, &moves),
+        MembershipCommand::Finish(number) => operations::finish(image, number),
+    }
+}
+
+/// A command that succeeds with these changes.
+pub(super) fn done(changes: impl IntoIterator<Item = MembershipChange>) -> Planned {
+    let changes = changes.into_iter().map(Change::Membership).collect();
+    Planned::new(changes, CommandResult::Membership(MembershipResult::Done))
+}
+
+pub(super) fn register(image: &Image, broker: Broker) -> Planned {
+    let is_newer = |other: &Broker| other.directory == broker.directory && other.incarnation > broker.incarnation;
+    if image.broker(broker.id).is_some_and(is_newer) {
+        return Planned::refused(ErrorCode::StaleBrokerEpoch, "A later process of this broker has registered.");
+    }
+    if is_removed(image, broker.directory) {
+        return refused_as_removed();
+    }
+    let is_known = image.broker(broker.id) == Some(&broker);
+    let changes = if is_known { Vec::new() } else { vec![Change::RegisterBroker(broker)] };
+    Planned::new(changes, CommandResult::Registered)
+}
+
+/// Whether the directory belongs to a removed broker. Its replicas are outdated, so it must not return.
+#[mutation(RegisterRemoved => false)]
+fn is_removed(image: &Image, directory: DirectoryId) -> bool {
+    image.membership().has_removed(directory)
+}
+
+fn refused_as_removed() -> Planned {
+    let text = "This broker was removed from the cluster. Start it on an empty data directory to join again.";
+    Planned::refused(ErrorCode::BrokerIdNotRegistered, text)
+}
+
+/// Raises the feature level. The entry repeats all registrations, because a snapshot of the first release drops their
+/// peer addresses and levels (membership U3).
+fn finalize(image: &Image) -> Planned {
+    if image.membership().is_finalized() {
+        return done(None);
+    }
+    let outdated = outdated_brokers(image);
+    if !outdated.is_empty() {
+        let list = outdated.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let text = format!("These brokers have not started with this release yet: {list}. Upgrade them first.");
+        return Planned::refused(ErrorCode::FeatureUpdateFailed, &text);
+    }
+    let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
+    let brokers = image.brokers().values().cloned().map(Change::RegisterBroker);
+    Planned::new(std::iter::once(level).chain(brokers).collect(), CommandResult::Membership(MembershipResult::Done))
+}
+
+/// The brokers that keep an upgrade from being finalized: their last process did not report this release's feature
+/// level, or they are acceptors that never registered (membership U4).
+#[must_use]
+#[mutation(FinalizeEarly => Vec::new())]
+pub fn outdated_brokers(image: &Image) -> Vec<BrokerId> {
+    let older = image.brokers().values().filter(|broker| broker.feature_level < FEATURE_LEVEL).map(|broker| broker.id);
+    let unknown = image.acceptors().iter().map(|acceptor| acceptor.broker).filter(|id| image.broker(*id).is_none());
+    older.chain(unknown).collect()
+}
+
+fn admit(image: &Image, applicant: Applicant) -> Planned {
+    let Applicant { directory, id, peer } = applicant;
+    if is_removed(image, directory) {
+        return refused_as_removed();
+    }
+    let id = match (id_of(image, directory), id) {
+        (Some(known), Some(wanted)) if known != wanted => {
+            let text = format!("This data directory was admitted as broker {known}, but its node.id is {wanted}.");
+            return Planned::refused(ErrorCode::InvalidRegistration, &text);
+        }
+        (Some(known), _) => known,
+        (None, Some(wanted)) if is_taken(image, wanted) => {
+            let text = format!("A running broker has the id {wanted}. Stop it, or choose another node.id or none.");
+            return Planned::refused(ErrorCode::DuplicateBrokerRegistration, &text);
+        }
+        (None, _) if image.membership().admitted.len() >= MAX_ADMITTED => {
+            let text = format!("{MAX_ADMITTED} admitted brokers have not registered yet. Try again later.");
+            return Planned::refused(ErrorCode::ThrottlingQuotaExceeded, &text);
+        }
+        (None, wanted) => wanted.unwrap_or_else(|| next_id(image)),
+    };
+    if !(BrokerId(0)..=MAX_BROKER_ID).contains(&id) {
+        let text = format!("The broker id {id} is not between 0 and {MAX_BROKER_ID}. Set node.id to an unused id.");
+        return Planned::refused(ErrorCode::InvalidRegistration, &text);
+    }
+    let admission = Admission { directory, peer };
+    let is_registered = image.broker(id).is_some_and(|broker| broker.directory == directory);
+    let is_new = !is_registered && image.membership().admitted.get(&id) != Some(&admission);
+    let change = is_new.then_some(Change::Membership(MembershipChange::AdmitBroker(id, admission)));
+    Planned::new(change.into_iter().collect(), CommandResult::Membership(MembershipResult::Admitted(id)))
+}
+
+/// The id that the directory already has. An applicant that crashed before it stored its id asks again (membership J3).
+#[mutation(AdmitTwice => None)]
+fn id_of(image: &Image, directory: DirectoryId) -> Option<BrokerId> {
+    let registered = image.brokers().values().find(|broker| broker.directory == directory).map(|broker| broker.id);
+    let admitted = || image.membership().admitted.iter().find(|(_, one)| one.directory == directory).map(|(id, _)| *id);
+    registered.or_else(admitted)
+}
+
+/// Whether another directory has the id and may be in use: it is reachable, or is just joining (membership J4).
+#[mutation(AdmitOverLiving => false)]
+fn is_taken(image: &Image, id: BrokerId) -> bool {
+    let is_running = image.broker(id).is_some() && !image.is_unreachable(id);
+    is_running || image.membership().admitted.contains_key(&id)
+}
+
+/// The id above all that were ever given. The id of a removed broker is not given again (membership J4).
+fn next_id(image: &Image) -> BrokerId {
+    let acceptors = image.acceptors().iter().map(|acceptor| acceptor.broker);
+    let highest = image.brokers().keys().copied().chain(acceptors).chain(image.membership().highest_id).max();
+    BrokerId(highest.map_or(1, |id| id.0.saturating_add(1)))
+}
+
+fn forget(image: &Image, id: BrokerId) -> Planned {
+    if image.broker(id).is_none() {
+        if image.membership().admitted.contains_key(&id) {
+            return done([MembershipChange::ForgetAdmission(id)]);
+        }
+        let text = format!("Broker ID {id} is not currently registered");
+        return Planned::refused(ErrorCode::BrokerIdNotRegistered, &text);
+    }
+    if let Some(duty) = duty_of(image, id) {
+        let text = format!("Broker {id} cannot be removed: {duty}. Run `millrace cluster decommission {id}`.");
+        return Planned::refused(ErrorCode::InvalidRequest, &text);
+    }
+    done(removal(image, id))
+}
+
+/// The changes that remove a broker without duties, and end the operations that name it.
+pub(super) fn removal(image: &Image, id: BrokerId) -> impl Iterator<Item = MembershipChange> {
+    let ended = image.membership().operations.values().filter_map(move |operation| match operation.kind {
+        OperationKind::Replace { new, .. } if new == id => Some((operation.number, Ended::Cancelled)),
+        kind => (kind.subject() == Some(id)).then_some((operation.number, Ended::Done)),
+    });
+    ended.map(|(number, how)| MembershipChange::EndOperation(number, how)).chain([MembershipChange::RemoveBroker(id)])
+}
+
+/// Describes a duty that keeps the broker from being removed; `None` if it has none (I26).
+#[mutation(RemoveNamed => None)]
+pub(super) fn duty_of(image: &Image, id: BrokerId) -> Option<String> {
+    let partition = image.topics().find_map(|topic| {
+        let number = topic.partitions.iter().position(|assignment| assignment.involved().any(|host| host == id))?;
+        Some(format!("it holds partition {}-{number}", topic.name))
+    });
+    let is_acceptor = image.acceptors().iter().any(|acceptor| acceptor.broker == id);
+    partition.or_else(|| is_acceptor.then(|| "it is an acceptor of the metadata log".to_owned()))
+}
