@@ -204,8 +204,7 @@ impl ServerState {
             .as_ref()
             .and_then(|_| inboxes.get(placement.sessions()))
             .map(|inbox| (Arc::<SocketQueue>::default(), Arrivals::new(Arc::clone(inbox))));
-        let others = parts.members.iter().flat_map(|members| members.brokers.keys().copied());
-        let room = Arc::new(Room::new(others, ROOM_BOUND));
+        let room = Arc::new(Room::new(ROOM_BOUND));
         let hang_ups = Arc::<HangUps>::default();
         let arriving = Arriving::new(parts.node.settings.queued_max_request_bytes, Arc::clone(&hang_ups));
         Arc::new(Self {

@@ -1,8 +1,10 @@
 //! The metadata image and the partitions' read views. Client connections read both directly, without sending a message
 //! to an actor.
 
+mod contacts;
 mod hints;
 mod leaderless;
+mod observed;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,8 +15,10 @@ use millrace_replica::{Generation, PartitionView, ReplyTo};
 use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
 use parking_lot::RwLock;
 
+pub use self::contacts::{Contact, Contacts};
 pub use self::hints::{Hint, Hints};
 pub use self::leaderless::{ELECTION_WAIT, LeaderQuery, Leaderless};
+pub use self::observed::{Gossiped, GossipedLoad, Liveness, Observed, Progress};
 
 /// The leader of a partition, as far as this broker knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +38,8 @@ pub struct Directory {
     partitions: RwLock<HashMap<TopicPartition, Arc<PartitionView>>>,
     hints: Hints,
     leaderless: Leaderless,
+    contacts: Contacts,
+    observed: Observed,
     generation: Generation,
 }
 
@@ -47,6 +53,8 @@ impl Directory {
             partitions: RwLock::default(),
             hints: Hints::new(generation.clone()),
             leaderless: Leaderless::default(),
+            contacts: Contacts::default(),
+            observed: Observed::default(),
             generation,
         }
     }
@@ -62,6 +70,18 @@ impl Directory {
     #[must_use]
     pub const fn hints(&self) -> &Hints {
         &self.hints
+    }
+
+    /// The peer addresses of the brokers.
+    #[must_use]
+    pub const fn contacts(&self) -> &Contacts {
+        &self.contacts
+    }
+
+    /// Gossip about the brokers, and the progress of operations.
+    #[must_use]
+    pub const fn observed(&self) -> &Observed {
+        &self.observed
     }
 
     /// The partitions whose leaders are being elected.
@@ -152,6 +172,7 @@ impl Directory {
 
     /// Publishes a newer image; called by the host of the metadata store.
     pub fn publish_image(&self, image: Arc<Image>) {
+        self.contacts.follow(&self.image.load(), &image);
         self.image.store(image);
         self.generation.advance();
     }

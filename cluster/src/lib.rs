@@ -8,9 +8,10 @@
 
 mod directory;
 mod frame;
+pub mod keys;
 pub mod leaders;
 pub mod mutation;
 pub mod sessions;
 
-pub use directory::{Directory, Leader};
+pub use directory::{Contact, Contacts, Directory, Gossiped, GossipedLoad, Leader, Liveness, Observed, Progress};
 pub use frame::Frame;

@@ -33,10 +33,14 @@ pub enum Mutation {
     BoundByNumber,
     /// The catch-up shard has no rate limit.
     IgnoreQuota,
+    /// Membership U2: a plane of this release is sent to a broker of the previous one.
+    SendUnknownPlane,
+    /// Membership G4: only the first key of the ring is accepted.
+    OneKey,
 }
 
 impl Mutation {
-    /// Every mutation.
+    /// The mutations that the seeds and stories of two brokers notice.
     pub const ALL: &'static [Self] = &[
         Self::AcceptStale,
         Self::IgnoreHistory,

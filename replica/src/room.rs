@@ -2,8 +2,10 @@
 //! fill the queue to a broker, and a full queue is dropped with all its messages.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use arc_swap::ArcSwap;
 use millrace_types::BrokerId;
 
 /// Once this many bytes are queued for a broker, fetch responses to its out-of-sync followers are delayed. Responses to
@@ -13,9 +15,9 @@ pub const ROOM_BOUND: usize = 64 << 20;
 
 /// The bytes that are queued for each other broker. The hosts of replicas and sessions update the counts, and replicas
 /// read them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Room {
-    brokers: BTreeMap<BrokerId, Queued>,
+    brokers: ArcSwap<BTreeMap<BrokerId, Arc<Queued>>>,
     bound: usize,
 }
 
@@ -28,11 +30,24 @@ struct Queued {
 }
 
 impl Room {
-    /// Sets a limit of `bound` queued bytes for each of `brokers`. Other brokers have no limit, since messages to them
-    /// are dropped.
+    /// Sets a limit of `bound` queued bytes for each broker.
     #[must_use]
-    pub fn new(brokers: impl IntoIterator<Item = BrokerId>, bound: usize) -> Self {
-        Self { brokers: brokers.into_iter().map(|broker| (broker, Queued::default())).collect(), bound }
+    pub fn new(bound: usize) -> Self {
+        Self { brokers: ArcSwap::default(), bound }
+    }
+
+    /// Passes the counts of `broker` to `act`. A broker gets counts at its first use, since brokers join at any time.
+    fn with<T>(&self, broker: BrokerId, act: impl FnOnce(&Queued) -> T) -> T {
+        loop {
+            if let Some(found) = self.brokers.load().get(&broker) {
+                return act(found);
+            }
+            self.brokers.rcu(|known| {
+                let mut all = BTreeMap::clone(known);
+                all.entry(broker).or_default();
+                all
+            });
+        }
     }
 
     /// Whether so much is queued for `broker` that a fetch response must wait. The limit is higher if the follower is
@@ -40,30 +55,22 @@ impl Room {
     #[must_use]
     pub fn is_full(&self, broker: BrokerId, in_sync: bool) -> bool {
         let bound = if in_sync { self.bound.saturating_mul(2) } else { self.bound };
-        self.brokers
-            .get(&broker)
-            .is_some_and(|found| found.leaving.load(Ordering::Relaxed) + found.queued.load(Ordering::Relaxed) >= bound)
+        self.with(broker, |found| found.leaving.load(Ordering::Relaxed) + found.queued.load(Ordering::Relaxed) >= bound)
     }
 
     /// Counts `bytes` that a replica has sent to `broker` and that have not reached a session's queue yet.
     pub fn leave(&self, broker: BrokerId, bytes: usize) {
-        if let Some(found) = self.brokers.get(&broker) {
-            found.leaving.fetch_add(bytes, Ordering::Relaxed);
-        }
+        self.with(broker, |found| found.leaving.fetch_add(bytes, Ordering::Relaxed));
     }
 
     /// Subtracts bytes counted by [`Room::leave`], once they have reached the session.
     pub fn arrive(&self, broker: BrokerId, bytes: usize) {
-        if let Some(found) = self.brokers.get(&broker) {
-            found.leaving.fetch_sub(bytes, Ordering::Relaxed);
-        }
+        self.with(broker, |found| found.leaving.fetch_sub(bytes, Ordering::Relaxed));
     }
 
     /// Records how many bytes are in the session's send queues for `broker`.
     pub fn set_queued(&self, broker: BrokerId, bytes: usize) {
-        if let Some(found) = self.brokers.get(&broker) {
-            found.queued.store(bytes, Ordering::Relaxed);
-        }
+        self.with(broker, |found| found.queued.store(bytes, Ordering::Relaxed));
     }
 }
 
@@ -74,7 +81,7 @@ mod tests {
     #[test]
     fn records_on_their_way_count_until_they_are_queued() {
         let (near, far) = (BrokerId(1), BrokerId(2));
-        let room = Room::new([near, far], 100);
+        let room = Room::new(100);
         room.leave(near, 60);
         room.set_queued(near, 39);
         assert!(!room.is_full(near, false));
@@ -86,9 +93,7 @@ mod tests {
         assert!(room.is_full(near, false) && !room.is_full(near, true), "followers in sync wait later");
         room.set_queued(near, 200);
         assert!(room.is_full(near, true));
-        assert!(
-            !room.is_full(BrokerId(9), false) && !Room::default().is_full(near, false),
-            "for an unknown broker there is always room"
-        );
+        room.leave(BrokerId(9), 100);
+        assert!(room.is_full(BrokerId(9), false), "a broker that joins later has the same limit");
     }
 }

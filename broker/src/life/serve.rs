@@ -18,7 +18,8 @@ use std::time::Duration;
 use actix_rt::System;
 use millrace_cluster::Directory;
 use millrace_metadata::log::Members;
-use millrace_metadata::{Broker, BrokerRole, Local};
+use millrace_metadata::membership::FEATURE_LEVEL;
+use millrace_metadata::{Broker, BrokerRole, Local, PeerAddress};
 use millrace_node::Settings;
 use millrace_node::host::{HostedMetadata, Remembered};
 use millrace_node::metadata_store::{MetadataStore, StoreOptions};
@@ -118,6 +119,7 @@ async fn start(config: Config, filter: Filter) -> Result<(Running, String), Star
     let settings = Arc::new(Settings::new(&config.broker, incarnation, log_dir));
     let local = Local { broker: Some(settings.broker_id), config: config.broker.clone() };
     let directory = Arc::new(Directory::new(millrace_metadata::Image::new(local)));
+    directory.contacts().follow(&directory.image(), store.image());
     let node = millrace_node::FrontState::new(directory, settings, random::seed());
     filter.serve(&node.loggers);
 
@@ -242,13 +244,16 @@ fn metadata(
         directory: data_dir.identity().directory_id,
         incarnation: wal.starts().current.incarnation,
         role,
+        peer: member.map(|member| PeerAddress { host: member.peer.host().to_owned(), port: member.peer.port() }),
+        feature_level: FEATURE_LEVEL,
     };
+    let finalize_after = u64::try_from(config.broker.number("cluster.finalize.delay.ms")).ok().map(Duration::from_millis);
     let options = StoreOptions {
         cluster_id: data_dir.identity().cluster_id.clone(),
         members: config.members.as_ref().map_or_else(|| Members::alone(id), config::Members::of_log),
         broker,
         config: config.broker.clone(),
-        log: millrace_metadata::log::Settings::default(),
+        log: millrace_metadata::log::Settings { finalize_after, ..Default::default() },
         seed: random::uuid().as_u128(),
     };
     let store = MetadataStore::new(options, &records)?;

@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Connects to a broker, reports the result to the sessions, and serves the connection.
 pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) {
-    let address = io.members.load().address(broker).cloned();
+    let address = io.address_of(broker);
     let connected = match &address {
         Some(address) => {
             let known = io.names.look_up(address);

@@ -23,7 +23,7 @@ use super::link::Link;
 use super::listen::listen;
 use super::names::Names;
 use crate::clock::Clock;
-use crate::config::Members;
+use crate::config::{Members, PeerAddress};
 use crate::metrics::PeerMeters;
 use crate::pulse::{BEAT, Pulse};
 
@@ -81,6 +81,12 @@ impl Io {
         self.links.borrow_mut().insert(link.id, Rc::clone(&link));
         self.meters.connections.increment(1);
         link
+    }
+
+    /// The peer address of `broker`. The cluster file comes first, since it may name a relay or another interface.
+    pub(super) fn address_of(&self, broker: BrokerId) -> Option<PeerAddress> {
+        let listed = self.members.load().address(broker).cloned();
+        listed.or_else(|| self.directory.contacts().get(broker)?.address.to_string().parse().ok())
     }
 
     /// Called when the other broker has closed a connection. Client requests for partition leaders then wait until the

@@ -1,13 +1,13 @@
 //! The core of the session layer. It dispatches each event to one peer, to all peers, or to the table of local
 //! replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_raft::{FetchResponse, Message, ReplicaInstance};
 use millrace_replica::Core;
-use millrace_types::{BrokerId, DirectoryId, Instant, Now, Random};
+use millrace_types::{BrokerId, Instant, Now, Random};
 
 use super::codec::{PeerFrame, PeerMessage, Refusal, decode, refused_frame};
 use super::event::{LinkId, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect};
@@ -21,16 +21,24 @@ use crate::frame::Frame;
 #[derive(Debug)]
 pub struct Sessions {
     peers: BTreeMap<BrokerId, Peer>,
-    /// The id of this broker's data directory.
-    me: DirectoryId,
+    /// Brokers that have left. Their state is kept, so that a broker which returns with the same id is checked against
+    /// the stored process starts.
+    former: BTreeMap<BrokerId, Peer>,
+    local: LocalBroker,
+    /// The brokers of the cluster file.
+    listed: BTreeSet<BrokerId>,
+    seen: Vec<Remembered>,
+    settings: PeerSettings,
+    seed: u64,
+    directory: Arc<Directory>,
     replicas: LocalReplicas,
     /// The time of the pending `Timer` effect.
     timer: Instant,
 }
 
 impl Sessions {
-    /// Creates the session state for each of `brokers` other than `local`. `seen` holds the peers' last known process
-    /// starts, read from the write-ahead log. `seed` randomizes the pauses between dials.
+    /// Creates the session state for the cluster file's `brokers` and the directory's contacts. `seen` holds the peers'
+    /// last known process starts, read from the write-ahead log. `seed` randomizes the pauses between dials.
     #[must_use]
     pub fn new(
         local: &LocalBroker,
@@ -40,17 +48,53 @@ impl Sessions {
         directory: Arc<Directory>,
         seed: u64,
     ) -> Self {
-        let others = brokers.into_iter().filter(|broker| *broker != local.broker);
-        let peer = |broker: BrokerId| {
-            let seed = Random::seed(&[seed, u64::from(broker.0.cast_unsigned())]);
-            (broker, Peer::new(local.clone(), broker, seen.iter().copied(), settings.clone(), seed))
-        };
-        Self {
-            peers: others.map(peer).collect(),
-            me: local.directory,
-            replicas: LocalReplicas::new(directory, settings),
+        let mut sessions = Self {
+            peers: BTreeMap::new(),
+            former: BTreeMap::new(),
+            local: local.clone(),
+            listed: brokers.into_iter().collect(),
+            seen: seen.to_vec(),
+            settings: settings.clone(),
+            seed,
+            replicas: LocalReplicas::new(Arc::clone(&directory), settings),
+            directory,
             timer: Instant::NEVER,
+        };
+        sessions.add_peers(&sessions.wanted());
+        sessions
+    }
+
+    /// The brokers to keep sessions with: those with a contact, and those of the cluster file that were not removed.
+    fn wanted(&self) -> BTreeSet<BrokerId> {
+        let image = self.directory.image();
+        let was_removed = |id: &BrokerId| image.membership().removed.iter().any(|removed| removed.broker == *id);
+        let listed = self.listed.iter().filter(|id| image.broker(**id).is_some() || !was_removed(id));
+        let mut wanted = self.directory.contacts().brokers();
+        wanted.extend(listed);
+        wanted.remove(&self.local.broker);
+        wanted
+    }
+
+    fn add_peers(&mut self, wanted: &BTreeSet<BrokerId>) {
+        for &broker in wanted {
+            let seed = Random::seed(&[self.seed, u64::from(broker.0.cast_unsigned())]);
+            let new = || Peer::new(self.local.clone(), broker, self.seen.iter().copied(), self.settings.clone(), seed);
+            self.peers.entry(broker).or_insert_with(|| self.former.remove(&broker).unwrap_or_else(new));
         }
+    }
+
+    /// Begins to dial new brokers, and ends the sessions with removed ones.
+    fn follow_brokers(&mut self, now: Instant, out: &mut Vec<SessionsEffect>) {
+        let wanted = self.wanted();
+        if self.peers.keys().eq(&wanted) {
+            return;
+        }
+        for (broker, mut peer) in self.peers.extract_if(.., |broker, _| !wanted.contains(broker)) {
+            peer.close(now, &mut Output::new(out, &mut self.replicas));
+            self.former.insert(broker, peer);
+        }
+        self.add_peers(&wanted);
+        self.with_each_peer(now, out, |_, _| {});
     }
 
     /// Whether there is no other broker.
@@ -124,8 +168,9 @@ impl Sessions {
     /// Builds "not leader" responses to fetches for replicas that this broker does not host. Removing a replica does
     /// not end the session, so without a response the follower would never learn that its leader is gone.
     fn refuse_fetches(&self, from: ReplicaInstance, messages: &[PeerMessage]) -> Vec<PeerMessage> {
-        let unhosted =
-            messages.iter().filter(|message| message.to == self.me && !self.replicas.contains(message.partition));
+        let unhosted = messages
+            .iter()
+            .filter(|message| message.to == self.local.directory && !self.replicas.contains(message.partition));
         let refusal = |received: &PeerMessage| {
             let Message::Fetch(request) = &received.message else { return None };
             let message = Message::FetchResponse(FetchResponse::refusing(request, from));
@@ -136,6 +181,11 @@ impl Sessions {
 
     fn accepted(&mut self, now: Instant, connection: LinkId, frame: Bytes, out: &mut Vec<SessionsEffect>) {
         match decode(frame) {
+            Ok(PeerFrame::Hello(hello)) if self.directory.image().membership().has_removed(hello.directory) => {
+                out.push(SessionsEffect::Refused { broker: hello.broker, by_remote: false, reason: Refusal::Removed });
+                out.push(SocketEffect::Write { connection, frame: refused_frame(Refusal::Removed).into() }.into());
+                out.push(SocketEffect::Close { connection, why: "the broker was removed" }.into());
+            }
             Ok(PeerFrame::Hello(hello)) if self.peers.contains_key(&hello.broker) => {
                 self.with_peer(now, hello.broker, out, |peer, out| peer.accepted(now, connection, &hello, out));
             }
@@ -179,6 +229,20 @@ impl Core for Sessions {
         match event {
             // The closure has nothing to do: `with_each_peer` itself starts the dials that are due for each peer.
             SessionsEvent::Start => self.with_each_peer(now, out, |_, _| {}),
+            SessionsEvent::BrokersChanged => self.follow_brokers(now, out),
+            SessionsEvent::Peer { broker, event: PeerEvent::Connected { connection, .. } }
+                if !self.peers.contains_key(&broker) =>
+            {
+                out.push(SocketEffect::Close { connection, why: "the broker was removed" }.into());
+            }
+            // The write may have begun before the broker left, and no later one would report that it is durable.
+            SessionsEvent::Peer { broker, event: event @ PeerEvent::Remembered { .. } }
+                if !self.peers.contains_key(&broker) =>
+            {
+                if let Some(peer) = self.former.get_mut(&broker) {
+                    peer.handle(now, event, &mut Output::new(out, &mut self.replicas));
+                }
+            }
             SessionsEvent::Peer { broker, event } => self.peer_event(now, broker, event, out),
             SessionsEvent::Accepted { connection, frame } => self.accepted(now, connection, frame, out),
             SessionsEvent::Send { partition, to, message, records, catch_up } => {

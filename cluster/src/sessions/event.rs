@@ -19,6 +19,8 @@ pub type LinkId = u64;
 pub enum SessionsEvent {
     /// The first event: the core begins to dial.
     Start,
+    /// The directory has a newer image or a new contact, so brokers may have joined or left.
+    BrokersChanged,
     /// The host reports the result of I/O for one peer.
     Peer {
         /// The peer.

@@ -49,9 +49,9 @@ mod tests;
 pub use self::core::Sessions;
 pub(crate) use codec::Fields;
 pub use codec::{
-    Hello, LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, MAX_STARTS, PROTOCOL, PeerFrame, PeerMessage,
-    PeerWireError, Plane, PlaneMessage, Refusal, Start, decode, frame_size, hello_frame, is_keepalive, keepalive_frame,
-    refused_frame,
+    Hello, LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, MAX_STARTS, OLDEST_PROTOCOL, PROTOCOL, PeerFrame,
+    PeerMessage, PeerWireError, Plane, PlaneMessage, Refusal, Start, decode, frame_size, hello_frame, is_keepalive,
+    keepalive_frame, refused_frame,
 };
 pub use event::{LinkId, News, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect, replica_event};
 pub use peer::{MAX_SHARDS, PeerStatus, UNREPORTED_BYTES, shard_of};

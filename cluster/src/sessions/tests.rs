@@ -1,5 +1,7 @@
 //! Tests of routing and of notifications to replicas, with two brokers on a perfect network.
 
+mod membership;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;

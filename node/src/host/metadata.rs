@@ -113,6 +113,10 @@ impl HostedMetadata {
         }
         if std::mem::take(&mut self.published) {
             host.image_published();
+            let context = host.context();
+            if context.has_peers && context.front.directory.image().membership().is_finalized() {
+                host.send(Message::Sessions(SessionsEvent::BrokersChanged));
+            }
         }
     }
 

@@ -117,6 +117,7 @@ impl HostedSessions {
             SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Leaders, body } } => {
                 self.step_leaders(now, LeadersEvent::Plane { from, body }, host);
             }
+            SessionsEffect::Plane { message: PlaneMessage { plane: Plane::Operations, .. }, .. } => {}
             SessionsEffect::Reachable(process) => {
                 host.send(MetadataEvent::BrokerUp(proposer(process)).into());
                 self.step_leaders(now, LeadersEvent::Reachable(process), host);

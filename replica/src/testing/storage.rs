@@ -103,7 +103,7 @@ impl Storage {
         let boot = NewStart { directory: key.directory, boot_id: format!("run {run}"), nonce: 7 };
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let wal = Wal::open(&shared, Path::new(WAL_DIR), JournalOptions::default(), boot).expect("wal");
-        let room = Arc::new(Room::new((0..8).map(millrace_types::BrokerId), 1 << 20));
+        let room = Arc::new(Room::new(1 << 20));
         Self { disk, wal, work: VecDeque::new(), memory: Arc::default(), room, flushes: 0, key, run }
     }
 

@@ -88,7 +88,7 @@ pub fn host(broker: BrokerId) -> String {
 #[must_use]
 pub fn registration(key: ReplicaKey, rack: Option<String>, incarnation: Incarnation, role: BrokerRole) -> Broker {
     let endpoint = Endpoint { listener: LISTENER.to_owned(), host: host(key.broker), port: 9092 };
-    Broker { id: key.broker, rack, endpoints: vec![endpoint], directory: key.directory, incarnation, role }
+    Broker { id: key.broker, rack, endpoints: vec![endpoint], directory: key.directory, incarnation, role, peer: None, feature_level: 0 }
 }
 
 /// Starts a broker.
@@ -130,7 +130,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
         front: Arc::new(FrontState::new(directory, settings, start.dice.number())),
         me,
         disk: Arc::clone(data_dir.disk()),
-        room: Arc::new(Room::new(peers.status().map(|(broker, _)| broker), start.cluster.room)),
+        room: Arc::new(Room::new(start.cluster.room)),
         timing: start.cluster.timing,
         has_peers: !peers.is_alone(),
     };

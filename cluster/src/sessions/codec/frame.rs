@@ -9,8 +9,10 @@ use super::fields::Fields;
 use super::message::read_messages;
 use super::{Hello, PeerMessage, Refusal};
 
-/// The only protocol version that this build supports.
-pub const PROTOCOL: u16 = 2;
+/// The newest protocol version that this build supports.
+pub const PROTOCOL: u16 = 3;
+/// The oldest protocol version that this build supports, which is that of the first release.
+pub const OLDEST_PROTOCOL: u16 = 2;
 /// The size of a frame's length prefix in bytes. The length excludes the prefix itself.
 pub const LENGTH_LEN: usize = 4;
 /// The maximum size of a frame without its length prefix. The largest record batch fits.
@@ -52,6 +54,19 @@ pub enum Plane {
     Metadata,
     /// The leader table.
     Leaders,
+    /// The executor of operations.
+    Operations,
+}
+
+impl Plane {
+    /// The first protocol version that has this plane.
+    #[must_use]
+    pub const fn first_protocol(self) -> u16 {
+        match self {
+            Self::Metadata | Self::Leaders => OLDEST_PROTOCOL,
+            Self::Operations => 3,
+        }
+    }
 }
 
 /// A message for the metadata store or the leader table rather than a replica. It uses the control connection.
@@ -68,6 +83,7 @@ impl PlaneMessage {
         let plane = match fields.u8("the plane")? {
             1 => Plane::Metadata,
             2 => Plane::Leaders,
+            3 => Plane::Operations,
             kind => return Err(PeerWireError::Kind { what: "a plane", kind }),
         };
         let length = fields.rest().len();
@@ -81,6 +97,7 @@ impl PlaneMessage {
         out.put_u8(match self.plane {
             Plane::Metadata => 1,
             Plane::Leaders => 2,
+            Plane::Operations => 3,
         });
         out.put_slice(&self.body);
         finish(out)

@@ -200,7 +200,7 @@ pub(crate) fn hello(dice: &mut Dice) -> Hello {
 
 pub(crate) fn refusal(dice: &mut Dice) -> Refusal {
     let known = number(dice);
-    match dice.roll(10) {
+    match dice.roll(11) {
         0 => Refusal::Cluster,
         1 => Refusal::Broker,
         2 => Refusal::Protocol,
@@ -210,6 +210,7 @@ pub(crate) fn refusal(dice: &mut Dice) -> Refusal {
         6 => Refusal::Cloned,
         7 => Refusal::Taken,
         8 => Refusal::Malformed,
+        9 => Refusal::Removed,
         _ => Refusal::Other(200),
     }
 }

@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
 
 use super::fields::{Fields, put_count};
-use super::{PROTOCOL, PeerWireError};
+use super::{OLDEST_PROTOCOL, PeerWireError};
 
 /// The maximum number of process starts that a hello may list. A broker stays below this limit, because its write-ahead
 /// log keeps fewer starts than this.
@@ -79,6 +79,8 @@ pub enum Refusal {
     Taken,
     /// The fields of the hello contradict each other.
     Malformed,
+    /// The sender was removed from the cluster.
+    Removed,
     /// A reason code of a later protocol version.
     Other(u8),
 }
@@ -159,6 +161,7 @@ impl Refusal {
             Self::Cloned => 7,
             Self::Taken => 8,
             Self::Malformed => 9,
+            Self::Removed => 10,
             Self::Other(code) => code,
         }
     }
@@ -176,6 +179,7 @@ impl Refusal {
             Self::Cloned => "cloned",
             Self::Taken => "taken",
             Self::Malformed => "malformed",
+            Self::Removed => "removed",
             Self::Other(_) => "other",
         }
     }
@@ -185,7 +189,7 @@ impl Refusal {
     pub const fn explain(self) -> &'static str {
         match self {
             Self::Cluster => "the brokers belong to different clusters: `cluster_id` must be the same",
-            Self::Broker => "the broker at this address is not the one that the cluster file names",
+            Self::Broker => "the broker at this address is not the expected one, or is not a member of the cluster",
             Self::Protocol => "the brokers' versions have no protocol in common",
             Self::Generation => "the metadata of one broker was recovered without the other broker",
             Self::Stale { .. } => "a newer process has started on the same data directory",
@@ -197,6 +201,7 @@ impl Refusal {
             }
             Self::Taken => "another broker with the same id is connected: give one of them another id",
             Self::Malformed => "the handshake message is malformed",
+            Self::Removed => "the broker was removed from the cluster: start it on an empty directory to join again",
             Self::Other(_) => "the other broker runs a newer version and gave an unknown reason",
         }
     }
@@ -208,7 +213,7 @@ impl Refusal {
     }
 
     pub(crate) fn write(self, out: &mut BytesMut) {
-        out.put_u16(PROTOCOL);
+        out.put_u16(OLDEST_PROTOCOL);
         out.put_u8(self.code());
         out.put_u64(match self {
             Self::Stale { known } | Self::History { known } => known,
@@ -230,6 +235,7 @@ impl Refusal {
             7 => Self::Cloned,
             8 => Self::Taken,
             9 => Self::Malformed,
+            10 => Self::Removed,
             code => Self::Other(code),
         })
     }

@@ -18,8 +18,8 @@ mod tests;
 pub(crate) use batch::Batch;
 pub(crate) use fields::Fields;
 pub use frame::{
-    LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, PROTOCOL, PeerFrame, PeerWireError, Plane, PlaneMessage,
-    decode, frame_size, hello_frame, is_keepalive, keepalive_frame, refused_frame,
+    LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, OLDEST_PROTOCOL, PROTOCOL, PeerFrame, PeerWireError, Plane,
+    PlaneMessage, decode, frame_size, hello_frame, is_keepalive, keepalive_frame, refused_frame,
 };
 pub use hello::{Hello, MAX_STARTS, Refusal, Start};
 pub use message::PeerMessage;

@@ -8,7 +8,7 @@ use super::output::Output;
 use super::shard::{CONTROL, MAX_SHARDS};
 use super::state::{Peer, Remote};
 use crate::frame::Frame;
-use crate::sessions::codec::{Hello, PROTOCOL, Refusal, hello_frame, refused_frame};
+use crate::sessions::codec::{Hello, OLDEST_PROTOCOL, PROTOCOL, Refusal, hello_frame, refused_frame};
 use crate::sessions::event::{LinkId, Remembered, SessionsEffect, SocketEffect};
 
 impl Peer {
@@ -112,7 +112,7 @@ impl Peer {
         if hello.cluster_id != self.local.cluster_id {
             return Err(Refusal::Cluster);
         }
-        if hello.protocol < PROTOCOL {
+        if hello.protocol < OLDEST_PROTOCOL {
             return Err(Refusal::Protocol);
         }
         if (hello.broker, hello.to) != (self.broker, self.local.broker) {
@@ -146,7 +146,7 @@ impl Peer {
         } else if busy && hello.shards != self.shards() {
             return Err(Refusal::Malformed);
         }
-        self.remote = Some(remote);
+        (self.remote, self.protocol) = (Some(remote), hello.protocol);
         Ok(remote)
     }
 

@@ -14,7 +14,7 @@ use super::pace::{Health, Jitter, Quota};
 use super::queue::is_response;
 use super::responses::fetch_key;
 use super::shard::{CONTROL, MAX_SHARDS, shard_of};
-use crate::sessions::codec::{MAX_MESSAGES, PeerMessage, PlaneMessage, Start};
+use crate::sessions::codec::{MAX_MESSAGES, PeerMessage, Plane, PlaneMessage, Start};
 use crate::sessions::event::{PeerEvent, Remembered};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
 
@@ -62,6 +62,8 @@ pub(crate) struct Peer {
     pub(super) links: Vec<Link>,
     /// The sender of the last accepted hello.
     pub(super) remote: Option<Remote>,
+    /// The newest protocol version of the sender of the last accepted hello.
+    pub(super) protocol: u16,
     /// Whether a session is up.
     pub(super) up: bool,
     /// The time at which the last bytes arrived, on any connection of the session.
@@ -94,6 +96,7 @@ impl Peer {
             broker,
             links: Vec::new(),
             remote: None,
+            protocol: 0,
             up: false,
             last_received: Instant::ZERO,
             jitter: Jitter::new(seed),
@@ -136,6 +139,11 @@ impl Peer {
             }
             PeerEvent::Remembered { token } => self.known_starts.durable_up_to(token),
         }
+    }
+
+    /// Closes all connections to a broker that has left the cluster.
+    pub(crate) fn close(&mut self, now: Instant, out: &mut Output<'_>) {
+        self.end_session(now, "the broker was removed", None, out);
     }
 
     pub(crate) fn end_turn(&mut self, now: Instant, out: &mut Output<'_>) {
@@ -185,7 +193,7 @@ impl Peer {
         self.shards() + 1
     }
 
-    /// Creates the links of the control shard, of `shards` partition shards, and of the catch-up shard.
+    /// Replaces all links with new ones, one per shard: control (0), the partition shards (1 to `shards`), and catch-up.
     pub(super) fn resize(&mut self, shards: u8) {
         let again = if self.dials() { Instant::ZERO } else { Instant::NEVER };
         self.links = (0..=shards + 1).map(|_| Link::new(again)).collect();
@@ -237,7 +245,8 @@ impl Peer {
 
     /// Queues a message for the peer's metadata store or leader table on the control connection.
     pub(crate) fn send_plane(&mut self, now: Instant, message: &PlaneMessage, out: &mut Output<'_>) {
-        let Some(link) = self.links.first_mut().filter(|_| self.up) else {
+        let may_send = self.up && is_known_plane(message.plane, self.protocol);
+        let Some(link) = self.links.first_mut().filter(|_| may_send) else {
             self.counters.dropped += 1;
             return;
         };
@@ -304,6 +313,13 @@ impl Peer {
         debug_assert!(self.up || self.links.iter().all(|link| link.open().is_none() && link.queue.is_empty()));
         debug_assert!(self.remote.is_some() || self.links.iter().all(|link| !link.is_greeted()));
     }
+}
+
+/// Whether a peer with this `protocol` knows the plane. An unknown plane would end the session, and so start elections
+/// (membership U2).
+#[mutation(SendUnknownPlane => true)]
+fn is_known_plane(plane: Plane, protocol: u16) -> bool {
+    plane.first_protocol() <= protocol
 }
 
 /// Whether the message goes on the control connection. All but fetch and repair responses do, so that votes, fetches

@@ -173,7 +173,7 @@ fn hellos_that_are_not_meant_for_this_broker_are_refused_with_the_reason() {
     let cases: [(Change, Refusal); 7] = [
         (|hello| hello.cluster_id = "other".to_owned(), Refusal::Cluster),
         (|hello| hello.to = broker(0), Refusal::Broker),
-        (|hello| hello.protocol = PROTOCOL - 1, Refusal::Protocol),
+        (|hello| hello.protocol = crate::sessions::OLDEST_PROTOCOL - 1, Refusal::Protocol),
         (|hello| hello.generation = 2, Refusal::Generation),
         (|hello| hello.starts.clear(), Refusal::Malformed),
         (|hello| hello.shard = 4, Refusal::Malformed),

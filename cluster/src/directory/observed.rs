@@ -1,0 +1,91 @@
+//! Hints about other brokers and about operations. They are shown to operators and guide placement, but are not logged.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use millrace_types::BrokerId;
+use parking_lot::RwLock;
+use serde::{Deserialize, Serialize};
+
+/// The state of a broker according to gossip, which asks third brokers too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Liveness {
+    /// It answers probes, directly or through another broker.
+    Alive,
+    /// It has missed a probe, and has not refuted the suspicion yet.
+    Suspect,
+    /// No broker has reached it for the suspicion timeout.
+    Down,
+}
+
+/// The last gossip about a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Gossiped {
+    /// Whether the broker is alive.
+    pub liveness: Liveness,
+    /// Its load; `None` until its first digest arrives.
+    pub load: Option<GossipedLoad>,
+}
+
+/// The figures that a broker gossips about itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GossipedLoad {
+    /// The metadata epoch that it has applied.
+    pub metadata_epoch: u64,
+    /// The bytes in its logs.
+    pub stored_bytes: u64,
+    /// The bytes per second that are appended to its logs.
+    pub bytes_per_second: u64,
+}
+
+/// The progress of an operation, as its executor last reported it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The broker that executes the operation.
+    pub executor: BrokerId,
+    /// The partitions that must still move, including those that are moving. For a drain, those that the broker still
+    /// leads and another replica could lead.
+    pub partitions_left: u64,
+    /// The bytes that must still be copied.
+    pub bytes_left: u64,
+    /// The estimated time until the end; `None` while there is no rate to estimate from.
+    pub time_left: Option<Duration>,
+    /// The cause, in a sentence for the operator, if the operation cannot advance.
+    pub waits_for: Option<String>,
+}
+
+/// The latest hints. Any thread reads them; only the thread of the sessions writes.
+#[derive(Debug, Default)]
+pub struct Observed {
+    gossip: RwLock<BTreeMap<BrokerId, Gossiped>>,
+    progress: RwLock<BTreeMap<u64, Progress>>,
+}
+
+impl Observed {
+    /// The last gossip about `broker`; `None` if gossip has never listed it.
+    #[must_use]
+    pub fn gossip(&self, broker: BrokerId) -> Option<Gossiped> {
+        self.gossip.read().get(&broker).copied()
+    }
+
+    /// Replaces the gossip about all brokers.
+    pub fn set_gossip(&self, gossip: BTreeMap<BrokerId, Gossiped>) {
+        *self.gossip.write() = gossip;
+    }
+
+    /// The progress of the operation `number`; `None` until its executor has reported.
+    #[must_use]
+    pub fn progress(&self, number: u64) -> Option<Progress> {
+        self.progress.read().get(&number).cloned()
+    }
+
+    /// Publishes the progress of an operation.
+    pub fn set_progress(&self, number: u64, progress: Progress) {
+        self.progress.write().insert(number, progress);
+    }
+
+    /// Drops the progress of the operations that have ended.
+    pub fn retain_progress(&self, is_in_progress: impl Fn(u64) -> bool) {
+        self.progress.write().retain(|number, _| is_in_progress(*number));
+    }
+}

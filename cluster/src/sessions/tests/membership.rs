@@ -1,0 +1,131 @@
+//! Tests of sessions with brokers that join, are removed, or run the first release.
+
+use millrace_metadata::membership::MembershipChange;
+use millrace_metadata::{Broker, BrokerRole, Change, Entry, PeerAddress, apply};
+
+use super::*;
+use crate::directory::Contact;
+use crate::mutation::{Mutation, assert_noticed};
+
+fn address(host: &str) -> PeerAddress {
+    PeerAddress { host: host.to_owned(), port: 9792 }
+}
+
+fn registration(id: i32, incarnation: u64, host: &str) -> Change {
+    Change::RegisterBroker(Broker {
+        id: BrokerId(id),
+        rack: None,
+        endpoints: Vec::new(),
+        directory: directory_of(id),
+        incarnation,
+        role: BrokerRole::Data,
+        peer: Some(address(host)),
+        feature_level: 1,
+    })
+}
+
+fn publish(directory: &Directory, changes: Vec<Change>) {
+    let mut image = Image::clone(&directory.image());
+    apply(&mut image, &Entry::new(changes)).expect("it applies");
+    directory.publish_image(Arc::new(image));
+}
+
+fn hello(from: i32, to: i32, protocol: u16) -> SessionsEvent {
+    let hello = Hello {
+        cluster_id: CLUSTER.to_owned(),
+        protocol,
+        broker: BrokerId(from),
+        to: BrokerId(to),
+        directory: directory_of(from),
+        starts: vec![Start { incarnation: 1, nonce: 1 }],
+        generation: 0,
+        shard: 0,
+        shards: 2,
+        attempt: 1,
+    };
+    SessionsEvent::Accepted { connection: 9, frame: hello_frame(&hello).slice(LENGTH_LEN..) }
+}
+
+fn step(side: &mut Side, event: SessionsEvent) -> Vec<SessionsEffect> {
+    let mut out = Vec::new();
+    side.core.step(at_ms(0), event, &mut out);
+    out
+}
+
+/// Broker 2, with a session that broker 1 has opened with `protocol`.
+fn greeted(protocol: u16) -> Side {
+    let mut side = Side::new(2, 1);
+    step(&mut side, hello(1, 2, protocol));
+    let keepalive = PeerEvent::Frame { connection: 9, frame: keepalive_frame(1).slice(LENGTH_LEN..) };
+    for event in [PeerEvent::Remembered { token: 1 }, keepalive] {
+        step(&mut side, SessionsEvent::Peer { broker: BrokerId(1), event });
+    }
+    assert!(side.core.peer().session().is_some());
+    side
+}
+
+#[test]
+fn a_broker_that_the_log_names_is_dialed() {
+    let mut side = Side::new(2, 1);
+    assert!(step(&mut side, SessionsEvent::Start).is_empty());
+    publish(&side.directory, vec![registration(2, 1, "two"), registration(3, 1, "three")]);
+    let effects = step(&mut side, SessionsEvent::BrokersChanged);
+    assert!(
+        matches!(effects[0], SessionsEffect::Socket(SocketEffect::Dial { broker: BrokerId(3), .. })),
+        "{effects:?}"
+    );
+}
+
+#[test]
+fn a_removed_broker_loses_its_session_and_learns_why() {
+    let mut side = greeted(PROTOCOL);
+    publish(&side.directory, vec![registration(2, 1, "two"), registration(1, 1, "one")]);
+    publish(&side.directory, vec![Change::Membership(MembershipChange::RemoveBroker(BrokerId(1)))]);
+    let effects = step(&mut side, SessionsEvent::BrokersChanged);
+    assert!(effects.iter().any(|effect| matches!(effect, SessionsEffect::Unreachable(BrokerId(1)))), "{effects:?}");
+    assert!(side.core.is_alone(), "although the cluster file still lists it");
+    let effects = step(&mut side, hello(1, 2, PROTOCOL));
+    assert!(matches!(effects[0], SessionsEffect::Refused { reason: Refusal::Removed, .. }), "{effects:?}");
+}
+
+#[test]
+fn the_newest_process_start_decides_the_address() {
+    let directory = Side::new(1, 1).directory;
+    let contact = |incarnation, host| Contact {
+        broker: BrokerId(2),
+        directory: directory_of(2),
+        incarnation,
+        address: address(host),
+    };
+    let host = || directory.contacts().get(BrokerId(2)).expect("known").address.host;
+    assert!(directory.contacts().introduce(contact(3, "knocked")));
+    publish(&directory, vec![registration(2, 2, "logged")]);
+    assert!(!directory.contacts().hear_of(contact(1, "rumoured")));
+    assert_eq!(host(), "knocked");
+    publish(&directory, vec![registration(2, 4, "moved")]);
+    assert_eq!(host(), "moved");
+    let wiped = Contact { directory: directory_of(9), ..contact(1, "wiped") };
+    assert!(!directory.contacts().hear_of(wiped.clone()), "a third broker may know an older directory");
+    assert!(directory.contacts().introduce(wiped));
+    publish(&directory, vec![registration(1, 1, "one")]);
+    assert_eq!(host(), "wiped", "an unchanged registration is no news");
+}
+
+fn the_first_release_gets_only_planes_that_it_knows() {
+    let is_sent = |protocol, plane| {
+        let mut side = greeted(protocol);
+        let message = PlaneMessage { plane, body: Bytes::from_static(b"body") };
+        let mut effects = step(&mut side, SessionsEvent::SendPlane { to: BrokerId(1), message });
+        effects.extend(step(&mut side, SessionsEvent::TurnEnded));
+        effects.iter().any(|effect| matches!(effect, SessionsEffect::Socket(SocketEffect::Write { .. })))
+    };
+    assert!(is_sent(OLDEST_PROTOCOL, Plane::Metadata) && is_sent(PROTOCOL, Plane::Operations));
+    assert!(!is_sent(OLDEST_PROTOCOL, Plane::Operations));
+}
+
+#[test]
+fn a_new_plane_is_not_sent_to_the_first_release() {
+    the_first_release_gets_only_planes_that_it_knows();
+    let scenario: fn() = the_first_release_gets_only_planes_that_it_knows;
+    assert_noticed("sessions/tests/membership.rs", &[(Mutation::SendUnknownPlane, scenario)]);
+}
