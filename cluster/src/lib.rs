@@ -8,6 +8,7 @@
 
 mod directory;
 mod frame;
+pub mod join;
 pub mod keys;
 pub mod leaders;
 pub mod mutation;

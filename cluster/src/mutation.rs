@@ -37,6 +37,24 @@ pub enum Mutation {
     SendUnknownPlane,
     /// Membership G4: only the first key of the ring is accepted.
     OneKey,
+    /// Membership J5: a broker whose seeds lead only to itself founds a cluster.
+    FoundAsOwnSeed,
+    /// Membership J5: brokers found a cluster although a name leads each of them to another broker.
+    FoundByAnyName,
+    /// Membership J6: a majority of the seeds founds a cluster.
+    FoundWithMostSeeds,
+    /// Membership J6: a broker keeps its answers when it names another founder.
+    KeepAnswers,
+    /// Membership J6: a blank broker joins any cluster whose member knocks at it.
+    JoinUnnamed,
+    /// Membership J7: the lowest directory founds a cluster before the others have named it.
+    FoundUnnamed,
+    /// Membership J9: a broker gives up a cluster that has topics.
+    YieldWithTopics,
+    /// Membership J10: a knock needs no proof of the cluster key.
+    KnockWithoutKey,
+    /// Membership G7: a knock changes the address of a broker that is reachable.
+    MoveReachable,
 }
 
 impl Mutation {

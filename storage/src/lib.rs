@@ -37,7 +37,7 @@ pub use flusher::{Done, FlushJob, FlushWork, QueueFull, StorageHandle, StorageJo
 pub use flusher::{StatsSnapshot, StorageThreads};
 pub use journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
 pub use layout::{DataDir, DataDirError, Identity, METADATA_DIR, NewIdentity, TOPICS_DIR, WAL_DIR};
-pub use layout::{PartitionRemoval, parse_partition_dir, partition_dir, remove_partition_dir};
+pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, partition_dir, remove_partition_dir};
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
 pub use log::{SegmentCheck, Truncation, TruncationDone, TruncationJob};
 pub use poison::Poison;

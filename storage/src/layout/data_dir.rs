@@ -10,6 +10,7 @@ use rustix::fs::{FlockOperation, flock, fstatvfs};
 use thiserror::Error;
 
 use super::identity::{self, Identity, NewIdentity};
+use super::joining::JOINING;
 use super::names;
 use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk};
 
@@ -87,12 +88,20 @@ pub struct DataDir {
     _lock: Option<fs::File>,
 }
 
-impl DataDir {
-    /// Opens and locks the data directory `root`. If the directory does not exist, creates it with the identity `new`.
+/// A locked directory that may belong to no cluster yet. The functions of [`super::joining`] work on its disk.
+#[derive(Debug)]
+pub struct LockedDir {
+    disk: Arc<dyn Disk>,
+    boot_id: String,
+    lock: fs::File,
+}
+
+impl LockedDir {
+    /// Locks the directory `root`, which is created if it does not exist.
     ///
     /// # Errors
     /// [`DataDirError`].
-    pub fn open(root: &Path, new: NewIdentity) -> Result<Self, DataDirError> {
+    pub fn lock(root: &Path) -> Result<Self, DataDirError> {
         let failed = |operation| move |error| DiskError::io(root, operation, error);
         if let Some(found) = foreign(root).map_err(failed("list"))? {
             return Err(DataDirError::Foreign { root: root.to_owned(), found });
@@ -109,8 +118,31 @@ impl DataDir {
         let lock = lock.map_err(failed("open"))?;
         take(&lock, root, FlockOperation::NonBlockingLockExclusive)?;
         let boot_id = boot_id(&lock).map_err(failed("read the boot id of"))?;
-        let disk = Arc::new(RealDisk::open(root)?);
-        Ok(Self { _lock: Some(lock), ..Self::open_on(disk, new, boot_id)? })
+        Ok(Self { disk: Arc::new(RealDisk::open(root)?), boot_id, lock })
+    }
+
+    /// The directory as a disk.
+    #[must_use]
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.disk
+    }
+
+    /// Opens the directory. If it is empty or blank, it gets the identity `new`.
+    ///
+    /// # Errors
+    /// [`DataDirError`].
+    pub fn open(self, new: NewIdentity) -> Result<DataDir, DataDirError> {
+        Ok(DataDir { _lock: Some(self.lock), ..DataDir::open_on(self.disk, new, self.boot_id)? })
+    }
+}
+
+impl DataDir {
+    /// Opens and locks the data directory `root`. If the directory does not exist, creates it with the identity `new`.
+    ///
+    /// # Errors
+    /// [`DataDirError`].
+    pub fn open(root: &Path, new: NewIdentity) -> Result<Self, DataDirError> {
+        LockedDir::lock(root)?.open(new)
     }
 
     /// Opens the existing data directory `root` for inspection; all writes stay in memory. The returned value holds a
@@ -191,13 +223,14 @@ impl DataDir {
 /// Returns the name of an unrelated file in `root`, if `root` is not a data directory yet. Files left by an interrupted
 /// startup or by a new filesystem do not count.
 fn foreign(root: &Path) -> io::Result<Option<String>> {
-    let own = [identity::IDENTITY, names::WAL_DIR, names::METADATA_DIR, names::TOPICS_DIR];
+    let own = [identity::IDENTITY, JOINING, names::WAL_DIR, names::METADATA_DIR, names::TOPICS_DIR];
     if !root.exists() || own.iter().any(|name| root.join(name).exists()) {
         return Ok(None);
     }
     for entry in fs::read_dir(root)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        if ![LOCK, "lost+found"].contains(&name.as_str()) && !name.starts_with(identity::IDENTITY) {
+        let is_temporary = [identity::IDENTITY, JOINING].iter().any(|file| name.starts_with(file));
+        if ![LOCK, "lost+found"].contains(&name.as_str()) && !is_temporary {
             return Ok(Some(name));
         }
     }

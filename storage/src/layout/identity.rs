@@ -3,15 +3,19 @@
 use std::path::Path;
 
 use millrace_types::DirectoryId;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{DataDirError, names};
+use super::DataDirError;
+use super::joining::{self, JOINING, Joined, Standing};
 use crate::disk::{Disk, DiskError};
 
 pub(super) const IDENTITY: &str = "directory.json";
-const CLEAN: &str = "clean";
-const VERSION: u64 = 1;
-/// Maximum accepted size of the identity file and the clean-stop marker, in bytes.
+pub(super) const CLEAN: &str = "clean";
+pub(super) const VERSION: u64 = 1;
+/// The version of an identity with [`Joined`]. The first release must refuse it, since it would found a cluster there.
+pub(super) const JOINED_VERSION: u64 = 2;
+/// Maximum accepted size of these files, in bytes.
 const MAX_LEN: u64 = 64 << 10;
 
 /// The identity of a data directory.
@@ -23,6 +27,9 @@ pub struct Identity {
     pub directory_id: DirectoryId,
     /// Identity of the cluster.
     pub cluster_id: String,
+    /// Set if the broker has entered its cluster by `--join`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined: Option<Joined>,
 }
 
 /// The identity for a new directory. The caller draws both ids at random.
@@ -43,29 +50,44 @@ struct CleanMarker {
 /// Returns the directory's identity, and whether this call created it. Fails if the directory has data but no identity
 /// file, because only the lost file could tell which cluster the data belongs to.
 pub(super) fn load_or_create(disk: &dyn Disk, new: NewIdentity) -> Result<(Identity, bool), DataDirError> {
-    match read(disk, IDENTITY) {
-        Ok(bytes) => parse(&bytes).map(|identity| (identity, false)),
-        Err(DataDirError::Disk(error)) if error.is_not_found() => {
-            if let Some(held) = names::held(disk)? {
-                return Err(DataDirError::LostIdentity { file: IDENTITY, held });
-            }
-            let NewIdentity { directory_id, cluster_id } = new;
-            let identity = Identity { format_version: VERSION, directory_id, cluster_id };
-            write(disk, IDENTITY, &identity)?;
-            Ok((identity, true))
-        }
-        Err(error) => Err(error),
+    match joining::standing(disk)? {
+        Standing::Bound(identity) | Standing::Removed(identity) => return Ok((identity, false)),
+        Standing::Blank(_) => joining::remove(disk, JOINING)?,
+        Standing::Empty => {}
     }
+    let NewIdentity { directory_id, cluster_id } = new;
+    let identity = Identity { format_version: VERSION, directory_id, cluster_id, joined: None };
+    write(disk, IDENTITY, &identity)?;
+    Ok((identity, true))
 }
 
-fn parse(bytes: &[u8]) -> Result<Identity, DataDirError> {
-    let malformed = |error: serde_json::Error| DataDirError::Malformed { file: IDENTITY, reason: error.to_string() };
-    let value: serde_json::Value = serde_json::from_slice(bytes).map_err(malformed)?;
+/// Reads the identity; `None` if there is no such file.
+pub(super) fn load_identity(disk: &dyn Disk) -> Result<Option<Identity>, DataDirError> {
+    let identity: Option<Identity> = load(disk, IDENTITY, JOINED_VERSION)?;
+    if identity.as_ref().is_some_and(|one| one.joined.is_some() != (one.format_version == JOINED_VERSION)) {
+        let reason = format!("has `joined` exactly if its format_version is {JOINED_VERSION}, and this one differs");
+        return Err(DataDirError::Malformed { file: IDENTITY, reason });
+    }
+    Ok(identity)
+}
+
+/// Reads a file whose format version is at most `known`; `None` if there is no such file.
+pub(super) fn load<T: DeserializeOwned>(
+    disk: &dyn Disk,
+    file: &'static str,
+    known: u64,
+) -> Result<Option<T>, DataDirError> {
+    let bytes = match read(disk, file) {
+        Err(DataDirError::Disk(error)) if error.is_not_found() => return Ok(None),
+        bytes => bytes?,
+    };
+    let malformed = |error: serde_json::Error| DataDirError::Malformed { file, reason: error.to_string() };
+    let value: serde_json::Value = serde_json::from_slice(&bytes).map_err(malformed)?;
     // The version is checked first: a later version may have other fields.
     match value.get("format_version").and_then(serde_json::Value::as_u64) {
-        Some(VERSION) => serde_json::from_value(value).map_err(malformed),
-        Some(found) => Err(DataDirError::UnknownVersion { file: IDENTITY, found, known: VERSION }),
-        None => Err(DataDirError::Malformed { file: IDENTITY, reason: "has no format_version".into() }),
+        Some(found) if (VERSION..=known).contains(&found) => serde_json::from_value(value).map_err(malformed),
+        Some(found) => Err(DataDirError::UnknownVersion { file, found, known }),
+        None => Err(DataDirError::Malformed { file, reason: "has no format_version".into() }),
     }
 }
 
@@ -96,7 +118,7 @@ fn read(disk: &dyn Disk, file: &'static str) -> Result<Vec<u8>, DataDirError> {
 }
 
 /// Writes a file atomically. A crash leaves either the previous state (old file or none) or the complete new file.
-fn write(disk: &dyn Disk, file: &str, content: &impl Serialize) -> Result<(), DiskError> {
+pub(super) fn write(disk: &dyn Disk, file: &str, content: &impl Serialize) -> Result<(), DiskError> {
     let bytes =
         serde_json::to_vec_pretty(content).map_err(|error| DiskError::io(Path::new(file), "encode", error.into()))?;
     let temporary = format!("{file}.tmp");

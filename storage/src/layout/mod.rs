@@ -3,6 +3,8 @@
 //! ```text
 //! LOCK             held by the running process (flock)
 //! directory.json   identity and format version
+//! joining.json     in place of directory.json, while the broker looks for its cluster
+//! removed.json     exists after the cluster has removed the broker
 //! clean            exists after a clean stop only; removed by the next start
 //! qstate/          the write-ahead log
 //! metadata/        the metadata journal
@@ -11,11 +13,12 @@
 
 mod data_dir;
 mod identity;
+pub mod joining;
 mod names;
 #[cfg(test)]
 mod tests;
 
-pub use data_dir::{DataDir, DataDirError};
+pub use data_dir::{DataDir, DataDirError, LockedDir};
 pub use identity::{Identity, NewIdentity};
 pub use names::{METADATA_DIR, PartitionRemoval, TOPICS_DIR, WAL_DIR};
 pub use names::{parse_partition_dir, partition_dir, remove_partition_dir};

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use millrace_types::{DirectoryId, TopicId, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 use proptest::prelude::*;
 use uuid::Uuid;
 
+use super::joining::{Blank, CoFounder, Joined, Standing};
 use super::*;
 use crate::disk::{CrashKind, Disk, FaultPlan, SimDisk};
 
@@ -83,12 +84,15 @@ fn a_clean_marker_of_another_directory_or_with_garbage_is_ignored() {
 fn an_unknown_format_version_is_refused_by_name() {
     let error = open(&disk_with("directory.json", br#"{"format_version":7,"other":1}"#), 1).unwrap_err();
     let message = error.to_string();
-    assert_eq!(message, "directory.json: format version 7 is unknown; this program knows version 1");
+    assert_eq!(message, "directory.json: format version 7 is unknown; this program knows version 2");
 }
 
 #[test]
 fn a_corrupt_identity_is_refused() {
-    for bytes in [&b""[..], b"{}", b"[1]", br#"{"format_version":1}"#, br#"{"format_version":"1"}"#, &[b' '; 70_000]] {
+    let unjoined = br#"{"format_version":2,"directory_id":"00000000-0000-0000-0000-000000000001","cluster_id":"c"}"#;
+    for bytes in
+        [&b""[..], b"{}", b"[1]", br#"{"format_version":1}"#, br#"{"format_version":"1"}"#, &[b' '; 70_000], unjoined]
+    {
         let error = open(&disk_with("directory.json", bytes), 1).unwrap_err();
         assert!(matches!(error, DataDirError::Malformed { file: "directory.json", .. }), "{error}");
     }
@@ -156,6 +160,71 @@ fn a_directory_with_foreign_files_is_refused() {
     std::fs::remove_file(root.path().join("thesis.txt")).unwrap();
     DataDir::open(root.path(), new(1)).expect("a new filesystem");
     DataDir::open(root.path(), new(2)).expect("it is a data directory");
+}
+
+#[test]
+fn a_directory_that_never_joined_keeps_the_first_format() {
+    let first =
+        br#"{"format_version":1,"directory_id":"00000000-0000-0000-0000-000000000001","cluster_id":"cluster 1"}"#;
+    let written = open(&SimDisk::new(1, FaultPlan::default()), 1).unwrap();
+    assert_eq!(serde_json::to_vec(written.identity()).unwrap(), first);
+    assert_eq!(open(&disk_with("directory.json", first), 2).unwrap().identity(), written.identity());
+}
+
+/// Takes a directory with a false start through all steps, and returns the standing after each step that succeeded.
+fn steps(disk: &SimDisk) -> Vec<Standing> {
+    let (old, id) = (new(1).directory_id, new(2).directory_id);
+    let founders = vec![CoFounder { directory_id: id, host: "a".into(), port: 1 }];
+    let joined = Joined { broker_id: BrokerId(7), founder: id, founders };
+    let identity =
+        Identity { format_version: 2, directory_id: id, cluster_id: "b".into(), joined: Some(joined.clone()) };
+    let named = Blank { directory_id: id, names: Some(id) };
+    let steps: [&dyn Fn() -> Option<Standing>; 4] = [
+        &|| joining::give_up_cluster(disk, old, id).ok().map(Standing::Blank),
+        &|| joining::store_blank(disk, named).ok().map(|()| Standing::Blank(named)),
+        &|| joining::bind(disk, id, "b".into(), joined.clone()).ok().map(|()| Standing::Bound(identity.clone())),
+        &|| joining::mark_removed(disk, id).ok().map(|()| Standing::Removed(identity.clone())),
+    ];
+    steps.iter().map_while(|step| step()).collect()
+}
+
+#[test]
+fn a_crash_on_the_way_into_a_cluster_leaves_the_last_step_or_the_next() {
+    let false_start = |seed| {
+        let disk = SimDisk::new(seed, FaultPlan::default());
+        let identity = open(&disk, 1).unwrap().identity().clone();
+        disk.create_dir(Path::new("metadata")).unwrap();
+        disk.create(Path::new("metadata/metadata-1.journal"), 1, 1).unwrap();
+        disk.sync_all().unwrap();
+        (disk, Standing::Bound(identity))
+    };
+    let (disk, first) = false_start(0);
+    let all: Vec<Standing> = [first].into_iter().chain(steps(&disk)).collect();
+    let mut seen = BTreeSet::new();
+    for seed in 0..1_000 {
+        let (disk, _) = false_start(seed);
+        disk.set_power_off_after(Some(seed % 40));
+        let done = steps(&disk).len();
+        let disk = disk.crash(CrashKind::Power);
+        let found = joining::standing(&disk).unwrap();
+        let at = all.iter().position(|standing| *standing == found).unwrap();
+        assert!(at == done || at == done + 1, "seed {seed}: {found:?} after {done} steps");
+        assert_eq!(names::held(&disk).unwrap().is_some(), at == 0, "seed {seed}: the journal goes with its cluster");
+        assert_eq!(joining::standing(&disk.crash(CrashKind::Power)).unwrap(), found, "seed {seed}");
+        seen.insert(at);
+    }
+    assert_eq!(seen.len(), all.len());
+}
+
+#[test]
+fn a_blank_directory_that_founds_alone_gets_a_new_id() {
+    let root = tempfile::tempdir().unwrap();
+    let locked = LockedDir::lock(root.path()).unwrap();
+    joining::store_blank(&**locked.disk(), Blank { directory_id: new(1).directory_id, names: None }).unwrap();
+    drop(locked);
+    let dir = DataDir::open(root.path(), new(2)).unwrap();
+    assert_eq!((dir.identity().directory_id, dir.is_fresh()), (new(2).directory_id, true));
+    assert!(!root.path().join("joining.json").exists());
 }
 
 #[test]

@@ -223,6 +223,20 @@ pub fn is_keepalive(frame: &Bytes) -> bool {
     frame.len() == HEADER_LEN + size_of::<u64>() && matches!(decode(frame.clone()), Ok(PeerFrame::Keepalive { .. }))
 }
 
+/// Encodes one frame of a knock, with its length prefix. Such frames have a connection of their own.
+pub(crate) fn knock_frame(body: &[&[u8]]) -> Bytes {
+    let mut out = begin(Kind::KNOCK);
+    body.iter().for_each(|part| out.put_slice(part));
+    finish(out)
+}
+
+/// Returns the body of a frame, given without its length prefix, if it is a valid frame of a knock.
+pub(crate) fn knock_body(frame: Bytes) -> Option<Bytes> {
+    let (sum, rest) = frame.split_first_chunk::<4>()?;
+    let is_valid = rest.starts_with(&[LAYOUT, Kind::KNOCK]) && u32::from_be_bytes(*sum) == checksum([rest]);
+    is_valid.then(|| frame.slice(HEADER_LEN..))
+}
+
 /// The wire codes of the frame kinds.
 pub(super) struct Kind;
 
@@ -232,6 +246,7 @@ impl Kind {
     const KEEPALIVE: u8 = 3;
     pub(super) const MESSAGES: u8 = 4;
     const PLANE: u8 = 5;
+    const KNOCK: u8 = 6;
 }
 
 /// Starts a frame of the given kind, leaving room for its length and checksum.

@@ -1,0 +1,212 @@
+//! The rules by which a blank broker names a founder, founds a cluster or joins one (membership J5 to J7).
+//!
+//! The rules hold however old an answer is, so they need no clock. [`super::Joiner`] decides when to knock.
+
+use std::collections::BTreeMap;
+
+use millrace_metadata::PeerAddress;
+use millrace_metadata::membership::Founder;
+use millrace_mutation::mutation;
+use millrace_types::{BrokerId, DirectoryId};
+
+use super::message::{Answer, Answers, BlankAnswer, BoundAnswer, Knock, Purpose, Verdict};
+use super::seeds::{FoundingSet, Seeds};
+use super::wait::Wait;
+use crate::directory::Contact;
+
+/// The id of a founder without `node.id`.
+const FIRST_ID: BrokerId = BrokerId(1);
+
+/// The state and the settings with which a blank broker starts.
+#[derive(Debug, Clone)]
+pub struct JoinOptions {
+    /// The data directory, from `joining.json`.
+    pub directory: DirectoryId,
+    /// The named founder, from `joining.json`.
+    pub names: Option<DirectoryId>,
+    /// The address at which other brokers reach this one.
+    pub address: PeerAddress,
+    /// `node.id`, if that is set.
+    pub id: Option<BrokerId>,
+    /// `cluster.join`. Seeds beyond [`super::MAX_SEEDS`] are ignored.
+    pub seeds: Vec<PeerAddress>,
+    /// A random cluster id, which is used if this broker founds the cluster.
+    pub new_cluster_id: String,
+}
+
+/// The place of a data directory in a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Binding {
+    /// The cluster.
+    pub cluster_id: String,
+    /// The broker id.
+    pub broker: BrokerId,
+    /// See [`BoundAnswer::founder`].
+    pub founder: DirectoryId,
+    /// The founding set if this broker is the founder, and empty otherwise.
+    pub founders: Vec<Founder>,
+    /// The members that the admitting broker knows. They need not be stored.
+    pub contacts: Vec<Contact>,
+}
+
+/// The next step of a blank broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Decision {
+    Wait(Wait),
+    /// The broker names this founder from now on. The name must be durable before the next answer or knock.
+    Name(DirectoryId),
+    Bind(Binding),
+    /// The broker cannot join with its configuration.
+    GiveUp(String),
+}
+
+/// The knowledge of a blank broker.
+#[derive(Debug, Clone)]
+pub(super) struct Blank {
+    options: JoinOptions,
+    seeds: Seeds,
+    /// The address of a member that has knocked here, with the latest answers from there.
+    inviter: Option<(PeerAddress, Option<Answers>)>,
+}
+
+impl Blank {
+    pub(super) fn new(options: JoinOptions) -> Self {
+        Self { seeds: Seeds::new(&options.seeds), options, inviter: None }
+    }
+
+    /// The addresses to knock at.
+    pub(super) fn targets(&self) -> Vec<&PeerAddress> {
+        let mut names = self.seeds.names();
+        let inviter = self.inviter.as_ref().map(|(address, _)| address).filter(|address| !names.contains(address));
+        names.extend(inviter);
+        names
+    }
+
+    /// Whether a knock at `name` has ended since the broker last named a founder.
+    pub(super) fn has_result(&self, name: &PeerAddress) -> bool {
+        self.seeds.has_result(name) || matches!(&self.inviter, Some((address, Some(_))) if address == name)
+    }
+
+    /// The knock to send. It asks for admission only to the cluster of the named founder.
+    pub(super) fn knock(&self) -> Knock {
+        let cluster = self.cluster().ok().flatten().filter(|member| Some(member.founder) == self.options.names);
+        let join = |member: &BoundAnswer| Purpose::Join { cluster_id: member.cluster_id.clone(), id: self.options.id };
+        let purpose = cluster.map_or(Purpose::Ask, join);
+        Knock { directory: self.options.directory, address: self.options.address.clone(), purpose }
+    }
+
+    pub(super) fn note(&mut self, name: PeerAddress, answers: Answers) {
+        if let Some((_, latest)) = self.inviter.as_mut().filter(|(address, _)| *address == name) {
+            *latest = Some(answers.clone());
+        }
+        self.seeds.note(name, answers);
+    }
+
+    pub(super) fn answer(&mut self, knock: &Knock) -> Answer {
+        let has_inviter = matches!(&self.inviter, Some((_, None | Some(Ok(_)))));
+        if matches!(knock.purpose, Purpose::Greet { .. }) && !has_inviter && self.may_follow_a_caller() {
+            self.inviter = Some((knock.address.clone(), None));
+        }
+        Answer::Blank(self.stated())
+    }
+
+    /// A wiped broker that is its own only seed can find its cluster only through a member's knock. Any other blank
+    /// broker ignores such knocks, since its founding set relies on the founder that it names (membership J6).
+    #[mutation(JoinUnnamed => true)]
+    fn may_follow_a_caller(&self) -> bool {
+        self.seeds.lead_only_to(self.options.directory)
+    }
+
+    fn stated(&self) -> BlankAnswer {
+        let JoinOptions { directory, names, ref address, .. } = self.options;
+        BlankAnswer { directory, address: address.clone(), names, seeds: self.seeds.stated() }
+    }
+
+    fn members(&self) -> impl Iterator<Item = (&PeerAddress, &BoundAnswer)> {
+        let invited = self.inviter.iter().flat_map(|(address, answers)| {
+            answers.iter().flatten().flatten().filter_map(move |answer| Some((address, answer.bound()?)))
+        });
+        self.seeds.bound().chain(invited)
+    }
+
+    /// Returns the answer of a member, if the seeds lead to a cluster.
+    fn cluster(&self) -> Result<Option<&BoundAnswer>, Wait> {
+        let clusters: BTreeMap<&str, &PeerAddress> =
+            self.members().map(|(name, member)| (member.cluster_id.as_str(), name)).collect();
+        if clusters.len() > 1 {
+            return Err(Wait::Clusters(clusters.into_iter().map(|(id, name)| (name.clone(), id.to_owned())).collect()));
+        }
+        // A member that was started from a cluster file does not know the founder, and states the nil id.
+        Ok(self.members().map(|(_, member)| member).max_by_key(|member| member.founder))
+    }
+
+    pub(super) fn decide(&mut self) -> Decision {
+        let decision = match self.cluster() {
+            Ok(Some(member)) if Some(member.founder) != self.options.names => Decision::Name(member.founder),
+            Ok(Some(member)) => self.join(member.founder),
+            Ok(None) => self.found().unwrap_or_else(Decision::Wait),
+            Err(wait) => Decision::Wait(wait),
+        };
+        if let Decision::Name(founder) = decision {
+            self.options.names = Some(founder);
+            self.forget_answers();
+        }
+        decision
+    }
+
+    /// A founder relies only on answers that were given after it named itself (membership J6).
+    #[mutation(KeepAnswers)]
+    fn forget_answers(&mut self) {
+        self.seeds.forget_answers();
+        if let Some((_, answers)) = &mut self.inviter {
+            *answers = None;
+        }
+    }
+
+    fn join(&self, founder: DirectoryId) -> Decision {
+        let mut wait = None;
+        for (name, member) in self.members() {
+            match &member.verdict {
+                Verdict::Admitted(broker) => {
+                    let (cluster_id, contacts) = (member.cluster_id.clone(), member.contacts.clone());
+                    let binding = Binding { cluster_id, broker: *broker, founder, founders: Vec::new(), contacts };
+                    return Decision::Bind(binding);
+                }
+                Verdict::Refused(why) => return Decision::GiveUp(format!("the member at {name} refuses: {why}")),
+                Verdict::Removed => return Decision::GiveUp(format!("the member at {name} has removed this broker")),
+                Verdict::Later(why) => wait = Some(Wait::Admission(name.clone(), why.clone())),
+                Verdict::Noted => wait = wait.or_else(|| Some(Wait::Admission(name.clone(), "no answer yet".into()))),
+            }
+        }
+        Decision::Wait(wait.unwrap_or_else(|| Wait::Silent(Vec::new())))
+    }
+
+    fn found(&self) -> Result<Decision, Wait> {
+        let me = self.stated();
+        let set = self.seeds.founding_set(&me)?;
+        let lowest = set.values().next().copied().unwrap_or(&me);
+        if me.names != Some(lowest.directory) {
+            return Ok(Decision::Name(lowest.directory));
+        }
+        if lowest.directory != me.directory {
+            return Err(Wait::Founder(lowest.address.clone()));
+        }
+        if let Some(other) = first_dissenter(&set, me.directory) {
+            return Err(Wait::Undecided(other.address.clone()));
+        }
+        let founder = |member: &&BlankAnswer| Founder { directory: member.directory, peer: member.address.clone() };
+        Ok(Decision::Bind(Binding {
+            cluster_id: self.options.new_cluster_id.clone(),
+            broker: self.options.id.unwrap_or(FIRST_ID),
+            founder: me.directory,
+            founders: set.values().map(founder).collect(),
+            contacts: Vec::new(),
+        }))
+    }
+}
+
+/// Returns a broker of the founding set that does not name `founder`. A founding needs all of them (membership J7).
+#[mutation(FoundUnnamed => None)]
+fn first_dissenter<'a>(set: &FoundingSet<'a>, founder: DirectoryId) -> Option<&'a BlankAnswer> {
+    set.values().copied().find(|member| member.names != Some(founder))
+}

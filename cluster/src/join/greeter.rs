@@ -1,0 +1,148 @@
+//! The knocks of a running broker that lacks a session with a member (membership G7).
+//!
+//! Only the broker with the lower id dials. So a broker with a new address must tell it, and a broker that was away
+//! must ask for the addresses of members that its journal does not name.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use millrace_metadata::PeerAddress;
+use millrace_types::{BrokerId, Instant};
+
+use super::member::Member;
+use super::message::{Answer, Answers, BoundAnswer, Knock, Verdict};
+use crate::directory::{Contact, Directory};
+
+/// The pause after the first round of knocks. It doubles up to [`LONGEST_PAUSE`] while the same members are missing.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// How long a refusal must last before it is reported. A member refuses a broker that has just moved until it notices
+/// that the old process is gone.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// How often a refusal from one address is reported again.
+const REPEAT: Duration = Duration::from_secs(60);
+
+/// The consequences of an answer to a greeting.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Greeted {
+    /// Whether the contacts have changed, so that the sessions need `SessionsEvent::BrokersChanged`.
+    pub has_news: bool,
+    /// Whether this broker was removed from the cluster, and must stop.
+    pub is_removed: bool,
+    /// A refusal that the operator should know of.
+    pub refusal: Option<String>,
+}
+
+/// Decides when and where a running broker knocks, and notes the contacts in the answers.
+#[derive(Debug)]
+pub struct Greeter {
+    me: Member,
+    seeds: Vec<PeerAddress>,
+    /// The members without a session at the last round.
+    missing: BTreeSet<BrokerId>,
+    pause: Duration,
+    next_round: Instant,
+    rounds: usize,
+    knocking: BTreeSet<PeerAddress>,
+    /// The addresses that refuse this broker, each with the time at which that is reported next.
+    refusing: BTreeMap<PeerAddress, Instant>,
+}
+
+impl Greeter {
+    /// Creates the state for a broker with these seeds.
+    #[must_use]
+    pub const fn new(me: Member, seeds: Vec<PeerAddress>) -> Self {
+        Self {
+            me,
+            seeds,
+            missing: BTreeSet::new(),
+            pause: FIRST_PAUSE,
+            next_round: Instant::ZERO,
+            rounds: 0,
+            knocking: BTreeSet::new(),
+            refusing: BTreeMap::new(),
+        }
+    }
+
+    /// The knock to send.
+    #[must_use]
+    pub fn knock(&self) -> Knock {
+        self.me.greeting()
+    }
+
+    /// Returns the addresses to knock at now. The host calls this about ten times a second, and reports the end of each
+    /// knock to [`Self::answered`].
+    pub fn due(&mut self, now: Instant, directory: &Directory) -> Vec<PeerAddress> {
+        let image = directory.image();
+        let is_empty = image.cluster_id().is_empty();
+        // The first release knows no knocks, and may run until the upgrade is finalized (membership U2).
+        if !is_empty && !image.membership().is_finalized() {
+            return Vec::new();
+        }
+        let others = directory.contacts().all().into_iter().filter(|other| other.broker != self.me.contact.broker);
+        let (reachable, missing): (Vec<Contact>, Vec<Contact>) =
+            others.partition(|other| directory.is_reachable(other.broker));
+        let brokers: BTreeSet<BrokerId> = missing.iter().map(|other| other.broker).collect();
+        if !brokers.is_subset(&self.missing) {
+            (self.pause, self.next_round) = (FIRST_PAUSE, now);
+        }
+        self.missing = brokers;
+        if now < self.next_round || (missing.is_empty() && !is_empty) {
+            return Vec::new();
+        }
+        self.next_round = now.after(self.pause);
+        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        self.rounds += 1;
+        // A reachable member may know the new address of a missing one. One such member a round keeps the knocks few.
+        let third = reachable.get(self.rounds % reachable.len().max(1));
+        let addresses = missing.iter().chain(third).map(|other| &other.address).chain(&self.seeds);
+        let addresses: BTreeSet<&PeerAddress> = addresses.collect();
+        self.refusing.retain(|address, _| addresses.contains(address));
+        addresses.into_iter().filter(|address| self.knocking.insert((*address).clone())).cloned().collect()
+    }
+
+    /// Handles the end of a knock at `to`.
+    pub fn answered(&mut self, now: Instant, directory: &Directory, to: &PeerAddress, answers: &Answers) -> Greeted {
+        self.knocking.remove(to);
+        let mut greeted = Greeted::default();
+        for member in answers.iter().flatten().filter_map(Answer::bound) {
+            match &member.verdict {
+                _ if member.cluster_id != self.me.cluster_id => {
+                    let (other, own) = (&member.cluster_id, &self.me.cluster_id);
+                    greeted.refusal = Some(format!("it belongs to cluster {other}, and this broker to {own}"));
+                }
+                Verdict::Removed => greeted.is_removed = true,
+                Verdict::Later(why) | Verdict::Refused(why) => greeted.refusal = Some(why.clone()),
+                Verdict::Noted | Verdict::Admitted(_) => greeted.has_news |= self.note_contacts(directory, member),
+            }
+        }
+        if greeted.refusal.is_none() {
+            self.refusing.remove(to);
+            return greeted;
+        }
+        let report_at = self.refusing.entry(to.clone()).or_insert_with(|| now.after(PATIENCE));
+        if now < *report_at {
+            greeted.refusal = None;
+        } else {
+            *report_at = now.after(REPEAT);
+        }
+        greeted
+    }
+
+    fn note_contacts(&self, directory: &Directory, member: &BoundAnswer) -> bool {
+        let image = directory.image();
+        let mut has_news = false;
+        for contact in member.contacts.iter().filter(|contact| !image.membership().has_removed(contact.directory)) {
+            has_news |= if contact.directory == member.directory {
+                self.me.meet(directory, contact.clone()).unwrap_or(false)
+            } else {
+                let is_missing = contact.broker != self.me.contact.broker && !directory.is_reachable(contact.broker);
+                is_missing && directory.contacts().hear_of(contact.clone())
+            };
+        }
+        has_news
+    }
+}

@@ -1,0 +1,96 @@
+//! The start of a broker that has founded a cluster alone and is now given seeds (membership J9).
+
+use millrace_metadata::{Image, PeerAddress};
+use millrace_mutation::mutation;
+use millrace_types::DirectoryId;
+
+use super::message::{Answer, Answers, BoundAnswer, Knock, Purpose, Verdict};
+use super::wait::Wait;
+
+/// A broker whose metadata log names no other broker. Before it starts, it knocks at all seeds in rounds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Loner {
+    cluster_id: String,
+    directory: DirectoryId,
+    address: PeerAddress,
+    has_topics: bool,
+}
+
+/// The result of one round of knocks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LonerDecision {
+    /// Start the broker in its own cluster.
+    Start,
+    /// Make the data directory blank, under a new directory id, and join.
+    Yield,
+    /// Refuse the start: the seed belongs to this other cluster, and the data directory has topics.
+    Refuse(PeerAddress, String),
+    /// Knock again after a pause.
+    Wait(Wait),
+}
+
+impl Loner {
+    /// Returns `None` unless `image`, replayed from the journal of `directory`, has never named another broker. The
+    /// caller checks that the directory has not joined its cluster, and has no cluster file.
+    #[must_use]
+    pub fn of(image: &Image, cluster_id: &str, directory: DirectoryId, address: PeerAddress) -> Option<Self> {
+        let registered = image.brokers().values().map(|broker| broker.directory);
+        let mut named = registered.chain(image.acceptors().iter().map(|acceptor| acceptor.directory));
+        let is_alone = named.all(|other| other == directory) && image.membership().highest_id.is_none();
+        let has_topics = image.topic_count() > 0;
+        is_alone.then(|| Self { cluster_id: cluster_id.to_owned(), directory, address, has_topics })
+    }
+
+    /// The knock to send to each seed.
+    #[must_use]
+    pub fn knock(&self) -> Knock {
+        Knock { directory: self.directory, address: self.address.clone(), purpose: Purpose::Ask }
+    }
+
+    /// The answer to any knock, until the decision is made.
+    #[must_use]
+    pub fn answer(&self) -> Answer {
+        Answer::Bound(BoundAnswer {
+            cluster_id: self.cluster_id.clone(),
+            founder: DirectoryId(uuid::Uuid::nil()),
+            directory: self.directory,
+            may_yield: self.may_yield(),
+            verdict: Verdict::Later("the member is starting".to_owned()),
+            contacts: Vec::new(),
+        })
+    }
+
+    /// Only an empty cluster is given up.
+    #[mutation(YieldWithTopics => true)]
+    fn may_yield(&self) -> bool {
+        !self.has_topics
+    }
+
+    /// Decides on the results of one knock at each seed.
+    #[must_use]
+    pub fn decide(&self, results: &[(PeerAddress, Answers)]) -> LonerDecision {
+        let answers = results.iter().flat_map(|(seed, all)| all.iter().flatten().map(move |answer| (seed, answer)));
+        let mut others = answers.filter(|(_, answer)| answer.directory() != self.directory);
+        let bound = others.clone().filter_map(|(seed, answer)| Some((seed, answer.bound()?)));
+        let mut foreign = bound.filter(|(_, other)| other.cluster_id != self.cluster_id);
+        let prevails =
+            |other: &BoundAnswer| !other.may_yield || (self.may_yield() && other.cluster_id < self.cluster_id);
+        match foreign.clone().find(|(_, other)| prevails(other)) {
+            Some(_) if self.may_yield() => return LonerDecision::Yield,
+            Some((seed, other)) => return LonerDecision::Refuse(seed.clone(), other.cluster_id.clone()),
+            None if !self.may_yield() => return LonerDecision::Start,
+            None => {}
+        }
+        // The other broker may have knocked before this one listened. It then keeps its cluster, and this one yields.
+        if let Some((seed, _)) = foreign.next() {
+            return LonerDecision::Wait(Wait::Undecided(seed.clone()));
+        }
+        // A client could create a topic as soon as the broker starts, and the two clusters could never become one.
+        let silent = results.iter().filter_map(|(seed, answers)| Some((seed.clone(), answers.clone().err()?)));
+        let silent: Vec<_> = silent.collect();
+        if others.next().is_none() && !silent.is_empty() {
+            return LonerDecision::Wait(Wait::EmptyCluster(silent));
+        }
+        LonerDecision::Start
+    }
+}

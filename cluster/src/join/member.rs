@@ -1,0 +1,129 @@
+//! A running broker's answer to a knock (membership J3, G7).
+
+use millrace_metadata::membership::{Applicant, MembershipCommand, MembershipResult};
+use millrace_metadata::{Command, CommandResult};
+use millrace_mutation::mutation;
+use millrace_types::{DirectoryId, ErrorCode};
+
+use super::message::{Answer, BoundAnswer, Knock, MAX_CONTACTS, Purpose, Verdict};
+use crate::directory::{Contact, Directory};
+
+/// A bound broker, as it presents itself in knocks and answers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Member {
+    /// The cluster.
+    pub cluster_id: String,
+    /// See [`BoundAnswer::founder`].
+    pub founder: DirectoryId,
+    /// This process and its peer address.
+    pub contact: Contact,
+}
+
+/// The host's part in answering a knock.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reply {
+    /// Send this answer.
+    Answer {
+        /// The answer.
+        answer: Answer,
+        /// Whether the contacts have changed, so that the sessions need `SessionsEvent::BrokersChanged`.
+        has_news: bool,
+    },
+    /// Submit this command to the metadata store, and pass its result to [`Member::admitted`].
+    Submit(Box<Command>),
+}
+
+impl Member {
+    /// The knock by which this broker tells its address.
+    #[must_use]
+    pub fn greeting(&self) -> Knock {
+        let Contact { broker, directory, incarnation, ref address } = self.contact;
+        let purpose = Purpose::Greet { cluster_id: self.cluster_id.clone(), broker, incarnation };
+        Knock { directory, address: address.clone(), purpose }
+    }
+
+    /// Answers a knock, and notes the address of a member that greets.
+    #[must_use]
+    pub fn answer(&self, directory: &Directory, knock: &Knock) -> Reply {
+        let plain = |verdict| Reply::Answer { answer: Answer::Bound(self.stated(verdict)), has_news: false };
+        match &knock.purpose {
+            Purpose::Ask => plain(Verdict::Noted),
+            Purpose::Join { cluster_id, .. } | Purpose::Greet { cluster_id, .. } if *cluster_id != self.cluster_id => {
+                plain(Verdict::Later(format!("a broker of cluster {} was asked for {cluster_id}", self.cluster_id)))
+            }
+            _ if directory.image().membership().has_removed(knock.directory) => plain(Verdict::Removed),
+            Purpose::Join { .. } if directory.image().cluster_id().is_empty() => {
+                plain(Verdict::Later("the member is still waiting for the other brokers of its cluster".to_owned()))
+            }
+            Purpose::Join { id, .. } => {
+                let applicant = Applicant { directory: knock.directory, id: *id, peer: knock.address.clone() };
+                Reply::Submit(Box::new(Command::Membership(MembershipCommand::Admit(applicant))))
+            }
+            &Purpose::Greet { broker, incarnation, .. } => {
+                let contact =
+                    Contact { broker, directory: knock.directory, incarnation, address: knock.address.clone() };
+                match self.meet(directory, contact) {
+                    Ok(has_news) => Reply::Answer { answer: self.with_contacts(directory, Verdict::Noted), has_news },
+                    Err(why) => plain(Verdict::Later(why)),
+                }
+            }
+        }
+    }
+
+    /// Answers an applicant, given the result of [`Reply::Submit`].
+    #[must_use]
+    pub fn admitted(&self, directory: &Directory, result: &CommandResult) -> Answer {
+        let verdict = match result {
+            CommandResult::Membership(MembershipResult::Admitted(id)) => {
+                return self.with_contacts(directory, Verdict::Admitted(*id));
+            }
+            CommandResult::Failed(error) => match error.code {
+                ErrorCode::BrokerIdNotRegistered => Verdict::Removed,
+                ErrorCode::InvalidRegistration => Verdict::Refused(error.message.clone()),
+                _ => Verdict::Later(error.message.clone()),
+            },
+            _ => Verdict::Later("the metadata log has returned the result of another command".to_owned()),
+        };
+        Answer::Bound(self.stated(verdict))
+    }
+
+    /// Notes a contact that its own broker has stated. Returns whether the contacts have changed.
+    ///
+    /// # Errors
+    /// Another process of that broker is running.
+    pub(super) fn meet(&self, directory: &Directory, contact: Contact) -> Result<bool, String> {
+        let is_me = contact.broker == self.contact.broker;
+        let known = if is_me { Some(self.contact.clone()) } else { directory.contacts().get(contact.broker) };
+        if may_replace(directory, is_me, &contact) {
+            return Ok(directory.contacts().introduce(contact));
+        }
+        match known.filter(|known| (known.directory, &known.address) != (contact.directory, &contact.address)) {
+            None => Ok(false),
+            Some(Contact { broker, directory, address, .. }) if directory == contact.directory => Err(format!(
+                "broker {broker} runs at {address} on the same data directory, so one of the two is a copy: stop the \
+                 copy, and start it on an empty directory"
+            )),
+            Some(Contact { broker, address, .. }) => Err(format!(
+                "broker {broker} runs at {address} on another data directory, which has replaced this one: start this \
+                 broker on an empty directory and without that node.id"
+            )),
+        }
+    }
+
+    pub(super) fn stated(&self, verdict: Verdict) -> BoundAnswer {
+        let (cluster_id, founder, directory) = (self.cluster_id.clone(), self.founder, self.contact.directory);
+        BoundAnswer { cluster_id, founder, directory, may_yield: false, verdict, contacts: Vec::new() }
+    }
+
+    fn with_contacts(&self, directory: &Directory, verdict: Verdict) -> Answer {
+        let others = directory.contacts().all().into_iter().filter(|contact| contact.broker != self.contact.broker);
+        let contacts = [self.contact.clone()].into_iter().chain(others).take(MAX_CONTACTS).collect();
+        Answer::Bound(BoundAnswer { contacts, ..self.stated(verdict) })
+    }
+}
+
+/// Only an unreachable broker changes its address. Otherwise a copy of its disk would draw the dials away from it.
+#[mutation(MoveReachable => !is_me)]
+fn may_replace(directory: &Directory, is_me: bool, contact: &Contact) -> bool {
+    !is_me && !directory.is_reachable(contact.broker)
+}

@@ -1,0 +1,141 @@
+//! A knock and its answer (membership J3).
+
+use millrace_metadata::PeerAddress;
+use millrace_types::{BrokerId, DirectoryId, Incarnation};
+use serde::{Deserialize, Serialize};
+
+use crate::directory::Contact;
+
+/// The most seeds of one broker, and the most addresses that a blank broker knocks at.
+pub const MAX_SEEDS: usize = 64;
+
+/// The most contacts in an answer. The metadata log brings the others.
+pub(super) const MAX_CONTACTS: usize = 256;
+
+/// The first message to a broker with which there is no session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Knock {
+    /// The sender's data directory.
+    pub directory: DirectoryId,
+    /// The sender's peer address.
+    pub address: PeerAddress,
+    /// The reason for the knock.
+    pub purpose: Purpose,
+}
+
+/// The reason for a knock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Purpose {
+    /// The sender only asks whether the receiver is blank or bound.
+    Ask,
+    /// The blank sender asks for a broker id.
+    Join {
+        /// The cluster. A member of another one admits nobody.
+        cluster_id: String,
+        /// The sender's `node.id`, if that is set.
+        id: Option<BrokerId>,
+    },
+    /// The bound sender states its address, and asks for those of the other members (membership G7).
+    Greet {
+        /// The sender's cluster.
+        cluster_id: String,
+        /// The sender.
+        broker: BrokerId,
+        /// The sender's process start.
+        incarnation: Incarnation,
+    },
+}
+
+/// The answer to a knock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Answer {
+    /// The receiver belongs to no cluster yet.
+    Blank(BlankAnswer),
+    /// The receiver belongs to a cluster.
+    Bound(BoundAnswer),
+}
+
+/// The result of a knock at one name: the answer of each broker that the name resolves to, or why none has answered.
+pub type Answers = Result<Vec<Answer>, String>;
+
+/// The answer of a blank broker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BlankAnswer {
+    /// Its data directory.
+    pub directory: DirectoryId,
+    /// Its peer address.
+    pub address: PeerAddress,
+    /// The founder that it has named durably (membership J6).
+    pub names: Option<DirectoryId>,
+    /// Its seeds.
+    pub seeds: Vec<Seed>,
+}
+
+/// A seed of a blank broker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Seed {
+    /// The address as it was configured.
+    pub name: PeerAddress,
+    /// The data directory that has answered there; `None` unless exactly one has.
+    pub leads_to: Option<DirectoryId>,
+}
+
+/// The answer of a bound broker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BoundAnswer {
+    /// Its cluster.
+    pub cluster_id: String,
+    /// The data directory that a founding set has named to found the cluster. It is nil for a cluster that began with
+    /// one broker or a cluster file.
+    pub founder: DirectoryId,
+    /// Its data directory.
+    pub directory: DirectoryId,
+    /// Whether it may still give up its empty cluster for another one (membership J9).
+    pub may_yield: bool,
+    /// Its response to the purpose of the knock.
+    pub verdict: Verdict,
+    /// Its own contact, then those of other members. Only admitted and greeted brokers get them.
+    pub contacts: Vec<Contact>,
+}
+
+/// A member's response to the purpose of a knock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Verdict {
+    /// The member has noted the knock.
+    Noted,
+    /// The sender has this broker id.
+    Admitted(BrokerId),
+    /// The member refuses for a reason that may pass.
+    Later(String),
+    /// The member refuses until the sender's configuration changes.
+    Refused(String),
+    /// The sender was removed from the cluster.
+    Removed,
+}
+
+impl Answer {
+    /// The data directory of the broker that has answered.
+    #[must_use]
+    pub const fn directory(&self) -> DirectoryId {
+        match self {
+            Self::Blank(blank) => blank.directory,
+            Self::Bound(bound) => bound.directory,
+        }
+    }
+
+    /// The answer, if a bound broker has given it.
+    #[must_use]
+    pub const fn bound(&self) -> Option<&BoundAnswer> {
+        match self {
+            Self::Blank(_) => None,
+            Self::Bound(bound) => Some(bound),
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The latest answers of a blank broker's seeds and of their seeds, and the founding set that follows (membership J5).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_metadata::PeerAddress;
+use millrace_mutation::mutation;
+use millrace_types::DirectoryId;
+
+use super::message::{Answer, Answers, BlankAnswer, BoundAnswer, MAX_SEEDS, Seed};
+use super::wait::Wait;
+
+/// The brokers that found a cluster together, by data directory.
+pub(super) type FoundingSet<'a> = BTreeMap<DirectoryId, &'a BlankAnswer>;
+
+/// The names that a blank broker knocks at, with their latest answers.
+#[derive(Debug, Clone)]
+pub(super) struct Seeds {
+    own: BTreeSet<PeerAddress>,
+    answers: BTreeMap<PeerAddress, Answers>,
+}
+
+impl Seeds {
+    pub(super) fn new(own: &[PeerAddress]) -> Self {
+        Self { own: own.iter().take(MAX_SEEDS).cloned().collect(), answers: BTreeMap::new() }
+    }
+
+    /// The broker's own seeds, then their seeds, and so on. The list ends after [`MAX_SEEDS`] names and one more.
+    pub(super) fn names(&self) -> Vec<&PeerAddress> {
+        let mut names: Vec<&PeerAddress> = self.own.iter().collect();
+        let mut at = 0;
+        while let Some(name) = names.get(at).copied() {
+            for seed in self.blank_at(name).flat_map(|blank| &blank.seeds) {
+                if names.len() <= MAX_SEEDS && !names.contains(&&seed.name) {
+                    names.push(&seed.name);
+                }
+            }
+            at += 1;
+        }
+        names
+    }
+
+    /// Replaces the answers of `name`, and drops those of names that no seed leads to any more.
+    pub(super) fn note(&mut self, name: PeerAddress, mut answers: Answers) {
+        if let Ok(answers) = &mut answers {
+            // A name may resolve to several addresses of one broker.
+            answers.sort_by_key(Answer::directory);
+            answers.dedup_by_key(|answer| answer.directory());
+        }
+        self.answers.insert(name, answers);
+        let names: BTreeSet<PeerAddress> = self.names().into_iter().cloned().collect();
+        self.answers.retain(|name, _| names.contains(name));
+    }
+
+    pub(super) fn forget_answers(&mut self) {
+        self.answers.clear();
+    }
+
+    pub(super) fn has_result(&self, name: &PeerAddress) -> bool {
+        self.answers.contains_key(name)
+    }
+
+    fn at(&self, name: &PeerAddress) -> &[Answer] {
+        self.answers.get(name).and_then(|answers| answers.as_deref().ok()).unwrap_or_default()
+    }
+
+    fn blank_at(&self, name: &PeerAddress) -> impl Iterator<Item = &BlankAnswer> + use<'_> {
+        self.at(name).iter().filter_map(|answer| match answer {
+            Answer::Blank(blank) => Some(blank),
+            Answer::Bound(_) => None,
+        })
+    }
+
+    /// The answers of bound brokers, each with the name that has led to it.
+    pub(super) fn bound(&self) -> impl Iterator<Item = (&PeerAddress, &BoundAnswer)> {
+        let names = self.answers.keys();
+        names.flat_map(|name| self.at(name).iter().filter_map(move |answer| Some((name, answer.bound()?))))
+    }
+
+    fn leads_to(&self, name: &PeerAddress) -> Option<DirectoryId> {
+        match self.at(name) {
+            [one] => Some(one.directory()),
+            _ => None,
+        }
+    }
+
+    /// The broker's own seeds, as it states them in its answers.
+    pub(super) fn stated(&self) -> Vec<Seed> {
+        self.own.iter().map(|name| Seed { name: name.clone(), leads_to: self.leads_to(name) }).collect()
+    }
+
+    /// Whether every seed leads to the directory `me`.
+    pub(super) fn lead_only_to(&self, me: DirectoryId) -> bool {
+        self.own.iter().all(|name| self.leads_to(name) == Some(me))
+    }
+
+    /// Returns the founding set of the broker whose own answer is `me`. Call it only while no answer is bound.
+    ///
+    /// # Errors
+    /// The reason why there is no such set, or not yet.
+    pub(super) fn founding_set<'a>(&'a self, me: &'a BlankAnswer) -> Result<FoundingSet<'a>, Wait> {
+        let names = self.names();
+        if names.len() > MAX_SEEDS {
+            return Err(Wait::TooMany);
+        }
+        if let Some(name) = names.iter().find(|name| self.at(name).len() > 1) {
+            return Err(Wait::Ambiguous((*name).clone()));
+        }
+        let why = |name: &PeerAddress| self.answers.get(name).and_then(|answers| answers.clone().err());
+        let silent = names.iter().filter(|name| self.at(name).is_empty());
+        let silent: Vec<_> =
+            silent.map(|name| ((*name).clone(), why(name).unwrap_or_else(|| "no answer yet".to_owned()))).collect();
+        if !have_all_answered(silent.len(), names.len()) {
+            return Err(Wait::Silent(silent));
+        }
+        let answers = names.iter().flat_map(|name| self.blank_at(name));
+        let set: FoundingSet<'a> = answers.chain([me]).map(|blank| (blank.directory, blank)).collect();
+        if is_alone(&set) {
+            return Err(Wait::OnlyItself);
+        }
+        set.values().try_for_each(|member| self.check_same_view(member))?;
+        match self.first_outsider(&set, me.directory) {
+            Some(outsider) => Err(Wait::Outside(outsider.address.clone())),
+            None => Ok(set),
+        }
+    }
+
+    /// Checks that each seed of `member` leads that broker to the same directory as this one. Otherwise brokers behind
+    /// one name would found in pairs (membership J5).
+    #[mutation(FoundByAnyName => Ok(()))]
+    fn check_same_view(&self, member: &BlankAnswer) -> Result<(), Wait> {
+        match member.seeds.iter().find(|seed| seed.leads_to != self.leads_to(&seed.name)) {
+            None => Ok(()),
+            Some(seed) if seed.leads_to.is_none() => Err(Wait::Undecided(member.address.clone())),
+            Some(seed) => Err(Wait::Ambiguous(seed.name.clone())),
+        }
+    }
+
+    /// Returns a broker of `set` whose seeds do not lead to `me`, not even through other brokers.
+    fn first_outsider<'a>(&self, set: &FoundingSet<'a>, me: DirectoryId) -> Option<&'a BlankAnswer> {
+        let mut inside = BTreeSet::from([me]);
+        loop {
+            let leads_inside = |seed: &Seed| self.leads_to(&seed.name).is_some_and(|to| inside.contains(&to));
+            let mut outside = set.values().copied().filter(|member| !inside.contains(&member.directory));
+            match outside.clone().find(|member| member.seeds.iter().any(leads_inside)) {
+                Some(member) => inside.insert(member.directory),
+                None => return outside.next(),
+            };
+        }
+    }
+}
+
+/// A founding needs every seed, since a silent one may belong to an open cluster (membership J6).
+#[mutation(FoundWithMostSeeds => silent * 2 < all)]
+fn have_all_answered(silent: usize, all: usize) -> bool {
+    debug_assert!(silent <= all, "the silent seeds are among all seeds");
+    silent == 0
+}
+
+/// A broker with seeds never founds alone: it may be a wiped member of a living cluster (membership J5).
+#[mutation(FoundAsOwnSeed => false)]
+fn is_alone(set: &FoundingSet<'_>) -> bool {
+    set.len() == 1
+}
