@@ -12,6 +12,7 @@ pub mod join;
 pub mod keys;
 pub mod leaders;
 pub mod mutation;
+pub mod operations;
 pub mod sessions;
 
 pub use directory::{Contact, Contacts, Directory, Gossiped, GossipedLoad, Leader, Liveness, Observed, Progress};

@@ -35,6 +35,10 @@ pub enum Mutation {
     IgnoreQuota,
     /// Membership U2: a plane of this release is sent to a broker of the previous one.
     SendUnknownPlane,
+    /// Membership P6: a broker is healed although gossip reaches it, or a rack or a third of the brokers is gone.
+    HealInCut,
+    /// Membership P6: a broker is healed although most brokers have not missed it for the timeout.
+    HealOnOwnView,
     /// Membership G4: only the first key of the ring is accepted.
     OneKey,
     /// Membership J5: a broker whose seeds lead only to itself founds a cluster.

@@ -185,6 +185,11 @@ impl Image {
         topics.into_iter()
     }
 
+    /// All topics, in an order that depends only on their ids. This is cheaper than [`Image::topics`].
+    pub fn unsorted_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.by_id.iter().map(|identified| &identified.0)
+    }
+
     /// The total number of partitions.
     #[must_use]
     pub fn partition_count(&self) -> usize {

@@ -78,10 +78,30 @@ pub enum Mutation {
     ForwardUnknownCommand,
     /// Membership U4: an upgrade is finalized although a broker runs the previous release.
     FinalizeEarly,
+    /// Membership P2: a move begins although its partition has changed since the plan.
+    MoveUnguarded,
+    /// Membership P4: a broker takes part in any number of moves at once.
+    MoveWithoutLimit,
+    /// Membership P7: placement ignores the racks of a partition's other replicas.
+    LoseRack,
     /// I26: a broker is removed although a partition or the acceptors name it.
     RemoveNamed,
     /// I26: the directory of a removed broker registers again.
     RegisterRemoved,
+    /// Membership G2: a session does not make gossip greet a broker that it lists as down.
+    NoWakeBySession,
+    /// Membership G2: a broker ignores that the sender of a datagram lists it as a suspect or as down.
+    IgnoreVerdict,
+    /// Membership G6: gossip prefers the older of two processes of a broker.
+    OldestStartWins,
+    /// Membership G6: the report that arrives last replaces a newer one.
+    LastReportWins,
+    /// Membership G8: no broker probes another on behalf of a third.
+    NoIndirectProbe,
+    /// Gossip: a broker counts its own pause as the silence of others.
+    CountOwnPause,
+    /// Gossip: brokers that the metadata log has removed are listed and probed.
+    GossipOfRemoved,
 }
 
 impl Mutation {

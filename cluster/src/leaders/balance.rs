@@ -50,6 +50,10 @@ impl Balance {
         let Some(delay) = self.delay.filter(|_| self.next <= now) else { return };
         self.next = Instant::NEVER;
         let image = directory.image();
+        if image.membership().operation_of(self.me).is_some() {
+            // A broker that is drained or leaving would only hand the leaderships over again.
+            return self.since.clear();
+        }
         let (mut eligible, mut catches_up) = (BTreeMap::new(), false);
         let mut asked = Vec::new();
         for topic in image.topics() {

@@ -253,6 +253,13 @@ impl Core for Sessions {
                 self.with_peer(now, to, out, |peer, out| peer.send_plane(now, &message, out));
             }
             SessionsEvent::TurnEnded => self.with_each_peer(now, out, |peer, out| peer.end_turn(now, out)),
+            SessionsEvent::LimitCatchUp(limits) => {
+                for (broker, peer) in self.peers.iter_mut().chain(&mut self.former) {
+                    peer.limit_catch_up(
+                        limits.get(broker).copied().unwrap_or(u64::MAX).min(self.settings.catch_up_rate),
+                    );
+                }
+            }
             SessionsEvent::Hosted(partition) => {
                 self.replicas.add(partition, self.peers.values().filter_map(Peer::session), out);
             }

@@ -1,5 +1,6 @@
 //! The events and effects of the sessions.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,6 +59,9 @@ pub enum SessionsEvent {
     /// The host has delivered all `Send` events of this event loop turn, so the core can batch the queued messages into
     /// frames.
     TurnEnded,
+    /// Operations limit the catch-up shards to these brokers, in bytes per second. Other brokers get the configured
+    /// rate again, and no limit exceeds it.
+    LimitCatchUp(BTreeMap<BrokerId, u64>),
     /// A replica of this partition was created on this broker.
     Hosted(TopicPartition),
     /// The local replica was removed.

@@ -55,6 +55,15 @@ pub const BROKER_KEYS: &[Key] = &[
     ),
     key("broker.id", int(0, 1), "The broker's id in its cluster; 'node.id' takes precedence."),
     key(
+        "broker.lost.timeout",
+        long(-1, 600_000),
+        "Time for which a broker must be unreachable until its replicas move to other brokers and it is removed; -1 or 0 to disable. 'broker.lost.timeout.ms' takes precedence.",
+    )
+    .unit(Unit::Millis),
+    key("broker.lost.timeout.ms", Kind::Long(optional(-1, i64::MAX)), "The same as 'broker.lost.timeout'.")
+        .synonyms(&[Synonym { key: "broker.lost.timeout", factor: 1 }])
+        .unit(Unit::Millis),
+    key(
         "broker.rack",
         Kind::Text(None, Valid::NotEmpty),
         "The rack of the broker. The replicas of a partition are spread over racks.",

@@ -1,23 +1,161 @@
-//! Plans the commands that begin, advance, cancel and finish operations.
+//! Plans the commands that begin, advance, cancel and finish operations (`docs/internals/operations.md`).
 
-use millrace_types::ErrorCode;
+mod begin;
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_mutation::mutation;
+use millrace_types::{BrokerId, ErrorCode, TopicId, TopicPartition};
+
+pub(super) use self::begin::begin;
 use super::Planned;
+use super::brokers::{done, duty_of, removal};
+use super::reassignments::witness;
+use crate::entry::Change;
 use crate::image::Image;
-use crate::membership::{Move, OperationKind};
+use crate::membership::{Ended, MembershipChange, MembershipResult, Move, Operation, OperationKind};
+use crate::moves::{MAX_MOVES_PER_COMMAND, Traffic, capacity, may_lower, moving, obstacle, successor_of};
+use crate::outcome::CommandResult;
+use crate::placement::Witnesses;
+use crate::reassignment::{PartitionTarget, TopicTargets};
+use crate::topic::{Assignment, Topic};
 
-pub(super) fn begin(_image: &Image, _kind: OperationKind, _bytes_per_second: Option<u64>) -> Planned {
-    Planned::refused(ErrorCode::UnsupportedVersion, "This release has no operations.")
+/// New targets, by topic.
+type Targets = BTreeMap<TopicId, Vec<PartitionTarget>>;
+
+/// Ends the operation, and sends its unfinished moves back to their assignments (membership P8).
+pub(super) fn cancel(image: &Image, number: u64) -> Planned {
+    let operations = &image.membership().operations;
+    let Some(operation) = operations.get(&number) else {
+        return not_in_progress(image, number, Some(Ended::Cancelled));
+    };
+    let (witnesses, mut targets) = (Witnesses::of(image), Targets::new());
+    for (TopicPartition { topic, partition }, _, known) in moving(image) {
+        let Some(owner) = known.reassignment.as_ref().and_then(|target| target.operation) else { continue };
+        // The moves of a superseded operation still carry its number.
+        let is_inherited =
+            !operations.contains_key(&owner) && known.hosts().any(|id| Some(id) == operation.kind.leaving());
+        if owner == number || is_inherited {
+            let (replicas, witness) = (known.replicas.clone(), witness(&witnesses, known, &known.replicas, partition));
+            targets.entry(topic).or_default().push(PartitionTarget { partition, replicas, witness, operation: None });
+        }
+    }
+    with_targets(Some(MembershipChange::EndOperation(number, Ended::Cancelled)), targets)
 }
 
-pub(super) fn cancel(_image: &Image, _number: u64) -> Planned {
-    Planned::refused(ErrorCode::UnsupportedVersion, "This release has no operations.")
+/// Begins the moves that are still valid and within the limits, and skips the others. The executor sees in the next
+/// image which have begun.
+pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move]) -> Planned {
+    let Some(operation) = image.membership().operations.get(&number) else {
+        return not_in_progress(image, number, None);
+    };
+    if moves.len() > MAX_MOVES_PER_COMMAND || matches!(operation.kind, OperationKind::Drain { .. }) {
+        let text = format!("Operation {number} cannot begin {} moves at once.", moves.len());
+        return Planned::refused(ErrorCode::InvalidRequest, &text);
+    }
+    let (witnesses, mut traffic) = (Witnesses::of(image), Traffic::of(image));
+    let (mut targets, mut seen) = (Targets::new(), BTreeSet::new());
+    for step in moves {
+        let partition = TopicPartition::new(step.topic, step.partition);
+        let Some(topic) = image.topic_by_id(step.topic).filter(|_| seen.insert(partition)) else { continue };
+        let Some(known) = topic.assignment(step.partition) else { continue };
+        if !is_as_planned(known, step) || !is_valid(image, topic, step) {
+            continue;
+        }
+        let witness = staying_witness(image, &witnesses, known, step);
+        let is_new = step.to != known.target_replicas() || witness != known.target_witness();
+        if is_new && traffic.admit(image, partition, known, &step.to) {
+            let target = PartitionTarget {
+                partition: step.partition,
+                replicas: step.to.clone(),
+                witness,
+                operation: Some(number),
+            };
+            targets.entry(step.topic).or_default().push(target);
+        }
+    }
+    with_targets(None, targets)
 }
 
-pub(super) fn start_moves(_image: &Image, _number: u64, _moves: &[Move]) -> Planned {
-    Planned::refused(ErrorCode::UnsupportedVersion, "This release has no operations.")
+/// Whether the partition is where the executor saw it. Otherwise a late executor would undo a newer move (membership P2).
+#[mutation(MoveUnguarded => true)]
+fn is_as_planned(known: &Assignment, step: &Move) -> bool {
+    known.target_replicas() == step.from
 }
 
-pub(super) fn finish(_image: &Image, _number: u64) -> Planned {
-    Planned::refused(ErrorCode::UnsupportedVersion, "This release has no operations.")
+/// Whether the target has distinct brokers that stay, and loses a replica only where an operator has allowed it.
+fn is_valid(image: &Image, topic: &Topic, Move { from, to, .. }: &Move) -> bool {
+    let membership = image.membership();
+    let may_hold = |(rank, id): (usize, &BrokerId)| {
+        let is_able = image.broker(*id).is_some_and(|broker| broker.holds_data() || from.contains(id));
+        is_able && !membership.is_leaving(*id) && !to[..rank].contains(id)
+    };
+    let lowers = || membership.operations.values().any(|operation| may_lower(operation.kind, topic));
+    let is_enough = to.len() >= from.len() || (lowers() && to.len() >= capacity(image, from));
+    !to.is_empty() && is_enough && to.iter().enumerate().all(may_hold)
+}
+
+/// Chooses the witness of a move. It is not on a leaving broker, and a new one is reachable if possible.
+fn staying_witness(image: &Image, witnesses: &Witnesses<'_>, known: &Assignment, step: &Move) -> Option<BrokerId> {
+    let mut taken = step.to.clone();
+    taken.extend(known.involved().filter(|id| known.has_replica(*id)));
+    let present = || known.witness.into_iter().chain(known.target_witness());
+    let staying = present().filter(|id| !image.membership().is_leaving(*id));
+    let named = present().filter_map(|id| successor_of(image, id)).map(|broker| broker.id);
+    let kept = staying.chain(named).find(|id| !taken.contains(id) && step.to.len().is_multiple_of(2));
+    let turn = usize::try_from(step.partition).unwrap_or(0);
+    let unreachable = image.brokers().keys().copied().filter(|id| image.is_unreachable(*id));
+    kept.or_else(|| witnesses.choose(&step.to, &taken.iter().copied().chain(unreachable).collect::<Vec<_>>(), turn))
+        .or_else(|| witnesses.choose(&step.to, &taken, turn))
+}
+
+/// Ends an operation that has reached its aim, and removes its broker if that leaves.
+pub(super) fn finish(image: &Image, number: u64) -> Planned {
+    let Some(operation) = image.membership().operations.get(&number) else {
+        return not_in_progress(image, number, Some(Ended::Done));
+    };
+    if let Some(cause) = unfinished(image, operation) {
+        return Planned::refused(ErrorCode::InvalidRequest, &format!("Operation {number} cannot end. {cause}"));
+    }
+    match operation.kind.leaving() {
+        Some(subject) => done(removal(image, subject)),
+        None => done([MembershipChange::EndOperation(number, Ended::Done)]),
+    }
+}
+
+fn unfinished(image: &Image, operation: &Operation) -> Option<String> {
+    match operation.kind {
+        OperationKind::Drain { .. } => Some("A drain lasts until it is cancelled or its broker restarts.".to_owned()),
+        OperationKind::Heal { broker, start } if !is_still_lost(image, broker, start) => {
+            Some(format!("Broker {broker} has returned."))
+        }
+        kind => {
+            let duty = kind.leaving().and_then(|id| Some(format!("Broker {id} is needed: {}.", duty_of(image, id)?)));
+            duty.or_else(|| obstacle(image, operation))
+        }
+    }
+}
+
+/// Whether the broker is unreachable, and has not registered a process after `start` (membership P6).
+fn is_still_lost(image: &Image, broker: BrokerId, start: u64) -> bool {
+    image.is_unreachable(broker) && image.start_of(broker) == Some(start)
+}
+
+/// Answers a command for an operation that is not in progress. It succeeds if the operation has ended as `wanted`.
+fn not_in_progress(image: &Image, number: u64, wanted: Option<Ended>) -> Planned {
+    let membership = image.membership();
+    let text = match membership.ended.iter().find(|one| one.operation.number == number).map(|one| one.ended) {
+        Some(ended) if Some(ended) == wanted => return done(None),
+        Some(Ended::Done) => format!("Operation {number} has already finished."),
+        Some(Ended::Cancelled) => format!("Operation {number} was cancelled."),
+        None if (1..=membership.last_operation).contains(&number) => format!("Operation {number} has already ended."),
+        None => format!("There is no operation {number}."),
+    };
+    Planned::refused(ErrorCode::NoReassignmentInProgress, &text)
+}
+
+fn with_targets(change: Option<MembershipChange>, targets: Targets) -> Planned {
+    let targets = targets.into_iter().map(|(id, targets)| Change::SetTarget(TopicTargets { id, targets }));
+    let changes = change.map(Change::Membership).into_iter().chain(targets).collect();
+    Planned::new(changes, CommandResult::Membership(MembershipResult::Done))
 }

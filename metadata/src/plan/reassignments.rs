@@ -79,7 +79,12 @@ fn find<'a>(image: &'a Image, wanted: &ReassignPartition) -> Outcome<(&'a Topic,
 
 /// Chooses the witness for the target `replicas`, keeping the current witness if possible. Brokers that might still
 /// have a replica are excluded: a witness stores no records, so they would have to retract their acknowledgements.
-fn witness(witnesses: &Witnesses<'_>, known: &Assignment, replicas: &[BrokerId], partition: i32) -> Option<BrokerId> {
+pub(super) fn witness(
+    witnesses: &Witnesses<'_>,
+    known: &Assignment,
+    replicas: &[BrokerId],
+    partition: i32,
+) -> Option<BrokerId> {
     let mut taken = replicas.to_vec();
     taken.extend(known.involved().filter(|id| known.has_replica(*id)));
     let present = [known.witness, known.target_witness()].into_iter().flatten();

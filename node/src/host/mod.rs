@@ -4,6 +4,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `connection.rs`, `group.rs`, `metadata.rs`, `partition.rs`, `sessions.rs` | a core, and one `match` over its effects |
+//! | `gossip.rs`, `load_meter.rs` | gossip, which runs beside the sessions, and the figures that it spreads |
 //! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
 //! | `supervisor.rs` | starts and stops the partitions and group coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
@@ -14,12 +15,15 @@
 
 mod announcer;
 mod connection;
+mod gossip;
 mod group;
 mod journal;
+mod load_meter;
 mod membership;
 mod message;
 mod metadata;
 mod opened_log;
+mod operations;
 mod partition;
 mod remembered;
 mod sessions;
@@ -30,6 +34,7 @@ mod traits;
 mod wal_write;
 
 pub use connection::HostedConnection;
+pub use gossip::GossipInput;
 pub use group::HostedGroup;
 pub use journal::{JournalWrite, write_journal};
 pub use message::{Address, Message, Undeliverable};

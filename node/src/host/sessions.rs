@@ -4,6 +4,7 @@
 //! directed to a broker that is already known to be unreachable.
 
 use millrace_cluster::leaders::{Leaders, LeadersEffect, LeadersEvent};
+use millrace_cluster::operations::OperationsEvent;
 use millrace_cluster::sessions::{Plane, PlaneMessage, Sessions, SessionsEffect, SessionsEvent, Start, replica_event};
 use millrace_metadata::Proposer;
 use millrace_raft::ReplicaInstance;
@@ -11,7 +12,9 @@ use millrace_replica::{Core, ReplicaEvent};
 use millrace_storage::wal::{ReportedStart, SeenStart};
 use millrace_types::Now;
 
+use super::gossip::{GossipInput, HostedGossip};
 use super::message::reply;
+use super::operations::HostedOperations;
 use super::{Address, Host, Message, WalWrite};
 use crate::call::Answer;
 use crate::metadata_store::MetadataEvent;
@@ -21,6 +24,8 @@ use crate::metadata_store::MetadataEvent;
 pub struct HostedSessions {
     sessions: Sessions,
     leaders: Leaders,
+    gossip: HostedGossip,
+    operations: HostedOperations,
     effects: Vec<SessionsEffect>,
     /// Whether messages for other brokers were queued since the last `end_turn`.
     has_queued: bool,
@@ -30,7 +35,14 @@ impl HostedSessions {
     /// Wraps the two cores. The first event that the host delivers must be [`SessionsEvent::Start`].
     #[must_use]
     pub const fn new(sessions: Sessions, leaders: Leaders) -> Self {
-        Self { sessions, leaders, effects: Vec::new(), has_queued: false }
+        Self {
+            sessions,
+            leaders,
+            gossip: HostedGossip::new(),
+            operations: HostedOperations::new(),
+            effects: Vec::new(),
+            has_queued: false,
+        }
     }
 
     /// Returns the state machine of the peer sessions.
@@ -47,8 +59,16 @@ impl HostedSessions {
                 self.has_queued = true;
             }
             SessionsEvent::SendPlane { .. } => self.has_queued = true,
+            SessionsEvent::BrokersChanged => self.gossip.follow(now.instant, host),
             SessionsEvent::Leader(partition) => self.step_leaders(now, LeadersEvent::View(*partition), host),
             SessionsEvent::Unhosted(partition) => self.step_leaders(now, LeadersEvent::Unhosted(*partition), host),
+            _ => {}
+        }
+        match &event {
+            SessionsEvent::BrokersChanged => self.operations.step(now, OperationsEvent::Changed, host),
+            SessionsEvent::Leader(partition) | SessionsEvent::Unhosted(partition) => {
+                self.operations.step(now, OperationsEvent::Leader(*partition), host);
+            }
             _ => {}
         }
         let mut effects = std::mem::take(&mut self.effects);
@@ -61,6 +81,9 @@ impl HostedSessions {
 
     /// Passes an event to the table of leaders and carries out its effects.
     pub fn step_leaders(&mut self, now: Now, event: LeadersEvent, host: &mut impl Host) {
+        if matches!(event, LeadersEvent::Timer) {
+            self.operations.timer_fired(now, host);
+        }
         let mut effects = Vec::new();
         self.leaders.step(now, event, &mut effects);
         for effect in effects {
@@ -75,9 +98,14 @@ impl HostedSessions {
                     host.send(Message::Replica(partition, ReplicaEvent::Transfer { to }));
                 }
                 LeadersEffect::Elected { to, error } => reply(to, Answer::Elected(error), host),
-                LeadersEffect::Timer(at) => host.set_timer(Address::Leaders, at),
+                LeadersEffect::Timer(at) => self.operations.wake_leaders_at(at, host),
             }
         }
+    }
+
+    /// Passes an event to gossip and carries out its effects.
+    pub fn step_gossip(&mut self, now: Now, input: GossipInput, host: &mut impl Host) {
+        self.gossip.step(now.instant, input, host);
     }
 
     /// Sends the peer messages queued since the last call, in as few frames as possible. Then publishes how many bytes
@@ -117,15 +145,21 @@ impl HostedSessions {
             SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Leaders, body } } => {
                 self.step_leaders(now, LeadersEvent::Plane { from, body }, host);
             }
-            SessionsEffect::Plane { message: PlaneMessage { plane: Plane::Operations, .. }, .. } => {}
+            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Operations, body } } => {
+                self.operations.step(now, OperationsEvent::Plane { from: from.key.broker, body }, host);
+            }
             SessionsEffect::Reachable(process) => {
                 host.send(MetadataEvent::BrokerUp(proposer(process)).into());
                 self.step_leaders(now, LeadersEvent::Reachable(process), host);
+                self.gossip.session_changed(now.instant, process.key.broker, true, host);
+                self.operations.step(now, OperationsEvent::Changed, host);
                 host.session_changed(process.key.broker, Some(process));
             }
             SessionsEffect::Unreachable(broker) => {
                 host.send(MetadataEvent::BrokerDown(broker).into());
                 self.step_leaders(now, LeadersEvent::Unreachable(broker), host);
+                self.gossip.session_changed(now.instant, broker, false, host);
+                self.operations.step(now, OperationsEvent::Changed, host);
                 host.session_changed(broker, None);
             }
             SessionsEffect::Refused { broker, by_remote, reason } => host.session_refused(broker, by_remote, reason),

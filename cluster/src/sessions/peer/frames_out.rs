@@ -35,6 +35,11 @@ impl Peer {
         }
     }
 
+    /// Sets the bytes per second of the catch-up shard, from its next frame on.
+    pub(crate) const fn limit_catch_up(&mut self, rate: u64) {
+        self.settings.catch_up_rate = rate;
+    }
+
     /// Returns the time at which the rate limit allows the shard's next frame. Returns `NEVER` if the shard has no rate
     /// limit, its queue is empty, or its send window is full.
     pub(super) fn quota_ready(&self, shard: u8) -> Instant {

@@ -1,0 +1,222 @@
+//! The core of the executor. It finds the operations that this broker executes, and gives each part its turn.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_metadata::Image;
+use millrace_metadata::membership::{Operation, OperationKind};
+use millrace_metadata::moves::moving;
+use millrace_replica::Core;
+use millrace_types::{BrokerId, Instant, Now, Random, TopicPartition};
+
+use super::codec::Message;
+use super::drain::Drain;
+use super::event::{OperationsEffect, OperationsEvent};
+use super::execution::Execution;
+use super::lost::Lost;
+use super::rates::limits;
+use super::scene::Scene;
+use super::settings::OperationSettings;
+use super::survey::{Survey, measure};
+use crate::directory::{Directory, Progress};
+
+/// Executes operations and heals. It sets no timer and sends nothing while there is no operation and no broker is
+/// unreachable.
+#[derive(Debug)]
+pub struct Operations {
+    me: BrokerId,
+    directory: Arc<Directory>,
+    settings: OperationSettings,
+    /// The image of the last step.
+    image: Arc<Image>,
+    /// See [`Scene::reassigned`].
+    reassigned: Vec<TopicPartition>,
+    parts: Parts,
+    timer: Instant,
+}
+
+/// The state that changes within a scene.
+#[derive(Debug, Default)]
+struct Parts {
+    lost: Lost,
+    /// Present while this broker is the subject of an operation.
+    drain: Option<Drain>,
+    /// The operations that this broker executes, by number.
+    executions: BTreeMap<u64, Execution>,
+    survey: Survey,
+    /// The limits that the sessions have.
+    limits: BTreeMap<BrokerId, u64>,
+}
+
+impl Operations {
+    /// Creates the executor of broker `me`.
+    #[must_use]
+    pub fn new(me: BrokerId, directory: Arc<Directory>, settings: OperationSettings) -> Self {
+        let image = Arc::new(Image::new(directory.image().local().clone()));
+        Self { me, directory, settings, image, reassigned: Vec::new(), parts: Parts::default(), timer: Instant::NEVER }
+    }
+
+    /// The time at which the core needs a `Timer` event.
+    #[must_use]
+    pub const fn deadline(&self) -> Instant {
+        self.timer
+    }
+
+    fn follow_image(&mut self) {
+        let image = self.directory.image();
+        if Arc::ptr_eq(&image, &self.image) {
+            return;
+        }
+        let (before, membership) = (&self.image.membership().operations, image.membership());
+        for Operation { number, kind, .. } in
+            membership.operations.values().filter(|one| !before.contains_key(&one.number))
+        {
+            tracing::info!(operation = number, ?kind, "an operation is in progress");
+        }
+        for one in membership.ended.iter().filter(|one| before.contains_key(&one.operation.number)) {
+            tracing::info!(operation = one.operation.number, kind = ?one.operation.kind, outcome = ?one.ended, "an operation has ended");
+        }
+        self.directory.observed().retain_progress(|number| membership.operations.contains_key(&number));
+        self.reassigned.clear();
+        if !membership.operations.is_empty() {
+            self.reassigned.extend(moving(&image).map(|(partition, ..)| partition));
+        }
+        self.image = image;
+    }
+}
+
+impl Parts {
+    /// Gives each part its turn, and returns when the next turn is due.
+    fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
+        let membership = scene.image.membership();
+        self.lost.follow(scene);
+        let mut deadline = self.lost.advance(scene, out);
+        match membership.operation_of(scene.me) {
+            Some(own) => {
+                deadline = deadline.min(self.drain.get_or_insert_with(|| Drain::new(scene)).advance(scene, own, out))
+            }
+            None => self.drain = None,
+        }
+        let mut executed = Vec::new();
+        for operation in membership.operations.values() {
+            match operation.kind {
+                OperationKind::Drain { broker } if !scene.is_reachable(broker) => {
+                    // The broker cannot report, and leads nothing that this one knows of.
+                    let none = Progress {
+                        executor: broker,
+                        partitions_left: 0,
+                        bytes_left: 0,
+                        time_left: None,
+                        waits_for: None,
+                    };
+                    scene.directory.observed().set_progress(operation.number, none);
+                }
+                OperationKind::Drain { .. } => {}
+                _ => executed.extend((executor(scene, operation) == Some(scene.me)).then_some(operation)),
+            }
+        }
+        deadline = deadline.min(self.execute(scene, &executed, out));
+        let limits = limits(scene);
+        if limits != self.limits {
+            self.limits.clone_from(&limits);
+            out.push(OperationsEffect::LimitCatchUp(limits));
+        }
+        if scene.reassigned.is_empty() {
+            return deadline;
+        }
+        // The leaders of moving partitions change without an event here, and the limits follow them.
+        deadline.min(scene.now.after(scene.settings.interval))
+    }
+
+    fn execute(&mut self, scene: Scene<'_>, executed: &[&Operation], out: &mut Vec<OperationsEffect>) -> Instant {
+        self.executions.retain(|number, _| executed.iter().any(|operation| operation.number == *number));
+        if executed.is_empty() {
+            self.survey = Survey::default();
+            return Instant::NEVER;
+        }
+        self.survey.advance(scene, out);
+        let absent = self.lost.for_plans(scene);
+        let deadlines = executed.iter().map(|operation| {
+            self.executions.entry(operation.number).or_default().advance(
+                scene,
+                operation,
+                &absent,
+                &mut self.survey,
+                out,
+            )
+        });
+        deadlines.fold(Instant::NEVER, Instant::min).min(self.survey.deadline())
+    }
+
+    /// Handles a message. Returns whether the parts need a turn.
+    fn receive(&mut self, scene: Scene<'_>, from: BrokerId, body: Bytes, out: &mut Vec<OperationsEffect>) -> bool {
+        match Message::decode(body) {
+            Ok(Message::Ask { token, partitions }) => {
+                let message = Message::Sizes { token, sizes: measure(scene.directory, &partitions) }.encode();
+                out.push(OperationsEffect::Send { to: from, message });
+            }
+            Ok(Message::Sizes { token, sizes }) if !self.executions.is_empty() => {
+                self.survey.note_sizes(scene, from, token, &sizes);
+                return self.survey.deadline() <= scene.now;
+            }
+            Ok(Message::Progress { operation, progress })
+                if scene.image.membership().operations.contains_key(&operation) =>
+            {
+                scene.directory.observed().set_progress(operation, progress);
+            }
+            Ok(Message::Unreachable(brokers)) => self.lost.note_report(scene, from, &brokers),
+            Ok(Message::Sizes { .. } | Message::Progress { .. }) => {}
+            Err(error) => tracing::warn!(broker = %from, %error, "dropped an unreadable message about operations"),
+        }
+        false
+    }
+}
+
+/// The reachable broker with the highest hash of operation and broker (membership P2). A broker that leaves executes
+/// only if no other is reachable. Brokers with different views may both execute, which the guard of each move allows.
+fn executor(scene: Scene<'_>, operation: &Operation) -> Option<BrokerId> {
+    let hash = |id: &BrokerId| Random::seed(&[operation.number, u64::from(id.0.cast_unsigned())]);
+    let is_subject = |id: &BrokerId| operation.kind.subject() == Some(*id);
+    scene.reachable().max_by_key(|id| (!is_subject(id), !scene.image.membership().is_leaving(*id), hash(id)))
+}
+
+impl Core for Operations {
+    type Event = OperationsEvent;
+    type Effect = OperationsEffect;
+
+    fn step(&mut self, now: Now, event: OperationsEvent, out: &mut Vec<OperationsEffect>) {
+        match event {
+            OperationsEvent::Leader(_) if self.parts.drain.is_none() => return,
+            OperationsEvent::Timer => self.timer = Instant::NEVER,
+            _ => {}
+        }
+        self.follow_image();
+        if !self.image.membership().is_finalized() {
+            return;
+        }
+        let Self { me, directory, settings, image, reassigned, parts, .. } = self;
+        let scene = Scene { now: now.instant, me: *me, image, directory, settings, reassigned };
+        let deadline = match event {
+            OperationsEvent::Leader(partition) => {
+                let Some((drain, own)) = parts.drain.as_mut().zip(image.membership().operation_of(*me)) else {
+                    return parts.drain = None;
+                };
+                drain.note_leader(scene, partition);
+                drain.advance(scene, own, out)
+            }
+            OperationsEvent::Plane { from, body } => {
+                if parts.receive(scene, from, body, out) {
+                    parts.advance(scene, out)
+                } else {
+                    Instant::NEVER
+                }
+            }
+            OperationsEvent::Changed | OperationsEvent::Timer => parts.advance(scene, out),
+        };
+        if deadline < self.timer {
+            self.timer = deadline;
+            out.push(OperationsEffect::Timer(deadline));
+        }
+    }
+}

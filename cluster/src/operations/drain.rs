@@ -1,0 +1,92 @@
+//! Hands this broker's leaderships over while it is drained or leaving.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use millrace_metadata::membership::{Operation, OperationKind};
+use millrace_raft::ReplicaKey;
+use millrace_types::{Instant, TopicPartition};
+
+use super::event::OperationsEffect;
+use super::scene::Scene;
+use crate::directory::Progress;
+
+/// The most handovers at a time. Each pauses its partition until the successor is elected.
+const MAX_HANDOVERS: usize = 16;
+
+/// The partitions that this broker still leads.
+#[derive(Debug)]
+pub(super) struct Drain {
+    led: BTreeSet<TopicPartition>,
+    /// The led partitions that this round has not tried yet.
+    untried: VecDeque<TopicPartition>,
+    /// The handovers that have begun, each with the time at which it counts as refused.
+    asked: BTreeMap<TopicPartition, Instant>,
+    next_round: Instant,
+}
+
+impl Drain {
+    pub(super) fn new(scene: Scene<'_>) -> Self {
+        let hosted = scene.image.unsorted_topics().flat_map(|topic| topic.partitions_on(scene.me));
+        let led = hosted.filter(|partition| leads(scene, *partition)).collect();
+        Self { led, untried: VecDeque::new(), asked: BTreeMap::new(), next_round: scene.now }
+    }
+
+    /// Notes that the leader of a local replica has changed.
+    pub(super) fn note_leader(&mut self, scene: Scene<'_>, partition: TopicPartition) {
+        if leads(scene, partition) {
+            self.led.insert(partition);
+        } else {
+            self.led.remove(&partition);
+            self.asked.remove(&partition);
+        }
+    }
+
+    /// Begins the next handovers, and returns when to be called again.
+    pub(super) fn advance(&mut self, scene: Scene<'_>, own: &Operation, out: &mut Vec<OperationsEffect>) -> Instant {
+        if self.next_round <= scene.now {
+            self.next_round = scene.now.after(scene.settings.interval);
+            self.asked.retain(|_, until| *until > scene.now);
+            if self.untried.is_empty() {
+                self.untried.extend(&self.led);
+            }
+            if matches!(own.kind, OperationKind::Drain { .. }) {
+                scene.report(own.number, self.progress(scene), out);
+            }
+        }
+        while self.asked.len() < MAX_HANDOVERS
+            && let Some(partition) = self.untried.pop_front()
+        {
+            if let Some(to) = successor(scene, partition).filter(|_| !self.asked.contains_key(&partition)) {
+                self.asked.insert(partition, scene.now.after(scene.settings.interval));
+                out.push(OperationsEffect::Transfer { partition, to });
+            }
+        }
+        self.next_round
+    }
+
+    fn progress(&self, scene: Scene<'_>) -> Progress {
+        let has_others = |partition: &TopicPartition| {
+            scene.find(*partition).is_some_and(|(_, known)| known.target_replicas().iter().any(|id| *id != scene.me))
+        };
+        let left: Vec<TopicPartition> = self.led.iter().copied().filter(has_others).collect();
+        let stuck = left.first().filter(|_| left.iter().all(|partition| successor(scene, *partition).is_none()));
+        let waits_for = stuck.map(|partition| {
+            let name = scene.name(*partition);
+            format!("Partition {name} has no other in-sync replica on a broker that is neither drained nor leaving.")
+        });
+        Progress { executor: scene.me, partitions_left: left.len() as u64, bytes_left: 0, time_left: None, waits_for }
+    }
+}
+
+fn leads(scene: Scene<'_>, partition: TopicPartition) -> bool {
+    scene.directory.partition(&partition).is_some_and(|view| view.leader_epoch().is_some())
+}
+
+/// The first in-sync replica of the target whose broker would keep the leadership. `None` if this broker does not lead.
+fn successor(scene: Scene<'_>, partition: TopicPartition) -> Option<ReplicaKey> {
+    let view = scene.directory.partition(&partition).filter(|view| view.leader_epoch().is_some())?;
+    let (in_sync, (_, known)) = (view.in_sync_brokers(), scene.find(partition)?);
+    let mut able = known.target_replicas().iter().filter(|id| in_sync.contains(id));
+    let broker = scene.image.broker(*able.find(|id| scene.image.membership().operation_of(**id).is_none())?)?;
+    Some(ReplicaKey { broker: broker.id, directory: broker.directory })
+}

@@ -1,0 +1,36 @@
+//! Estimates the time that an operation still needs, from its recent rate (membership P9).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use millrace_metadata::moves::REPLICA_BYTES;
+use millrace_types::Instant;
+
+/// The rate is taken over this time.
+pub(super) const WINDOW: Duration = Duration::from_secs(30);
+
+/// The work that was left at each recent report, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Estimate {
+    samples: VecDeque<(Instant, u64)>,
+}
+
+impl Estimate {
+    /// Adds a sample, and returns the time left. Each partition is charged some bytes, since an empty one takes time too.
+    pub(super) fn sample(&mut self, now: Instant, partitions: u64, bytes: u64) -> Option<Duration> {
+        let left = bytes.saturating_add(partitions.saturating_mul(REPLICA_BYTES));
+        while self.samples.get(1).is_some_and(|(at, _)| at.after(WINDOW) <= now) {
+            self.samples.pop_front();
+        }
+        self.samples.push_back((now, left));
+        let (since, before) = self.samples.front().copied()?;
+        let done = before.checked_sub(left).filter(|done| *done > 0)?;
+        Duration::try_from_secs_f64(now.since(since).as_secs_f64() * left as f64 / done as f64).ok()
+    }
+
+    /// Whether the work has not shrunk during the whole window.
+    pub(super) fn is_stalled(&self) -> bool {
+        let ends = self.samples.front().zip(self.samples.back());
+        ends.is_some_and(|((since, before), (now, left))| since.after(WINDOW) <= *now && left >= before)
+    }
+}

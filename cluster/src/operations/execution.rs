@@ -1,0 +1,251 @@
+//! The execution of one operation that moves replicas: plan, begin the moves, end (membership P1 to P4).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_metadata::Assignment;
+use millrace_metadata::membership::{MembershipCommand, Operation, OperationKind};
+use millrace_metadata::moves::{Absent, Plan, Planner, concerns, obstacle};
+use millrace_types::{BrokerId, Instant, TopicPartition};
+
+use super::estimate::{Estimate, WINDOW};
+use super::event::OperationsEffect;
+use super::queue::{Hindrance, Queue};
+use super::scene::Scene;
+use super::survey::Survey;
+use crate::directory::{Liveness, Progress};
+
+/// The work of planning in one step. It takes a few milliseconds of the thread that also serves the sessions.
+const PLANNING_BUDGET: usize = 200_000;
+
+/// The operator is told of the metadata log when it has decided nothing for this long, although a command waits.
+const LOG_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The inputs whose change makes a plan obsolete. Sizes and rates are not among them, since they never stand still.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Basis {
+    leaving: Vec<OperationKind>,
+    receivers: Vec<BrokerId>,
+    absent: Absent,
+}
+
+/// The state of planning.
+#[derive(Debug, Default)]
+enum Stage {
+    /// A plan is needed.
+    #[default]
+    Unplanned,
+    Planning(Box<Planner>),
+    /// The queue holds the rest of the plan.
+    Planned {
+        /// Whether the plan had any move.
+        had_moves: bool,
+        /// A partition for which too few brokers are available, and the number of such partitions.
+        unplaced: Option<(TopicPartition, u64)>,
+    },
+}
+
+/// A partition that is being reassigned.
+type Moving<'a> = (TopicPartition, &'a Assignment);
+
+/// The executor's state for one operation. Another broker can take over without it.
+#[derive(Debug, Default)]
+pub(super) struct Execution {
+    basis: Basis,
+    stage: Stage,
+    /// The epoch of the image from which the last plan was made.
+    planned_epoch: u64,
+    /// Whether a rebalance has begun all moves of a plan that levels the brokers. Later plans do not level again, so
+    /// that changing loads cannot keep it running.
+    is_level: bool,
+    queue: Queue,
+    /// The metadata epoch at which a command was proposed and has not been decided since, and the time of that.
+    undecided: Option<(u64, Instant)>,
+    /// The cause that kept the operation from ending at the last attempt.
+    unfinished: Option<String>,
+    next_ending: Instant,
+    estimate: Estimate,
+    next_report: Instant,
+}
+
+impl Execution {
+    /// Takes the next steps, and returns when to be called again.
+    pub(super) fn advance(
+        &mut self,
+        scene: Scene<'_>,
+        operation: &Operation,
+        absent: &Absent,
+        survey: &mut Survey,
+        out: &mut Vec<OperationsEffect>,
+    ) -> Instant {
+        self.follow(scene, absent);
+        let own = scene.moving().filter(|(_, topic, known)| concerns(scene.image, operation, topic, known));
+        let own: Vec<Moving<'_>> = own.map(|(partition, _, known)| (partition, known)).collect();
+        let (first, effects) = (precedent(scene, operation), out.len());
+        let mut deadline = Instant::NEVER;
+        if has_returned(scene, operation.kind) {
+            if self.next_ending <= scene.now {
+                self.next_ending = scene.now.after(scene.settings.interval);
+                out.push(OperationsEffect::Propose(MembershipCommand::Cancel(operation.number)));
+            }
+        } else if first.is_none() {
+            self.plan(scene, operation, survey);
+            self.queue.dispatch(scene, operation, own.is_empty(), out);
+            if own.is_empty() && self.queue.len() == 0 && self.next_ending <= scene.now {
+                self.end(scene, operation, out);
+            }
+            let has_planning = match self.stage {
+                Stage::Unplanned => survey.prepare(scene),
+                Stage::Planning(_) => true,
+                Stage::Planned { .. } => false,
+            };
+            deadline = if has_planning { scene.now } else { self.queue.deadline() };
+        }
+        self.undecided = self.undecided.filter(|(epoch, _)| *epoch == scene.image.epoch());
+        if out.len() > effects {
+            self.undecided.get_or_insert_with(|| (scene.image.epoch(), scene.now));
+        }
+        if self.next_report <= scene.now {
+            self.next_report = scene.now.after(scene.settings.interval);
+            self.report(scene, operation.number, (&own, first), survey, out);
+        }
+        deadline.min(self.next_report)
+    }
+
+    /// Drops the plan if the brokers have changed.
+    fn follow(&mut self, scene: Scene<'_>, absent: &Absent) {
+        let kinds = scene.image.membership().operations.values().map(|operation| operation.kind);
+        let basis = Basis {
+            leaving: kinds.filter(|kind| kind.leaving().is_some()).collect(),
+            receivers: scene.image.data_brokers().map(|broker| broker.id).collect(),
+            absent: absent.clone(),
+        };
+        if basis != self.basis {
+            (self.basis, self.stage, self.is_level, self.queue) = (basis, Stage::Unplanned, false, Queue::default());
+        }
+    }
+
+    fn plan(&mut self, scene: Scene<'_>, operation: &Operation, survey: &mut Survey) {
+        if matches!(self.stage, Stage::Unplanned) && survey.prepare(scene) {
+            let levels = operation.kind.leaving().is_none() && !self.is_level;
+            let planner = Planner::new(Arc::clone(scene.image), operation.clone(), self.basis.absent.clone(), levels);
+            (self.stage, self.planned_epoch) = (Stage::Planning(Box::new(planner)), scene.image.epoch());
+        }
+        let Stage::Planning(planner) = &mut self.stage else { return };
+        let Some(plan) = planner.advance(PLANNING_BUDGET, &|partition| survey.load(partition)) else { return };
+        let Plan { moves, unplaced, first_unplaced } = plan;
+        tracing::debug!(operation = operation.number, moves = moves.len(), unplaced, "planned an operation");
+        if unplaced == 0 {
+            self.next_ending = scene.now;
+        }
+        if !moves.is_empty() {
+            self.estimate = Estimate::default();
+        }
+        self.stage =
+            Stage::Planned { had_moves: !moves.is_empty(), unplaced: first_unplaced.map(|first| (first, unplaced)) };
+        (self.queue, self.unfinished) = (Queue::new(moves), None);
+    }
+
+    /// Ends the operation if it has reached its aim, or asks for another plan. No move of it waits or is under way.
+    fn end(&mut self, scene: Scene<'_>, operation: &Operation, out: &mut Vec<OperationsEffect>) {
+        let subject = operation.kind.leaving();
+        let planned = match self.stage {
+            Stage::Planned { had_moves, unplaced } => Some((had_moves, unplaced.is_some())),
+            _ if subject.is_some() => None,
+            _ => return,
+        };
+        self.next_ending = scene.now.after(scene.settings.interval);
+        self.unfinished = obstacle(scene.image, operation);
+        self.is_level = planned.is_some();
+        if self.unfinished.is_some() || (subject.is_none() && planned != Some((false, false))) {
+            if planned.is_some_and(|(had_moves, _)| had_moves || self.planned_epoch != scene.image.epoch()) {
+                self.stage = Stage::Unplanned;
+            }
+        } else if let Some(id) = subject.filter(|id| scene.image.acceptors().iter().any(|one| one.broker == *id)) {
+            self.unfinished = Some(format!(
+                "Broker {id} is still an acceptor of the metadata log. The acceptors change a few seconds after most \
+                 of the new ones are reachable."
+            ));
+        } else {
+            out.push(OperationsEffect::Propose(MembershipCommand::Finish(operation.number)));
+        }
+    }
+
+    /// Publishes the progress. `first` is an operation that goes before this one.
+    fn report(
+        &mut self,
+        scene: Scene<'_>,
+        number: u64,
+        (own, first): (&[Moving<'_>], Option<&Operation>),
+        survey: &Survey,
+        out: &mut Vec<OperationsEffect>,
+    ) {
+        let unplaced = match self.stage {
+            Stage::Planned { unplaced, .. } => unplaced,
+            _ if first.is_some() => None,
+            // The amount of work is unknown, and a report of none would look like the end.
+            _ => return self.next_report = scene.now.after(scene.settings.interval / 5),
+        };
+        let lacking = own.iter().map(|(partition, known)| survey.lacking(*partition, known));
+        let bytes_left = lacking.fold(self.queue.bytes(), u64::saturating_add);
+        let partitions_left = (self.queue.len() + own.len()) as u64 + unplaced.map_or(0, |(_, count)| count);
+        let time_left = self.estimate.sample(scene.now, partitions_left, bytes_left);
+        let waits_for = match first {
+            Some(first) => Some(format!("Operation {}, a {}, goes first.", first.number, first.kind.name())),
+            None => self.waits_for(scene, own, unplaced.map(|(partition, _)| partition)),
+        };
+        scene.report(number, Progress { executor: scene.me, partitions_left, bytes_left, time_left, waits_for }, out);
+    }
+
+    /// Describes why the operation cannot advance; `None` if it can (L6).
+    fn waits_for(&self, scene: Scene<'_>, own: &[Moving<'_>], unplaced: Option<TopicPartition>) -> Option<String> {
+        if self.undecided.is_some_and(|(_, since)| since.after(LOG_PATIENCE) <= scene.now) {
+            return Some("The metadata log decides nothing. It needs a majority of its acceptors.".to_owned());
+        }
+        let hindrance =
+            |(partition, known): &Moving<'_>| Hindrance::of(scene, *partition, known, known.target_replicas());
+        if let Some((partition, _)) = own.iter().find(|moving| hindrance(moving).is_none()) {
+            return self.estimate.is_stalled().then(|| {
+                format!(
+                    "Partition {} has come no closer to its new replicas for {} s. It may be written faster than the \
+                     operation's rate; `millrace explain` shows its replicas.",
+                    scene.name(*partition),
+                    WINDOW.as_secs()
+                )
+            });
+        }
+        if self.queue.has_proposed() || self.queue.is_paced {
+            return None;
+        }
+        let hindered = own.iter().find_map(hindrance).or(self.queue.hindrance).map(|one| one.describe(scene));
+        let crowded =
+            || (self.queue.len() > 0).then(|| "Its brokers are busy with moves of other operations.".to_owned());
+        let short = || {
+            let name = scene.name(unplaced?);
+            Some(format!("Too few reachable brokers can hold the replicas of partition {name}. Start or add a broker."))
+        };
+        hindered.or_else(crowded).or_else(short).or_else(|| self.unfinished.clone())
+    }
+}
+
+/// Whether the broker of a heal lives.
+fn has_returned(scene: Scene<'_>, kind: OperationKind) -> bool {
+    let OperationKind::Heal { broker, start } = kind else { return false };
+    let is_alive = scene.directory.observed().gossip(broker).is_some_and(|gossip| gossip.liveness == Liveness::Alive);
+    is_alive || scene.is_reachable(broker) || scene.image.start_of(broker) != Some(start)
+}
+
+/// An operation that goes before this one (membership P4). A rebalance waits until all leaving brokers are gone. A
+/// decommission waits only for a heal that can advance, so that a stuck heal does not block its own remedy.
+fn precedent<'a>(scene: Scene<'a>, operation: &Operation) -> Option<&'a Operation> {
+    let mut others = scene.image.membership().operations.values();
+    let advances =
+        |heal: &Operation| scene.directory.observed().progress(heal.number).is_none_or(|one| one.waits_for.is_none());
+    match operation.kind {
+        OperationKind::Rebalance { .. } => others.find(|other| other.kind.leaving().is_some()),
+        OperationKind::Decommission { .. } | OperationKind::Replace { .. } => {
+            others.find(|other| matches!(other.kind, OperationKind::Heal { .. }) && advances(other))
+        }
+        OperationKind::Drain { .. } | OperationKind::Heal { .. } => None,
+    }
+}

@@ -1,0 +1,155 @@
+//! Tracks for how long brokers have been unreachable, and begins to heal a lost one (membership P6).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use millrace_metadata::membership::{MembershipCommand, OperationKind};
+use millrace_metadata::moves::Absent;
+use millrace_metadata::{Command, CommandResult, TopicIds, plan};
+use millrace_mutation::mutation;
+use millrace_types::{BrokerId, Instant};
+
+use super::codec::Message;
+use super::event::OperationsEffect;
+use super::scene::Scene;
+use crate::directory::Liveness;
+
+/// The least and the most time between two reports of unreachable brokers.
+const REPORT_INTERVAL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+
+/// A report counts for this many intervals.
+const REPORT_LIFE: u32 = 3;
+
+/// A registered broker without a session.
+#[derive(Debug)]
+struct Absence {
+    since: Instant,
+    /// The broker's last registered process. A newer one shows that the broker lives.
+    start: Option<u64>,
+    /// Whether a heal of the broker is in progress.
+    is_healed: bool,
+    /// The last cause that was logged for not healing the broker.
+    logged: Option<String>,
+}
+
+/// The unreachable brokers, as this broker and the others see them.
+#[derive(Debug, Default)]
+pub(super) struct Lost {
+    absent: BTreeMap<BrokerId, Absence>,
+    /// The brokers that each other broker has missed for the whole timeout, and the time of its report.
+    reports: BTreeMap<BrokerId, (Instant, BTreeSet<BrokerId>)>,
+    next_report: Instant,
+}
+
+impl Lost {
+    /// Follows the image and the sessions. The wait begins anew after a heal was cancelled.
+    pub(super) fn follow(&mut self, scene: Scene<'_>) {
+        let is_absent = |id: &BrokerId| scene.image.broker(*id).is_some() && !scene.is_reachable(*id);
+        self.absent.retain(|id, _| is_absent(id));
+        self.reports.retain(|id, _| scene.is_reachable(*id));
+        for id in scene.image.brokers().keys().copied().filter(is_absent) {
+            let operation = scene.image.membership().operation_of(id);
+            let is_healed = operation.is_some_and(|operation| matches!(operation.kind, OperationKind::Heal { .. }));
+            let new = || Absence { since: scene.now, start: scene.image.start_of(id), is_healed, logged: None };
+            let absence = self.absent.entry(id).or_insert_with(new);
+            if absence.start != scene.image.start_of(id) || (absence.is_healed && !is_healed) {
+                *absence = new();
+            }
+            absence.is_healed = is_healed;
+        }
+    }
+
+    fn absent_for(&self, now: Instant, time: Duration) -> BTreeSet<BrokerId> {
+        self.absent.iter().filter(|(_, absence)| absence.since.after(time) <= now).map(|(id, _)| *id).collect()
+    }
+
+    /// The brokers that plans must do without.
+    pub(super) fn for_plans(&self, scene: Scene<'_>) -> Absent {
+        Absent {
+            avoided: self.absent_for(scene.now, scene.settings.avoid_timeout.min(scene.settings.receiver_timeout)),
+            given_up: self.absent_for(scene.now, scene.settings.receiver_timeout),
+        }
+    }
+
+    /// Stores the report of another broker.
+    pub(super) fn note_report(&mut self, scene: Scene<'_>, from: BrokerId, brokers: &[(BrokerId, Duration)]) {
+        let Some(timeout) = scene.settings.lost_timeout.filter(|_| scene.image.broker(from).is_some()) else { return };
+        let missed = brokers.iter().filter(|(id, time)| *time >= timeout && self.absent.contains_key(id));
+        self.reports.insert(from, (scene.now, missed.map(|(id, _)| *id).collect()));
+    }
+
+    /// Reports the brokers that are overdue, and proposes to heal the lost ones. Returns when to be called again.
+    pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
+        let Some(timeout) = scene.settings.lost_timeout else { return Instant::NEVER };
+        let staying = |id: &BrokerId| !scene.image.membership().is_leaving(*id);
+        let first = self.absent.iter().filter(|(id, _)| staying(id)).map(|(_, absence)| absence.since).min();
+        let due = first.map_or(Instant::NEVER, |since| since.after(timeout).max(self.next_report));
+        if due > scene.now {
+            return due;
+        }
+        let interval = (timeout / 10).clamp(REPORT_INTERVAL.0, REPORT_INTERVAL.1);
+        self.next_report = scene.now.after(interval);
+        self.reports.retain(|_, (at, _)| at.after(interval * REPORT_LIFE) > scene.now);
+        let times = self.absent.iter().map(|(id, absence)| (*id, scene.now.since(absence.since)));
+        scene.broadcast(&Message::Unreachable(times.collect()), out);
+        for broker in self.absent_for(scene.now, timeout).into_iter().filter(staying) {
+            self.consider(scene, broker, out);
+        }
+        self.next_report
+    }
+
+    /// Proposes a heal if most brokers miss `broker`. Of those, the one with the lowest id proposes.
+    fn consider(&mut self, scene: Scene<'_>, broker: BrokerId, out: &mut Vec<OperationsEffect>) {
+        let agreeing: Vec<BrokerId> =
+            self.reports.iter().filter(|(_, (_, missed))| missed.contains(&broker)).map(|(id, _)| *id).collect();
+        if !is_majority(agreeing.len() + 1, scene.image.brokers().len()) || agreeing.iter().any(|id| *id < scene.me) {
+            return;
+        }
+        let gone: BTreeSet<BrokerId> = self.absent.keys().copied().collect();
+        let Some(absence) = self.absent.get_mut(&broker) else { return };
+        let kind = OperationKind::Heal { broker, start: absence.start.unwrap_or(0) };
+        let command = MembershipCommand::Begin { kind, bytes_per_second: None };
+        // The log returns no result to this core, so a trial finds the cause of a refusal for the operator.
+        let refusal = || {
+            let image = scene.image.with_unreachable(gone.clone());
+            match plan(&image, &mut TopicIds::new(0), Command::Membership(command.clone())).result {
+                CommandResult::Failed(error) => Some(error.message),
+                _ => None,
+            }
+        };
+        let cause = sign_of_cut(scene, broker, &gone).map(str::to_owned).or_else(refusal);
+        match &cause {
+            Some(_) if absence.logged == cause => {}
+            Some(cause) => tracing::warn!(%broker, cause, "a broker is lost, and is not healed"),
+            None => {
+                tracing::warn!(%broker, "a broker is lost; moving its replicas to other brokers");
+                out.push(OperationsEffect::Propose(command));
+            }
+        }
+        absence.logged = cause;
+    }
+}
+
+/// Whether enough brokers miss a broker. A few that miss it may only have lost their own links to it.
+#[mutation(HealOnOwnView => true)]
+fn is_majority(agreeing: usize, registered: usize) -> bool {
+    agreeing > registered / 2
+}
+
+/// Describes why the absence of `broker` looks like a cut network. Healing would then copy much data from few brokers,
+/// and remove brokers that still live.
+#[mutation(HealInCut => None)]
+fn sign_of_cut(scene: Scene<'_>, broker: BrokerId, gone: &BTreeSet<BrokerId>) -> Option<&'static str> {
+    let brokers = scene.image.brokers();
+    let mut racks = gone.iter().filter_map(|id| brokers.get(id)?.rack.as_ref());
+    let is_gone = |rack: &String| brokers.values().all(|one| one.rack.as_ref() != Some(rack) || gone.contains(&one.id));
+    if scene.directory.observed().gossip(broker).is_some_and(|gossip| gossip.liveness != Liveness::Down) {
+        Some("Gossip still reaches it.")
+    } else if gone.len() * 3 >= brokers.len() {
+        Some("A third of the brokers or more are unreachable. If it is gone for good, run `millrace cluster replace`.")
+    } else if racks.any(is_gone) {
+        Some("A whole rack is unreachable. If it is gone for good, run `millrace cluster replace`.")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,30 @@
+//! Executes drains, decommissions, replacements and rebalances, and heals after the loss of a broker (membership P1 to
+//! P9; `docs/internals/operations.md`).
+//!
+//! [`Operations`] is the core, and every broker runs it. It stores nothing: the aims are in the metadata log, and the
+//! next step follows from the image. The log checks each command again, so a core with an outdated view does no harm.
+//!
+//! # The host's duties
+//!
+//! 1. Send [`OperationsEvent::Changed`] after the directory has published an image, or a change of reachability.
+//! 2. Send [`OperationsEvent::Leader`] after the leader of a local replica has changed, or the replica was removed.
+//! 3. Deliver the messages of [`Plane::Operations`](crate::sessions::Plane::Operations).
+
+mod codec;
+mod core;
+mod drain;
+mod estimate;
+mod event;
+mod execution;
+mod lost;
+mod queue;
+mod rates;
+mod scene;
+mod settings;
+mod survey;
+#[cfg(test)]
+mod tests;
+
+pub use self::core::Operations;
+pub use self::event::{OperationsEffect, OperationsEvent};
+pub use self::settings::OperationSettings;

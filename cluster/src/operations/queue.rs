@@ -1,0 +1,174 @@
+//! The planned moves of an operation that have not begun. They begin as the limits allow (membership P4).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use millrace_metadata::Assignment;
+use millrace_metadata::membership::{MembershipCommand, Move, Operation};
+use millrace_metadata::moves::{MAX_MOVES_PER_COMMAND, PlannedMove, Traffic};
+use millrace_types::{BrokerId, Instant, TopicPartition};
+
+use super::event::OperationsEffect;
+use super::scene::Scene;
+
+/// How far moves may begin ahead of the rate, so that a late timer costs no throughput.
+const BURST: Duration = Duration::from_millis(100);
+
+/// The sessions limit all but the last fetch of a move. So moves that have ended are at most this far ahead of the rate.
+const UNLIMITED_BYTES: u64 = 8 << 20;
+
+/// The reason why a move cannot advance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hindrance {
+    /// The partition has no reachable leader.
+    NoLeader(TopicPartition),
+    /// This broker of the target is unreachable.
+    Unreachable(TopicPartition, BrokerId),
+}
+
+impl Hindrance {
+    /// The reason why the partition cannot move to the replicas `to` now. A change of their order is never hindered.
+    pub(super) fn of(scene: Scene<'_>, partition: TopicPartition, known: &Assignment, to: &[BrokerId]) -> Option<Self> {
+        let is_new = |id: &BrokerId| !known.replicas.contains(id);
+        let is_order = to.len() == known.replicas.len() && !to.iter().any(is_new) && to != known.replicas;
+        if !is_order && scene.directory.leader(&partition).is_none() {
+            return Some(Self::NoLeader(partition));
+        }
+        // A partition that loses replicas needs those that remain.
+        let mut needed = to.iter().filter(|id| is_new(id) || to.len() < known.replicas.len());
+        needed.find(|id| !scene.is_reachable(**id)).map(|id| Self::Unreachable(partition, *id))
+    }
+
+    pub(super) fn describe(self, scene: Scene<'_>) -> String {
+        match self {
+            Self::NoLeader(partition) => {
+                format!("Partition {} has no leader. `millrace explain` shows the cause.", scene.name(partition))
+            }
+            Self::Unreachable(partition, broker) => {
+                format!("Broker {broker} is unreachable, and partition {} needs it.", scene.name(partition))
+            }
+        }
+    }
+}
+
+/// The moves that wait, and those that are proposed and not yet in the image.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    waiting: VecDeque<PlannedMove>,
+    /// The proposed moves, each with the time at which it is proposed again.
+    proposed: Vec<(PlannedMove, Instant)>,
+    /// The bytes of all moves in `waiting` and `proposed`.
+    bytes: u64,
+    /// The time at which the proposed and begun moves would be copied at exactly the rate.
+    paid_until: Instant,
+    /// The rate with which `paid_until` was computed.
+    rate: u64,
+    /// A reason why the last attempt has left a move waiting, other than the limits.
+    pub(super) hindrance: Option<Hindrance>,
+    /// Whether the last attempt has left a move waiting for the rate.
+    pub(super) is_paced: bool,
+}
+
+impl Queue {
+    pub(super) fn new(waiting: VecDeque<PlannedMove>) -> Self {
+        let bytes = waiting.iter().map(|planned| planned.bytes).fold(0, u64::saturating_add);
+        Self { waiting, bytes, ..Self::default() }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.waiting.len() + self.proposed.len()
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) const fn has_proposed(&self) -> bool {
+        !self.proposed.is_empty()
+    }
+
+    /// When the rate allows the next move; `NEVER` if no move waits for it.
+    pub(super) fn deadline(&self) -> Instant {
+        if self.is_paced { earlier(self.paid_until, BURST) } else { Instant::NEVER }
+    }
+
+    fn cost(&self, bytes: u64) -> Duration {
+        Duration::try_from_secs_f64(bytes as f64 / self.rate.max(1) as f64).unwrap_or(Duration::MAX)
+    }
+
+    /// Proposes the moves that can begin. `is_idle` tells that no move of the operation is under way.
+    pub(super) fn dispatch(
+        &mut self,
+        scene: Scene<'_>,
+        operation: &Operation,
+        is_idle: bool,
+        out: &mut Vec<OperationsEffect>,
+    ) {
+        if std::mem::replace(&mut self.rate, scene.rate_of(operation)) != self.rate {
+            self.paid_until = scene.now;
+        }
+        let mut traffic = Traffic::default();
+        scene.moving().for_each(|(partition, _, known)| traffic.note(partition, known));
+        self.settle(scene, &mut traffic);
+        if is_idle && self.proposed.is_empty() {
+            self.paid_until = self.paid_until.min(scene.now.after(self.cost(UNLIMITED_BYTES)));
+        }
+        (self.hindrance, self.is_paced) = (None, false);
+        let (mut moves, mut without_room) = (Vec::new(), Vec::new());
+        for _ in 0..self.waiting.len().min(MAX_MOVES_PER_COMMAND.saturating_sub(self.proposed.len())) {
+            let Some(planned) = self.waiting.pop_front() else { break };
+            let Some((partition, known)) = still_due(scene, &planned.step) else {
+                self.bytes = self.bytes.saturating_sub(planned.bytes);
+                continue;
+            };
+            if let Some(hindrance) = Hindrance::of(scene, partition, known, &planned.step.to) {
+                self.hindrance.get_or_insert(hindrance);
+                self.waiting.push_back(planned);
+            } else if planned.bytes > 0 && self.paid_until > scene.now.after(BURST) {
+                self.is_paced = true;
+                without_room.push(planned);
+            } else if traffic.admit(scene.image, partition, known, &planned.step.to) {
+                self.paid_until = self.paid_until.max(scene.now).after(self.cost(planned.bytes));
+                moves.push(planned.step.clone());
+                self.proposed.push((planned, scene.now.after(scene.settings.interval)));
+            } else {
+                without_room.push(planned);
+            }
+        }
+        without_room.into_iter().rev().for_each(|planned| self.waiting.push_front(planned));
+        if !moves.is_empty() {
+            out.push(OperationsEffect::Propose(MembershipCommand::Move { operation: operation.number, moves }));
+        }
+    }
+
+    /// Drops the proposed moves that have begun, and counts the others in `traffic`. A move waits again if it is overdue,
+    /// or if another executor has taken its room.
+    fn settle(&mut self, scene: Scene<'_>, traffic: &mut Traffic) {
+        for (planned, until) in std::mem::take(&mut self.proposed) {
+            match still_due(scene, &planned.step) {
+                None => self.bytes = self.bytes.saturating_sub(planned.bytes),
+                Some((partition, known))
+                    if until > scene.now && traffic.admit(scene.image, partition, known, &planned.step.to) =>
+                {
+                    self.proposed.push((planned, until));
+                }
+                Some(_) => {
+                    self.paid_until = earlier(self.paid_until, self.cost(planned.bytes));
+                    self.waiting.push_front(planned);
+                }
+            }
+        }
+    }
+}
+
+fn earlier(at: Instant, by: Duration) -> Instant {
+    Instant::from_micros(at.as_micros().saturating_sub(u64::try_from(by.as_micros()).unwrap_or(u64::MAX)))
+}
+
+/// The partition and its assignment, unless the move has begun or another change has made it obsolete.
+fn still_due<'a>(scene: Scene<'a>, step: &Move) -> Option<(TopicPartition, &'a Assignment)> {
+    let partition = TopicPartition::new(step.topic, step.partition);
+    let (_, known) = scene.find(partition)?;
+    let moves_witness = known.target_witness().is_some_and(|id| scene.image.membership().is_leaving(id));
+    (known.target_replicas() == step.from && (step.from != step.to || moves_witness)).then_some((partition, known))
+}

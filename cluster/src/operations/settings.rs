@@ -1,0 +1,43 @@
+//! The timeouts and the default rate of operations.
+
+use std::time::Duration;
+
+use millrace_metadata::config::BrokerConfig;
+
+/// The timeout for receivers if healing is turned off.
+const RECEIVER_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The settings of the executor and of healing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OperationSettings {
+    /// `broker.lost.timeout.ms`: how long a broker must be unreachable to be healed. `None` turns healing off.
+    pub lost_timeout: Option<Duration>,
+    /// How long a broker must be unreachable until its unfinished moves get another receiver.
+    pub receiver_timeout: Duration,
+    /// How long a broker must be unreachable until plans leave it out. A restart should not unbalance the cluster.
+    pub avoid_timeout: Duration,
+    /// The interval between reports of progress, and between repetitions of a command that has had no effect.
+    pub interval: Duration,
+    /// The time between the two samples from which the write rate of a partition is computed.
+    pub rate_window: Duration,
+    /// `replica.catch.up.bytes.per.second`: the rate of an operation that has none of its own.
+    pub bytes_per_second: u64,
+}
+
+impl OperationSettings {
+    /// The settings of a broker that was started with `config`.
+    #[must_use]
+    pub fn of(config: &BrokerConfig) -> Self {
+        let number = |key: &str| u64::try_from(config.number(key)).ok();
+        let lost_timeout = number("broker.lost.timeout.ms").filter(|millis| *millis > 0).map(Duration::from_millis);
+        let receiver_timeout = lost_timeout.unwrap_or(RECEIVER_TIMEOUT);
+        Self {
+            lost_timeout,
+            receiver_timeout,
+            avoid_timeout: receiver_timeout.min(Duration::from_secs(30)),
+            interval: Duration::from_millis(500),
+            rate_window: Duration::from_secs(1),
+            bytes_per_second: number("replica.catch.up.bytes.per.second").unwrap_or(1).max(1),
+        }
+    }
+}

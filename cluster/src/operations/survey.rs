@@ -1,0 +1,198 @@
+//! Collects the sizes and write rates of partitions for plans, and the bytes that moves have copied (membership P7, P9).
+//!
+//! Brokers keep no figures for this. The executor asks for the extent of logs, a page at a time, and gets a rate by
+//! asking twice. A partition without an answer counts as empty: that makes a plan less even, but not wrong.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_metadata::moves::Load;
+use millrace_metadata::{Assignment, Topic};
+use millrace_types::{BrokerId, Instant, TopicPartition};
+
+use super::codec::{MAX_ENTRIES, Message, Size};
+use super::event::OperationsEffect;
+use super::scene::Scene;
+use crate::directory::Directory;
+
+/// A survey serves new plans for this long.
+const LIFE: Duration = Duration::from_secs(60);
+
+/// How long a page waits for its answers.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The token of questions about moving partitions. Pages have higher ones.
+const MOVING: u64 = 0;
+
+/// The last answer about a partition.
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    at: Instant,
+    end: u64,
+    load: Load,
+}
+
+/// One walk over all partitions.
+#[derive(Debug)]
+struct Walk {
+    topics: Vec<Arc<Topic>>,
+    /// The position of the next topic, and the number of its next partition.
+    next: (usize, i32),
+    /// When the second walk may begin; `None` in the second walk.
+    repeat_at: Option<Instant>,
+    /// The brokers that have not answered the last page.
+    awaited: BTreeSet<BrokerId>,
+    /// The next page is sent at this time, or when the last is answered.
+    until: Instant,
+}
+
+/// The figures that the operations of this executor share.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    samples: BTreeMap<TopicPartition, Sample>,
+    walk: Option<Walk>,
+    token: u64,
+    fresh_until: Instant,
+    /// The size of each replica of the moving partitions.
+    replicas: BTreeMap<(TopicPartition, BrokerId), u64>,
+    next_question: Instant,
+}
+
+/// The extents of this broker's replicas of `partitions`.
+pub(super) fn measure(directory: &Directory, partitions: &[TopicPartition]) -> Vec<Size> {
+    let offset = |offset: i64| u64::try_from(offset).unwrap_or(0);
+    let size = |partition: &TopicPartition| {
+        let log = &directory.partition(partition)?.log;
+        Some(Size {
+            partition: *partition,
+            bytes: log.size_bytes(),
+            start: offset(log.log_start()),
+            end: offset(log.log_end()),
+        })
+    };
+    partitions.iter().filter_map(size).collect()
+}
+
+impl Survey {
+    pub(super) fn load(&self, partition: TopicPartition) -> Load {
+        self.samples.get(&partition).map_or_else(Load::default, |sample| sample.load)
+    }
+
+    /// The bytes that the new replicas of a moving partition still lack.
+    pub(super) fn lacking(&self, partition: TopicPartition, known: &Assignment) -> u64 {
+        let size = |broker: &BrokerId| self.replicas.get(&(partition, *broker)).copied();
+        let whole = known.replicas.iter().filter_map(size).max().unwrap_or_else(|| self.load(partition).bytes);
+        known.adding().iter().map(|id| whole.saturating_sub(size(id).unwrap_or(0))).fold(0, u64::saturating_add)
+    }
+
+    /// Whether the loads are recent enough for a plan. If not, a survey begins.
+    pub(super) fn prepare(&mut self, scene: Scene<'_>) -> bool {
+        if self.walk.is_none() && self.fresh_until <= scene.now {
+            self.samples.clear();
+            self.walk = Some(Walk {
+                topics: scene.image.unsorted_topics().cloned().collect(),
+                next: (0, 0),
+                repeat_at: Some(scene.now.after(scene.settings.rate_window)),
+                awaited: BTreeSet::new(),
+                until: scene.now,
+            });
+        }
+        self.walk.is_none()
+    }
+
+    /// When [`Survey::advance`] has work.
+    pub(super) fn deadline(&self) -> Instant {
+        self.walk.as_ref().map_or(Instant::NEVER, |walk| walk.until)
+    }
+
+    /// Asks about the next page of partitions, and about the moving ones, if that is due.
+    pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) {
+        if self.next_question <= scene.now {
+            self.next_question = scene.now.after(scene.settings.interval);
+            let moving = || scene.moving().take(MAX_ENTRIES);
+            let hosts: BTreeSet<_> =
+                moving().flat_map(|(partition, _, known)| known.involved().map(move |id| (partition, id))).collect();
+            self.replicas.retain(|replica, _| hosts.contains(replica));
+            self.ask(scene, MOVING, hosts, out);
+        }
+        let Some(walk) = self.walk.as_mut().filter(|walk| walk.until <= scene.now) else { return };
+        let page = walk.page(scene);
+        if page.is_empty() {
+            // Logs without records have no rate.
+            match walk.repeat_at.take().filter(|_| self.samples.values().any(|sample| sample.load.bytes > 0)) {
+                Some(at) => (walk.next, walk.until) = ((0, 0), at),
+                None => (self.walk, self.fresh_until) = (None, scene.now.after(LIFE)),
+            }
+            return;
+        }
+        (walk.awaited, walk.until) = (page.iter().map(|(_, id)| *id).collect(), scene.now.after(PAGE_TIMEOUT));
+        self.token += 1;
+        self.ask(scene, self.token, page, out);
+    }
+
+    fn ask(
+        &mut self,
+        scene: Scene<'_>,
+        token: u64,
+        replicas: impl IntoIterator<Item = (TopicPartition, BrokerId)>,
+        out: &mut Vec<OperationsEffect>,
+    ) {
+        let mut by_broker: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
+        replicas.into_iter().for_each(|(partition, broker)| by_broker.entry(broker).or_default().push(partition));
+        for (to, partitions) in by_broker {
+            if to == scene.me {
+                self.note_sizes(scene, to, token, &measure(scene.directory, &partitions));
+            } else {
+                out.push(OperationsEffect::Send { to, message: Message::Ask { token, partitions }.encode() });
+            }
+        }
+    }
+
+    /// Stores the answer of broker `from`.
+    pub(super) fn note_sizes(&mut self, scene: Scene<'_>, from: BrokerId, token: u64, sizes: &[Size]) {
+        let sizes = sizes.iter().filter(|size| scene.find(size.partition).is_some());
+        if token == MOVING {
+            return self.replicas.extend(sizes.map(|size| ((size.partition, from), size.bytes)));
+        }
+        let Some(walk) = self.walk.as_mut().filter(|_| token == self.token) else { return };
+        if walk.awaited.remove(&from) && walk.awaited.is_empty() {
+            walk.until = scene.now;
+        }
+        for size in sizes {
+            let rate = self.samples.get(&size.partition).map_or(0, |before| rate(before, size, scene.now));
+            self.samples.insert(
+                size.partition,
+                Sample { at: scene.now, end: size.end, load: Load { bytes: size.bytes, rate } },
+            );
+        }
+    }
+}
+
+impl Walk {
+    /// The next partitions, each with the broker to ask: its leader, or else any reachable replica.
+    fn page(&mut self, scene: Scene<'_>) -> Vec<(TopicPartition, BrokerId)> {
+        let mut page = Vec::new();
+        while page.len() < MAX_ENTRIES
+            && let Some(topic) = self.topics.get(self.next.0)
+        {
+            let Some(known) = topic.assignment(self.next.1) else {
+                self.next = (self.next.0 + 1, 0);
+                continue;
+            };
+            let partition = TopicPartition::new(topic.id, self.next.1);
+            let leader = scene.directory.leader(&partition).map(|leader| leader.broker);
+            let asked = leader.or_else(|| known.replicas.iter().copied().find(|id| scene.is_reachable(*id)));
+            page.extend(asked.map(|broker| (partition, broker)));
+            self.next.1 += 1;
+        }
+        page
+    }
+}
+
+/// The bytes per second since the sample `before`. It counts records, since retention may have shrunk the log meanwhile.
+fn rate(before: &Sample, size: &Size, now: Instant) -> u64 {
+    let record_bytes = size.bytes as f64 / size.end.saturating_sub(size.start).max(1) as f64;
+    let seconds = now.since(before.at).as_secs_f64().max(0.1);
+    (size.end.saturating_sub(before.end) as f64 * record_bytes / seconds) as u64
+}

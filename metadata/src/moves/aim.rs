@@ -1,0 +1,71 @@
+//! The aim of an operation, expressed as conditions on the assignments (membership P1).
+
+use millrace_types::BrokerId;
+
+use crate::image::Image;
+use crate::membership::{Operation, OperationKind};
+use crate::name::CONSUMER_OFFSETS;
+use crate::topic::{Assignment, Topic};
+
+/// The most replicas that a partition on `replicas` can have once the leaving brokers are gone. A broker that has
+/// become a witness keeps the replicas that it has.
+pub(crate) fn capacity(image: &Image, replicas: &[BrokerId]) -> usize {
+    let stays = |id: &&BrokerId| !image.membership().is_leaving(**id);
+    let kept = replicas.iter().filter(stays).filter_map(|id| image.broker(*id)).filter(|one| !one.holds_data());
+    image.data_brokers().count() + kept.count()
+}
+
+/// Whether an operation of this kind may leave the topic with fewer replicas. The offsets topic follows the size of the
+/// cluster, since the operator has not chosen its replicas.
+pub(crate) fn may_lower(kind: OperationKind, topic: &Topic) -> bool {
+    matches!(kind, OperationKind::Decommission { reduce_replicas, .. } if reduce_replicas || is_offsets(topic))
+}
+
+fn is_offsets(topic: &Topic) -> bool {
+    &*topic.name == CONSUMER_OFFSETS
+}
+
+/// The number of replicas to which an operation of this kind raises the partitions of the topic.
+pub(super) fn least_replicas(image: &Image, kind: OperationKind, topic: &Topic) -> usize {
+    let OperationKind::Rebalance { replicas } = kind else { return 0 };
+    let configured = usize::try_from(image.defaults().offsets_topic_replication_factor).unwrap_or(0);
+    let wanted = replicas.map_or(0, usize::from).max(if is_offsets(topic) { configured } else { 0 });
+    if wanted == 0 { 0 } else { wanted.min(image.data_brokers().count()) }
+}
+
+/// The broker that replaces `old`, unless it is leaving too.
+pub(crate) fn successor_of(image: &Image, old: BrokerId) -> Option<&crate::Broker> {
+    match image.membership().operation_of(old)?.kind {
+        OperationKind::Replace { new, .. } if !image.membership().is_leaving(new) => image.broker(new),
+        _ => None,
+    }
+}
+
+/// Whether the operation cannot end before this partition has moved.
+///
+/// A decommission that may lower the number of replicas also answers for the partitions of other leaving brokers that
+/// need it. Otherwise it could end first, and take its permission with it.
+#[must_use]
+pub fn concerns(image: &Image, operation: &Operation, topic: &Topic, assignment: &Assignment) -> bool {
+    let Some(subject) = operation.kind.leaving() else {
+        return assignment.reassignment.as_ref().is_some_and(|one| one.operation == Some(operation.number));
+    };
+    let target = assignment.target_replicas();
+    let must_shrink =
+        || target.iter().any(|id| image.membership().is_leaving(*id)) && target.len() > capacity(image, target);
+    assignment.involved().any(|id| id == subject) || (may_lower(operation.kind, topic) && must_shrink())
+}
+
+/// Describes a partition that keeps the operation from ending; `None` if there is none.
+#[must_use]
+pub fn obstacle(image: &Image, operation: &Operation) -> Option<String> {
+    let least = match operation.kind {
+        OperationKind::Rebalance { replicas: Some(count) } => usize::from(count).min(image.data_brokers().count()),
+        _ => 0,
+    };
+    image.unsorted_topics().find_map(|topic| {
+        let is_open = |one: &Assignment| one.target_replicas().len() < least || concerns(image, operation, topic, one);
+        let number = topic.partitions.iter().position(is_open)?;
+        Some(format!("Partition {}-{number} has not moved yet.", topic.name))
+    })
+}

@@ -1,0 +1,160 @@
+//! The planner's model of the cluster: how full each broker will be once the planned moves have ended.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_mutation::mutation;
+use millrace_types::{BrokerId, TopicPartition};
+
+use crate::image::Image;
+
+/// Each replica is charged this many bytes beside its records, so that empty partitions are spread by their number.
+pub const REPLICA_BYTES: u64 = 1 << 20;
+
+/// Rates are compared with the mean rate of the brokers, but at least with this one. So a trickle in an idle cluster
+/// moves nothing.
+const LEAST_MEAN_RATE: f64 = 1_048_576.0;
+
+/// Larger figures count as this one, so that no sum overflows.
+const MAX_FIGURE: u64 = 1 << 42;
+
+/// The size of a partition and the rate at which it is written.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Load {
+    /// The bytes in its log.
+    pub bytes: u64,
+    /// The bytes that are appended per second.
+    pub rate: u64,
+}
+
+impl Load {
+    /// The load that one replica of the partition puts on its broker.
+    pub(super) fn charged(self) -> Self {
+        Self { bytes: self.bytes.min(MAX_FIGURE) + REPLICA_BYTES, rate: self.rate.min(MAX_FIGURE) }
+    }
+
+    pub(super) const fn plus(self, other: Self) -> Self {
+        Self { bytes: self.bytes.saturating_add(other.bytes), rate: self.rate.saturating_add(other.rate) }
+    }
+
+    const fn minus(self, other: Self) -> Self {
+        Self { bytes: self.bytes.saturating_sub(other.bytes), rate: self.rate.saturating_sub(other.rate) }
+    }
+}
+
+/// A registered broker.
+#[derive(Debug)]
+pub(super) struct Host {
+    pub(super) id: BrokerId,
+    /// The number of its rack. A broker without a rack has a number of its own.
+    pub(super) rack: usize,
+    pub(super) is_leaving: bool,
+    /// Whether it may get replicas: it holds data, stays, and is not avoided.
+    pub(super) is_open: bool,
+    pub(super) load: Load,
+    /// The number of partitions whose preferred leader it is.
+    pub(super) leads: usize,
+}
+
+/// A partition that the plan may move.
+#[derive(Debug)]
+pub(super) struct Item {
+    pub(super) partition: TopicPartition,
+    /// The positions of its planned brokers in [`Layout::hosts`], the preferred leader first.
+    pub(super) hosts: Vec<usize>,
+    /// The load of one replica.
+    pub(super) load: Load,
+    /// Whether the item is in [`Layout::changed`].
+    pub(super) is_changed: bool,
+}
+
+/// The brokers and the partitions.
+#[derive(Debug)]
+pub(super) struct Layout {
+    /// The brokers, by id.
+    pub(super) hosts: Vec<Host>,
+    pub(super) items: Vec<Item>,
+    /// The items that may need a move, in the order in which they were first changed.
+    pub(super) changed: Vec<usize>,
+    /// The bytes and the rate that count as a fullness of 1.
+    mean: (f64, f64),
+}
+
+impl Layout {
+    pub(super) fn new(image: &Image, avoided: &BTreeSet<BrokerId>) -> Self {
+        let mut racks = BTreeMap::new();
+        let hosts = image.brokers().values().enumerate().map(|(at, broker)| {
+            let is_leaving = image.membership().is_leaving(broker.id);
+            Host {
+                id: broker.id,
+                rack: broker.rack.as_deref().map_or(at, |name| *racks.entry(name).or_insert(at)),
+                is_leaving,
+                is_open: broker.holds_data() && !is_leaving && !avoided.contains(&broker.id),
+                load: Load::default(),
+                leads: 0,
+            }
+        });
+        Self { hosts: hosts.collect(), items: Vec::new(), changed: Vec::new(), mean: (1.0, LEAST_MEAN_RATE) }
+    }
+
+    pub(super) fn position(&self, id: BrokerId) -> Option<usize> {
+        self.hosts.binary_search_by_key(&id, |host| host.id).ok()
+    }
+
+    /// The positions of the brokers that may get replicas.
+    pub(super) fn open(&self) -> impl Iterator<Item = usize> + '_ {
+        (0..self.hosts.len()).filter(|at| self.hosts[*at].is_open)
+    }
+
+    /// Charges a partition to its brokers.
+    pub(super) fn charge(&mut self, hosts: &[usize], load: Load) {
+        for (rank, at) in hosts.iter().enumerate() {
+            let host = &mut self.hosts[*at];
+            host.load = host.load.plus(load);
+            host.leads += usize::from(rank == 0);
+        }
+    }
+
+    /// Gives an item other brokers.
+    pub(super) fn assign(&mut self, item: usize, hosts: Vec<usize>) {
+        let load = self.items[item].load;
+        self.charge(&hosts, load);
+        for (rank, at) in std::mem::replace(&mut self.items[item].hosts, hosts).into_iter().enumerate() {
+            let host = &mut self.hosts[at];
+            host.load = host.load.minus(load);
+            host.leads -= usize::from(rank == 0);
+        }
+        if !std::mem::replace(&mut self.items[item].is_changed, true) {
+            self.changed.push(item);
+        }
+    }
+
+    /// Sets the mean to the load that each open broker would have if all were equally full.
+    pub(super) fn measure(&mut self) {
+        let counted = self.hosts.iter().filter(|host| host.is_open || host.is_leaving);
+        let total = counted.fold(Load::default(), |sum, host| sum.plus(host.load));
+        let open = self.open().count().max(1) as f64;
+        self.mean = ((total.bytes as f64 / open).max(1.0), (total.rate as f64 / open).max(LEAST_MEAN_RATE));
+    }
+
+    /// The bytes and the rate of `load`, as shares of the mean.
+    pub(super) fn shares(&self, load: Load) -> (f64, f64) {
+        (load.bytes as f64 / self.mean.0, load.rate as f64 / self.mean.1)
+    }
+
+    /// The bytes that make up this share of the mean.
+    pub(super) fn bytes_of(&self, share: f64) -> u64 {
+        (share * self.mean.0).round() as u64
+    }
+
+    /// The fullness of a broker if it also had `more`: the larger of its two shares.
+    pub(super) fn fullness(&self, host: usize, more: Load) -> f64 {
+        let (bytes, rate) = self.shares(self.hosts[host].load.plus(more));
+        bytes.max(rate)
+    }
+
+    /// Whether one of `hosts` is in the rack of `host`.
+    #[mutation(LoseRack => false)]
+    pub(super) fn shares_rack(&self, host: usize, hosts: impl IntoIterator<Item = usize>) -> bool {
+        hosts.into_iter().any(|other| self.hosts[other].rack == self.hosts[host].rack)
+    }
+}

@@ -1,0 +1,139 @@
+//! The second part of a rebalance: moves replicas from full brokers to empty ones (membership P7).
+//!
+//! Each move leaves both brokers less full than the giver was, so the search ends. It runs in passes. Within a pass, a
+//! pair of brokers looks at each replica once. The last pass finds no move, so a second plan finds none either.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+
+use millrace_types::Random;
+
+use super::layout::{Layout, Load};
+
+/// Two brokers count as equally full if they differ by this share of the mean.
+const TOLERANCE: f64 = 0.05;
+
+/// Orders the replicas of a broker: a figure, a hash that mixes the topics among equal figures, and the item.
+type Key = (u64, u64, usize);
+
+/// The replicas that one broker can give.
+#[derive(Debug, Default)]
+struct Stock {
+    by_bytes: BTreeSet<Key>,
+    /// The replicas that are written to, by their rate per stored byte.
+    by_heat: BTreeSet<Key>,
+}
+
+/// The last replicas that a pair of brokers has looked at in this pass.
+#[derive(Debug, Clone, Copy, Default)]
+struct Cursors {
+    smaller: Option<Key>,
+    larger: Option<Key>,
+    hot: Option<Key>,
+}
+
+/// The state of the search.
+#[derive(Debug, Default)]
+pub(super) struct Level {
+    stocks: BTreeMap<usize, Stock>,
+    cursors: BTreeMap<(usize, usize), Cursors>,
+    /// The pairs of giver and receiver that have no move in this pass.
+    spent_pairs: BTreeSet<(usize, usize)>,
+    /// The givers that have no move in this pass.
+    spent: BTreeSet<usize>,
+    has_moved: bool,
+}
+
+impl Level {
+    /// Offers the replicas of an item for moving.
+    pub(super) fn offer(&mut self, layout: &Layout, item: usize) {
+        layout.items[item].hosts.iter().for_each(|host| self.stock(layout, item, *host));
+    }
+
+    fn stock(&mut self, layout: &Layout, item: usize, host: usize) {
+        let (stock, (by_bytes, by_heat)) = (self.stocks.entry(host).or_default(), keys(layout, item, host));
+        stock.by_bytes.insert(by_bytes);
+        stock.by_heat.extend(by_heat);
+    }
+
+    /// Tries one pair of brokers. Returns the work done, or `None` once the brokers are level.
+    pub(super) fn advance(&mut self, layout: &mut Layout) -> Option<usize> {
+        let fullness = |host: &usize| layout.fullness(*host, Load::default());
+        let givers = layout.open().filter(|host| !self.spent.contains(host));
+        let mut work = layout.hosts.len();
+        let Some(giver) = givers.max_by_key(|host| fullness(host).to_bits()) else {
+            self.cursors.clear();
+            self.spent_pairs.clear();
+            self.spent.clear();
+            return std::mem::take(&mut self.has_moved).then_some(work);
+        };
+        let emptier = layout.open().filter(|host| fullness(&giver) - fullness(host) > TOLERANCE);
+        let untried = emptier.filter(|host| !self.spent_pairs.contains(&(giver, *host)));
+        let Some(receiver) = untried.min_by_key(|host| fullness(host).to_bits()) else {
+            self.spent.insert(giver);
+            return Some(work);
+        };
+        match self.choose(layout, giver, receiver, &mut work) {
+            Some(item) => self.hand_over(layout, item, giver, receiver),
+            None => drop(self.spent_pairs.insert((giver, receiver))),
+        }
+        Some(work)
+    }
+
+    /// Chooses the replica that relieves the giver most for each byte that is copied.
+    fn choose(&mut self, layout: &Layout, giver: usize, receiver: usize, work: &mut usize) -> Option<usize> {
+        let stock = self.stocks.get(&giver)?;
+        let cursors = self.cursors.entry((giver, receiver)).or_default();
+        let (bytes, rate) = layout.shares(layout.hosts[giver].load);
+        let mut fits = |key: &Key, cursor: &mut Option<Key>| {
+            *work += 1;
+            *cursor = Some(*key);
+            may_move(layout, key.2, giver, receiver)
+        };
+        if rate > bytes {
+            let mut hottest = stock.by_heat.range((Unbounded, cursors.hot.map_or(Unbounded, Excluded))).rev();
+            return hottest.find(|key| fits(key, &mut cursors.hot)).map(|key| key.2);
+        }
+        // A replica that takes either broker across the mean causes further moves, so such a replica is the last resort.
+        let theirs = layout.shares(layout.hosts[receiver].load).0;
+        let ideal = (bytes - 1.0).min(1.0 - theirs).max(TOLERANCE / 2.0).min((bytes - theirs) / 2.0);
+        let ideal = (layout.bytes_of(ideal), u64::MAX, usize::MAX);
+        let mut smaller = stock.by_bytes.range(..cursors.smaller.map_or(ideal, |last| last.min(ideal))).rev();
+        let found = smaller.find(|key| fits(key, &mut cursors.smaller)).or_else(|| {
+            let after = cursors.larger.map_or(ideal, |last| last.max(ideal));
+            let gap = layout.bytes_of(bytes - theirs);
+            let mut larger = stock.by_bytes.range((Excluded(after), Unbounded)).take_while(|key| key.0 < gap);
+            larger.find(|key| fits(key, &mut cursors.larger))
+        });
+        found.map(|key| key.2)
+    }
+
+    fn hand_over(&mut self, layout: &mut Layout, item: usize, giver: usize, receiver: usize) {
+        let (stock, (by_bytes, by_heat)) = (self.stocks.entry(giver).or_default(), keys(layout, item, giver));
+        stock.by_bytes.remove(&by_bytes);
+        by_heat.map(|key| stock.by_heat.remove(&key));
+        self.stock(layout, item, receiver);
+        let hosts = layout.items[item].hosts.iter().map(|host| if *host == giver { receiver } else { *host });
+        layout.assign(item, hosts.collect());
+        self.has_moved = true;
+    }
+}
+
+/// Whether the move keeps the partition's racks, and leaves the receiver clearly less full than the giver is now.
+fn may_move(layout: &Layout, item: usize, giver: usize, receiver: usize) -> bool {
+    let (hosts, load) = (&layout.items[item].hosts, layout.items[item].load);
+    let others = || hosts.iter().copied().filter(|host| *host != giver);
+    if hosts.contains(&receiver) || (layout.shares_rack(receiver, others()) && !layout.shares_rack(giver, others())) {
+        return false;
+    }
+    let ((bytes, rate), share) = (layout.shares(layout.hosts[giver].load), layout.shares(load));
+    let relief = if rate > bytes { share.1 } else { share.0 };
+    layout.fullness(receiver, load) < bytes.max(rate) - relief / 3.0
+}
+
+/// The keys of a replica in [`Stock::by_bytes`] and [`Stock::by_heat`].
+fn keys(layout: &Layout, item: usize, host: usize) -> (Key, Option<Key>) {
+    let Load { bytes, rate } = layout.items[item].load;
+    let mixed = Random::seed(&[item as u64, host as u64]);
+    ((bytes, mixed, item), (rate > 0).then(|| ((rate as f64 / bytes as f64).to_bits(), mixed, item)))
+}

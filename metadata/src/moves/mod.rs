@@ -1,0 +1,20 @@
+//! Decides which replicas an operation moves, and where to (membership P4, P7; `docs/internals/operations.md`).
+//!
+//! [`Planner`] turns an image and the loads of its partitions into a list of moves. [`Traffic`] counts the moves that
+//! are under way. [`obstacle`] tells whether an operation has reached its aim. The executor and the planning of commands
+//! use the same functions, so they agree.
+
+mod aim;
+mod layout;
+mod level;
+mod planner;
+mod refill;
+#[cfg(test)]
+mod tests;
+mod traffic;
+
+pub(crate) use self::aim::{capacity, may_lower, successor_of};
+pub use self::aim::{concerns, obstacle};
+pub use self::layout::{Load, REPLICA_BYTES};
+pub use self::planner::{Absent, Plan, PlannedMove, Planner};
+pub use self::traffic::{MAX_MOVES_PER_BROKER, MAX_MOVES_PER_COMMAND, Traffic, moving};

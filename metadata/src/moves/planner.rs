@@ -1,0 +1,212 @@
+//! Plans the moves of one operation, a bounded amount of work at a time (membership P7).
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use millrace_types::{BrokerId, TopicPartition};
+
+use super::aim::{capacity, concerns, least_replicas, may_lower, successor_of};
+use super::layout::{Item, Layout, Load};
+use super::level::Level;
+use super::refill::{Need, refill, spread_leader, spread_racks};
+use crate::image::Image;
+use crate::membership::{Move, Operation, OperationKind};
+use crate::topic::{Assignment, Topic};
+
+/// The work of reading, indexing or writing one partition. One unit is a look at one broker or replica.
+const PARTITION_WORK: usize = 16;
+
+/// The brokers that the executor cannot reach.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Absent {
+    /// These get no new replica.
+    pub avoided: BTreeSet<BrokerId>,
+    /// These have been unreachable for so long that their unfinished moves get another receiver.
+    pub given_up: BTreeSet<BrokerId>,
+}
+
+/// A move and the bytes that it copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlannedMove {
+    /// The move.
+    pub step: Move,
+    /// The size of the partition, times the number of new replicas.
+    pub bytes: u64,
+}
+
+/// The moves of an operation.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The moves, at most one for each partition, in the order in which they should begin.
+    pub moves: VecDeque<PlannedMove>,
+    /// The number of partitions for which too few brokers are available.
+    pub unplaced: u64,
+    /// The first of these partitions.
+    pub first_unplaced: Option<TopicPartition>,
+}
+
+/// The part of the plan that is being worked on. The numbers are positions in the list that the part walks.
+#[derive(Debug, Clone, Copy)]
+enum Phase {
+    Read { topic: usize, partition: usize },
+    Refill(usize),
+    Offer(usize),
+    Level,
+    Leaders { item: usize, has_changed: bool },
+    Write(usize),
+    Done,
+}
+
+/// A plan in the making. The result depends only on the arguments, and not on how the work is divided.
+#[derive(Debug)]
+pub struct Planner {
+    image: Arc<Image>,
+    operation: Operation,
+    absent: Absent,
+    levels: bool,
+    topics: Vec<Arc<Topic>>,
+    layout: Layout,
+    needs: Vec<Need>,
+    level: Level,
+    phase: Phase,
+    plan: Plan,
+}
+
+impl Planner {
+    /// Begins to plan. With `levels`, the plan also evens out the brokers. Without, it has only the necessary moves.
+    #[must_use]
+    pub fn new(image: Arc<Image>, operation: Operation, absent: Absent, levels: bool) -> Self {
+        Self {
+            topics: image.unsorted_topics().cloned().collect(),
+            layout: Layout::new(&image, &absent.avoided),
+            image,
+            operation,
+            absent,
+            levels,
+            needs: Vec::new(),
+            level: Level::default(),
+            phase: Phase::Read { topic: 0, partition: 0 },
+            plan: Plan::default(),
+        }
+    }
+
+    /// Does about `budget` units of work, and returns the plan once it is complete. A unit is a look at one broker or
+    /// one replica.
+    pub fn advance(&mut self, mut budget: usize, loads: &dyn Fn(TopicPartition) -> Load) -> Option<Plan> {
+        while budget > 0 {
+            let (next, work) = match self.phase {
+                Phase::Read { topic, partition } => (self.read(topic, partition, loads), PARTITION_WORK),
+                Phase::Refill(at) => (self.refill(at), PARTITION_WORK + self.layout.hosts.len()),
+                Phase::Offer(item) => (self.offer(item), 2 * PARTITION_WORK),
+                Phase::Level => match self.level.advance(&mut self.layout) {
+                    Some(work) => (Phase::Level, PARTITION_WORK + work),
+                    None => (Phase::Leaders { item: 0, has_changed: false }, 0),
+                },
+                Phase::Leaders { item, has_changed } => (self.spread_leader(item, has_changed), 2),
+                Phase::Write(at) => (self.write(at, loads), PARTITION_WORK),
+                Phase::Done => return Some(std::mem::take(&mut self.plan)),
+            };
+            (self.phase, budget) = (next, budget.saturating_sub(work));
+        }
+        None
+    }
+
+    fn read(&mut self, at: usize, number: usize, loads: &dyn Fn(TopicPartition) -> Load) -> Phase {
+        let Some(topic) = self.topics.get(at) else {
+            self.layout.measure();
+            self.needs.sort_by_key(|need| Reverse(self.layout.items[need.item].load.bytes));
+            return Phase::Refill(0);
+        };
+        let Some(known) = topic.partitions.get(number) else { return Phase::Read { topic: at + 1, partition: 0 } };
+        let partition = TopicPartition::new(topic.id, i32::try_from(number).unwrap_or(i32::MAX));
+        let hosts: Vec<usize> = known.target_replicas().iter().filter_map(|id| self.layout.position(*id)).collect();
+        let load = loads(partition).charged();
+        self.layout.charge(&hosts, load);
+        let need = self.need(topic, known, &hosts);
+        if need.is_some() || (self.levels && known.reassignment.is_none()) {
+            self.needs.extend(need);
+            self.layout.items.push(Item { partition, hosts, load, is_changed: false });
+        }
+        Phase::Read { topic: at, partition: number + 1 }
+    }
+
+    /// Describes the change that the partition needs, if any. The replicas of all leaving brokers are placed together,
+    /// so that several operations fill the remaining brokers evenly.
+    fn need(&self, topic: &Topic, known: &Assignment, hosts: &[usize]) -> Option<Need> {
+        let image = &*self.image;
+        let is_ours = known.reassignment.as_ref().map(|target| target.operation.is_some());
+        let is_given_up =
+            |id: BrokerId| is_ours == Some(true) && self.absent.given_up.contains(&id) && !known.replicas.contains(&id);
+        let going = hosts.iter().filter_map(|at| {
+            let host = &self.layout.hosts[*at];
+            let named = || successor_of(image, host.id).filter(|new| new.holds_data());
+            let is_named =
+                || known.replicas.iter().any(|old| successor_of(image, *old).is_some_and(|new| new.id == host.id));
+            let goes = host.is_leaving || (is_given_up(host.id) && !is_named());
+            goes.then(|| (*at, named().and_then(|new| self.layout.position(new.id))))
+        });
+        let going: Vec<_> = going.collect();
+        let raised = if is_ours == Some(false) { 0 } else { least_replicas(image, self.operation.kind, topic) };
+        let loses_witness = known.target_witness().is_some_and(|id| image.membership().is_leaving(id));
+        if going.is_empty() && !loses_witness && hosts.len() >= raised {
+            return None;
+        }
+        let lowers = image.membership().operations.values().any(|one| may_lower(one.kind, topic));
+        let least = if lowers { hosts.len().min(capacity(image, known.target_replicas())) } else { hosts.len() };
+        Some(Need { item: self.layout.items.len(), going, wanted: least.max(raised), least })
+    }
+
+    fn refill(&mut self, at: usize) -> Phase {
+        let Some(need) = self.needs.get(at) else {
+            self.layout.measure();
+            return if self.levels { Phase::Offer(0) } else { Phase::Write(0) };
+        };
+        let partition = self.layout.items[need.item].partition;
+        if !refill(&mut self.layout, need) && self.own(partition).is_some() {
+            self.plan.unplaced += 1;
+            self.plan.first_unplaced.get_or_insert(partition);
+        }
+        Phase::Refill(at + 1)
+    }
+
+    fn offer(&mut self, item: usize) -> Phase {
+        if item >= self.layout.items.len() {
+            return Phase::Level;
+        }
+        spread_racks(&mut self.layout, item);
+        self.level.offer(&self.layout, item);
+        Phase::Offer(item + 1)
+    }
+
+    fn spread_leader(&mut self, item: usize, has_changed: bool) -> Phase {
+        if item < self.layout.items.len() {
+            return Phase::Leaders {
+                item: item + 1,
+                has_changed: spread_leader(&mut self.layout, item) || has_changed,
+            };
+        }
+        if has_changed { Phase::Leaders { item: 0, has_changed: false } } else { Phase::Write(0) }
+    }
+
+    /// The partition's assignment, if this operation is responsible for the partition.
+    fn own(&self, partition: TopicPartition) -> Option<&Assignment> {
+        let topic = self.image.topic_by_id(partition.topic)?;
+        let is_rebalance = matches!(self.operation.kind, OperationKind::Rebalance { .. });
+        let is_own = |known: &&Assignment| is_rebalance || concerns(&self.image, &self.operation, topic, known);
+        topic.assignment(partition.partition).filter(is_own)
+    }
+
+    fn write(&mut self, at: usize, loads: &dyn Fn(TopicPartition) -> Load) -> Phase {
+        let Some(item) = self.layout.changed.get(at).map(|item| &self.layout.items[*item]) else { return Phase::Done };
+        let Some(known) = self.own(item.partition) else { return Phase::Write(at + 1) };
+        let from = known.target_replicas().to_vec();
+        let to: Vec<BrokerId> = item.hosts.iter().map(|host| self.layout.hosts[*host].id).collect();
+        if from != to || known.target_witness().is_some_and(|id| self.image.membership().is_leaving(id)) {
+            let copies = to.iter().filter(|id| !known.replicas.contains(id)).count() as u64;
+            let step = Move { topic: item.partition.topic, partition: item.partition.partition, from, to };
+            self.plan.moves.push_back(PlannedMove { step, bytes: loads(item.partition).bytes.saturating_mul(copies) });
+        }
+        Phase::Write(at + 1)
+    }
+}

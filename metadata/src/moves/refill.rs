@@ -1,0 +1,87 @@
+//! The first part of a plan: finds brokers for the replicas that must go, and for those that are missing (membership P7).
+
+use super::layout::{Layout, Load};
+
+/// A partition that cannot stay as it is.
+#[derive(Debug)]
+pub(super) struct Need {
+    pub(super) item: usize,
+    /// The brokers that must give their replica up, each with the broker that an operator has named in its place.
+    pub(super) going: Vec<(usize, Option<usize>)>,
+    /// The number of replicas that the partition should have.
+    pub(super) wanted: usize,
+    /// The least number of replicas with which it may move.
+    pub(super) least: usize,
+}
+
+/// Gives the partition its new brokers. Returns `false` if it cannot get the wanted number.
+pub(super) fn refill(layout: &mut Layout, need: &Need) -> bool {
+    let (before, load) = (layout.items[need.item].hosts.clone(), layout.items[need.item].load);
+    let mut places: Vec<Option<usize>> = before.iter().copied().map(Some).collect();
+    for (rank, host) in before.iter().enumerate() {
+        if let Some((_, named)) = need.going.iter().find(|(going, _)| going == host) {
+            places[rank] = named.filter(|named| !places.contains(&Some(*named)));
+        }
+    }
+    let needs_leader = places.first() == Some(&None);
+    places.resize(places.len().max(need.wanted), None);
+    for rank in 0..places.len() {
+        if places[rank].is_none() {
+            places[rank] = receiver(layout, &places.iter().flatten().copied().collect::<Vec<_>>(), load);
+        }
+    }
+    let mut hosts: Vec<usize> = places.into_iter().flatten().collect();
+    if hosts.len() < need.least.max(1) {
+        return false;
+    }
+    if let Some(rank) = least_leading(layout, &hosts).filter(|_| needs_leader) {
+        hosts.swap(0, rank);
+    }
+    let is_complete = hosts.len() >= need.wanted;
+    layout.assign(need.item, hosts);
+    is_complete
+}
+
+/// The open broker that is least full with the replica. A rack without a replica comes first.
+fn receiver(layout: &Layout, hosts: &[usize], load: Load) -> Option<usize> {
+    let rank = |host: usize| {
+        let is_crowded = layout.shares_rack(host, hosts.iter().copied());
+        // The bits of a float that is not negative are ordered like the float.
+        (is_crowded, layout.fullness(host, load).to_bits(), layout.hosts[host].load.bytes)
+    };
+    layout.open().filter(|host| !hosts.contains(host)).min_by_key(|host| rank(*host))
+}
+
+/// The rank in `hosts` of the open broker that is the preferred leader of the fewest partitions.
+fn least_leading(layout: &Layout, hosts: &[usize]) -> Option<usize> {
+    let open = (0..hosts.len()).filter(|rank| layout.hosts[hosts[*rank]].is_open);
+    open.min_by_key(|rank| layout.hosts[hosts[*rank]].leads)
+}
+
+/// Moves replicas that share a rack to racks without a replica, as long as there are such racks.
+pub(super) fn spread_racks(layout: &mut Layout, item: usize) {
+    loop {
+        let (hosts, load) = (&layout.items[item].hosts, layout.items[item].load);
+        let others = |host: usize| hosts.iter().copied().filter(move |other| *other != host);
+        let crowded = (0..hosts.len()).filter(|rank| layout.shares_rack(hosts[*rank], others(hosts[*rank])));
+        let Some(rank) = crowded.max_by_key(|rank| layout.fullness(hosts[*rank], Load::default()).to_bits()) else {
+            return;
+        };
+        let apart = receiver(layout, hosts, load).filter(|host| !layout.shares_rack(*host, hosts.iter().copied()));
+        let Some(apart) = apart else { return };
+        let mut hosts = hosts.clone();
+        hosts[rank] = apart;
+        layout.assign(item, hosts);
+    }
+}
+
+/// Makes another replica the preferred leader if that evens out the brokers. Returns whether it did.
+pub(super) fn spread_leader(layout: &mut Layout, item: usize) -> bool {
+    let hosts = &layout.items[item].hosts;
+    let leads = |rank: usize| layout.hosts[hosts[rank]].leads;
+    let Some(rank) = least_leading(layout, hosts).filter(|rank| leads(*rank) + 1 < leads(0)) else { return false };
+    let mut hosts = hosts.clone();
+    hosts.swap(0, rank);
+    layout.assign(item, hosts);
+    true
+}

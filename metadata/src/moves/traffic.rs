@@ -1,0 +1,88 @@
+//! Counts the moves that are under way at each broker (membership P4).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+use millrace_types::{BrokerId, TopicPartition};
+
+use crate::image::Image;
+use crate::topic::{Assignment, Topic};
+
+/// The most moves of operations that add a replica to one broker or take one from it, at a time.
+pub const MAX_MOVES_PER_BROKER: usize = 4;
+
+/// The most moves in one command. A move that only changes the preferred leader ends at once, so many fit.
+pub const MAX_MOVES_PER_COMMAND: usize = 256;
+
+/// The partitions that are being reassigned, by operations or by clients.
+pub fn moving(image: &Image) -> impl Iterator<Item = (TopicPartition, &Arc<Topic>, &Assignment)> {
+    image.unsorted_topics().flat_map(|topic| {
+        let reassigned = (0..).zip(&topic.partitions).filter(|(_, assignment)| assignment.reassignment.is_some());
+        reassigned.map(move |(number, assignment)| (TopicPartition::new(topic.id, number), topic, assignment))
+    })
+}
+
+/// The brokers that each move of an operation occupies. Reassignments of clients are not counted.
+#[derive(Debug, Clone, Default)]
+pub struct Traffic {
+    moves: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
+    counts: BTreeMap<BrokerId, usize>,
+}
+
+impl Traffic {
+    /// The moves that are under way in `image`.
+    #[must_use]
+    pub fn of(image: &Image) -> Self {
+        let mut traffic = Self::default();
+        moving(image).for_each(|(partition, _, assignment)| traffic.note(partition, assignment));
+        traffic
+    }
+
+    /// Counts the partition's reassignment, if an operation has begun it.
+    pub fn note(&mut self, partition: TopicPartition, assignment: &Assignment) {
+        if let Some(target) = assignment.reassignment.as_ref().filter(|target| target.operation.is_some()) {
+            self.put(partition, occupied(assignment, &target.replicas, target.witness == assignment.witness));
+        }
+    }
+
+    /// The greatest number of moves at one broker.
+    #[must_use]
+    pub fn busiest(&self) -> usize {
+        self.counts.values().copied().max().unwrap_or(0)
+    }
+
+    /// Counts a move of the partition to the replicas `to`, in place of its present move. Returns `false` and counts
+    /// nothing if a broker has no room for it.
+    pub fn admit(&mut self, image: &Image, partition: TopicPartition, known: &Assignment, to: &[BrokerId]) -> bool {
+        let stays = |id: BrokerId| !image.membership().is_leaving(id) && !known.has_replica(id) && !to.contains(&id);
+        let brokers = occupied(known, to, to.len().is_multiple_of(2) && known.witness.is_some_and(stays));
+        let is_counted = |id: &BrokerId| self.moves.get(&partition).is_some_and(|before| before.contains(id));
+        let fits = brokers.iter().all(|id| is_counted(id) || self.has_room(*id));
+        if fits {
+            self.put(partition, brokers);
+        }
+        fits
+    }
+
+    #[mutation(MoveWithoutLimit => true)]
+    fn has_room(&self, broker: BrokerId) -> bool {
+        self.counts.get(&broker).is_none_or(|count| *count < MAX_MOVES_PER_BROKER)
+    }
+
+    fn put(&mut self, partition: TopicPartition, brokers: BTreeSet<BrokerId>) {
+        for id in &brokers {
+            *self.counts.entry(*id).or_default() += 1;
+        }
+        for id in self.moves.insert(partition, brokers).unwrap_or_default() {
+            self.counts.entry(id).and_modify(|count| *count -= 1);
+        }
+    }
+}
+
+/// The brokers that gain or lose a replica, and the broker that loses the witness. A new witness copies nothing.
+fn occupied(known: &Assignment, to: &[BrokerId], keeps_witness: bool) -> BTreeSet<BrokerId> {
+    let gaining = to.iter().filter(|id| !known.replicas.contains(id));
+    let losing = known.replicas.iter().filter(|id| !to.contains(id));
+    gaining.chain(losing).copied().chain(known.witness.filter(|_| !keeps_witness)).collect()
+}

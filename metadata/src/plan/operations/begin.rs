@@ -1,0 +1,204 @@
+//! Plans `Begin`. An operation that could never end is refused at once, with the remedy (membership P5).
+
+use millrace_types::{BrokerId, ErrorCode};
+
+use crate::config::WitnessPlacement;
+use crate::entry::Change;
+use crate::image::Image;
+use crate::membership::{Ended, MembershipChange, MembershipResult, Operation, OperationKind};
+use crate::moves::{capacity, may_lower};
+use crate::outcome::{CommandResult, ItemError, Outcome};
+use crate::plan::Planned;
+use crate::topic::{Assignment, Topic};
+
+/// The most operations in progress.
+const MAX_OPERATIONS: usize = 128;
+
+/// The most partitions that a refusal names.
+const MAX_NAMED: usize = 5;
+
+pub(in crate::plan) fn begin(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) -> Planned {
+    match changes(image, kind, bytes_per_second) {
+        Ok((number, changes)) => Planned::new(
+            changes.into_iter().map(Change::Membership).collect(),
+            CommandResult::Membership(MembershipResult::Begun(number)),
+        ),
+        Err(error) => Planned { entry: None, result: CommandResult::Failed(error) },
+    }
+}
+
+fn invalid<T>(text: impl Into<String>) -> Outcome<T> {
+    Err(ItemError::new(ErrorCode::InvalidRequest, text))
+}
+
+/// Returns the number of the operation, and the changes that begin it.
+fn changes(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) -> Outcome<(u64, Vec<MembershipChange>)> {
+    let membership = image.membership();
+    if bytes_per_second == Some(0) {
+        return invalid("The rate of an operation must be at least 1 byte per second.");
+    }
+    if let Some(number) = removed_by(image, kind) {
+        return Ok((number, Vec::new()));
+    }
+    let rival = membership.operations.values().find(|other| other.kind.subject() == kind.subject());
+    if let Some(same) = rival.filter(|rival| is_same_aim(rival.kind, kind)) {
+        // A repeated request may change the rate, or add the permission to lower replicas. It takes nothing back.
+        let kind =
+            if matches!(kind, OperationKind::Decommission { reduce_replicas: true, .. }) { kind } else { same.kind };
+        let again = Operation { kind, bytes_per_second: bytes_per_second.or(same.bytes_per_second), ..same.clone() };
+        return Ok((
+            same.number,
+            (again != *same).then_some(MembershipChange::BeginOperation(again)).into_iter().collect(),
+        ));
+    }
+    let superseded = match rival {
+        Some(rival) if supersedes(kind, rival.kind) => {
+            Some(MembershipChange::EndOperation(rival.number, Ended::Cancelled))
+        }
+        Some(Operation { number, kind, .. }) => {
+            let whose = kind.subject().map_or_else(String::new, |id| format!(" of broker {id}"));
+            let text =
+                format!("Operation {number}, a {}{whose}, is in progress. Wait for it, or cancel it.", kind.name());
+            return Err(ItemError::new(ErrorCode::ReassignmentInProgress, text));
+        }
+        None if membership.operations.len() >= MAX_OPERATIONS => {
+            let text = format!("{MAX_OPERATIONS} operations are in progress. Wait until one has ended.");
+            return Err(ItemError::new(ErrorCode::ThrottlingQuotaExceeded, text));
+        }
+        None => None,
+    };
+    check_kind(image, kind)?;
+    let operation = Operation { number: membership.last_operation + 1, kind, bytes_per_second, moved: 0 };
+    let number = operation.number;
+    let mut changes: Vec<_> = superseded.into_iter().chain([MembershipChange::BeginOperation(operation)]).collect();
+    if let Some(subject) = kind.leaving() {
+        let mut after = image.clone();
+        for change in &changes {
+            crate::membership::apply(&mut after, change).or_else(invalid)?;
+        }
+        check_departure(&after, kind, subject)?;
+    } else if image.brokers().len() == 1 {
+        // A broker alone is balanced, and may run without the sessions that host the executor.
+        changes.push(MembershipChange::EndOperation(number, Ended::Done));
+    }
+    Ok((number, changes))
+}
+
+/// The operation with this aim that has already removed its broker. A client may repeat a request after a timeout.
+fn removed_by(image: &Image, kind: OperationKind) -> Option<u64> {
+    kind.leaving().filter(|id| image.broker(*id).is_none())?;
+    let mut done = image.membership().ended.iter().rev().filter(|one| one.ended == Ended::Done);
+    done.find(|one| is_same_aim(one.operation.kind, kind)).map(|one| one.operation.number)
+}
+
+fn is_same_aim(one: OperationKind, other: OperationKind) -> bool {
+    use OperationKind::Decommission;
+    one == other
+        || matches!((one, other), (Decommission { broker, .. }, Decommission { broker: same, .. }) if broker == same)
+}
+
+/// Whether `new` takes the place of `old`, which has the same subject. The moves of `old` go on.
+const fn supersedes(new: OperationKind, old: OperationKind) -> bool {
+    use OperationKind::{Decommission, Drain, Heal, Replace};
+    matches!(
+        (new, old),
+        (Decommission { .. } | Replace { .. }, Drain { .. } | Heal { .. }) | (Heal { .. }, Drain { .. })
+    )
+}
+
+fn check_registered(image: &Image, id: BrokerId) -> Outcome<()> {
+    if image.broker(id).is_some() {
+        return Ok(());
+    }
+    let text = if image.membership().removed.iter().any(|removed| removed.broker == id) {
+        format!("Broker {id} was already removed from the cluster.")
+    } else {
+        format!("Broker {id} is not registered. `millrace cluster status` lists the brokers.")
+    };
+    Err(ItemError::new(ErrorCode::BrokerIdNotRegistered, text))
+}
+
+fn check_kind(image: &Image, kind: OperationKind) -> Outcome<()> {
+    kind.subject().map_or(Ok(()), |id| check_registered(image, id))?;
+    let holds_data = |id: BrokerId| image.broker(id).is_some_and(|broker| broker.holds_data());
+    let brokers = image.data_brokers().count();
+    match kind {
+        OperationKind::Drain { broker } if image.brokers().len() == 1 => {
+            invalid(format!("Broker {broker} is the only broker, so no other can lead its partitions."))
+        }
+        OperationKind::Replace { old, new } if old == new => invalid(format!("Broker {old} cannot replace itself.")),
+        OperationKind::Replace { new, .. } if image.membership().is_leaving(new) => {
+            invalid(format!("Broker {new} is leaving the cluster, so it cannot replace another."))
+        }
+        OperationKind::Replace { old, new } => {
+            check_registered(image, new)?;
+            if holds_data(old) == holds_data(new) {
+                return Ok(());
+            }
+            invalid(format!("Broker {new} cannot replace broker {old}: one holds data, and the other is a witness."))
+        }
+        OperationKind::Rebalance { replicas: Some(count) } if count == 0 || usize::from(count) > brokers => {
+            let text = format!("Partitions cannot have {count} replicas: {brokers} broker(s) can hold one.");
+            Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text))
+        }
+        OperationKind::Heal { broker, start } if !super::is_still_lost(image, broker, start) => {
+            invalid(format!("Broker {broker} is not lost: it is reachable, or has started again."))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that all partitions can do without `subject`. In `image` the operation has begun.
+fn check_departure(image: &Image, kind: OperationKind, subject: BrokerId) -> Outcome<()> {
+    let brokers = image.data_brokers().count();
+    if brokers == 0 {
+        return invalid(format!("Broker {subject} cannot leave: no other broker would hold data. Add a broker first."));
+    }
+    let is_stranded = |_: &Topic, known: &Assignment| {
+        let mut holders = known.involved().filter(|id| known.has_replica(*id));
+        known.replicas.contains(&subject) && holders.all(|id| image.is_unreachable(id))
+    };
+    if let Some(names) = named(image, is_stranded) {
+        let text = format!(
+            "Broker {subject} is unreachable, and no reachable broker has a replica of {names}. Start the broker, or \
+             delete these topics."
+        );
+        return Err(ItemError::new(ErrorCode::ReplicaNotAvailable, text));
+    }
+    let remedy = "Add a broker first, or decommission with --reduce-replicas.";
+    let holds_data = image.broker(subject).is_some_and(|broker| broker.holds_data());
+    let is_short = |topic: &Topic, known: &Assignment| {
+        let target = known.target_replicas();
+        holds_data && target.len() > brokers && !may_lower(kind, topic) && target.len() > capacity(image, target)
+    };
+    if let Some(names) = named(image, is_short) {
+        let text = format!(
+            "Without broker {subject}, {brokers} broker(s) remain: too few for the replicas of {names}. {remedy}"
+        );
+        return Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text));
+    }
+    let has_dedicated = image.staying_brokers().any(|broker| !broker.holds_data());
+    let shares = image.defaults().witness_placement == WitnessPlacement::Any;
+    let loses_witness = |topic: &Topic, known: &Assignment| {
+        let has_spare = has_dedicated || (shares && brokers > known.target_replicas().len());
+        known.target_witness() == Some(subject) && !has_spare && !may_lower(kind, topic)
+    };
+    named(image, loses_witness).map_or(Ok(()), |names| {
+        let text = format!("Without broker {subject}, no broker can hold the witness of {names}. {remedy}");
+        Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text))
+    })
+}
+
+/// Lists the first partitions that meet the condition, and counts the others. `None` if no partition does.
+fn named(image: &Image, condition: impl Fn(&Topic, &Assignment) -> bool) -> Option<String> {
+    let mut found = image.topics().flat_map(|topic| {
+        let meeting = topic.partitions.iter().enumerate().filter(|(_, known)| condition(topic, known));
+        meeting.map(|(number, _)| (&topic.name, number))
+    });
+    let first: Vec<String> = found.by_ref().take(MAX_NAMED).map(|(name, number)| format!("{name}-{number}")).collect();
+    let more = match found.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    (!first.is_empty()).then(|| first.join(", ") + &more)
+}

@@ -1,0 +1,80 @@
+//! Carries out the effects of the executor of operations. It runs on the thread of the sessions, and shares its timer
+//! with the table of leaders.
+
+use std::sync::Arc;
+
+use millrace_cluster::operations::{OperationSettings, Operations, OperationsEffect, OperationsEvent};
+use millrace_cluster::sessions::SessionsEvent;
+use millrace_metadata::Command;
+use millrace_replica::{Core, ReplicaEvent};
+use millrace_types::{Instant, Now};
+
+use super::{Address, Host, Message};
+use crate::metadata_store::MetadataEvent;
+
+/// Runs the executor of operations.
+#[derive(Debug)]
+pub(super) struct HostedOperations {
+    /// The first event creates the core from the host's context.
+    core: Option<Operations>,
+    /// The time at which the table of leaders needs the shared timer.
+    leaders_due: Instant,
+}
+
+impl HostedOperations {
+    pub(super) const fn new() -> Self {
+        Self { core: None, leaders_due: Instant::NEVER }
+    }
+
+    /// Passes an event to the executor and carries out its effects.
+    pub(super) fn step(&mut self, now: Now, event: OperationsEvent, host: &mut impl Host) {
+        let core = self.core.get_or_insert_with(|| {
+            let context = host.context();
+            let settings = OperationSettings::of(&context.front.directory.image().local().config);
+            Operations::new(context.me.key.broker, Arc::clone(&context.front.directory), settings)
+        });
+        let mut effects = Vec::new();
+        core.step(now, event, &mut effects);
+        for effect in effects {
+            match effect {
+                OperationsEffect::Send { to, message } => {
+                    host.send(Message::Sessions(SessionsEvent::SendPlane { to, message }));
+                }
+                OperationsEffect::Propose(command) => {
+                    host.send(MetadataEvent::Propose(Command::Membership(command)).into());
+                }
+                OperationsEffect::Transfer { partition, to } => {
+                    host.send(Message::Replica(partition, ReplicaEvent::Transfer { to }));
+                }
+                OperationsEffect::LimitCatchUp(limits) => {
+                    host.send(Message::Sessions(SessionsEvent::LimitCatchUp(limits)));
+                }
+                OperationsEffect::Timer(_) => self.set_timer(host),
+            }
+        }
+    }
+
+    /// Sets the shared timer for the table of leaders, unless the executor needs it earlier.
+    pub(super) fn wake_leaders_at(&mut self, at: Instant, host: &mut impl Host) {
+        self.leaders_due = at;
+        self.set_timer(host);
+    }
+
+    /// Handles the shared timer. The table of leaders must get it next, and then asks for its own time again.
+    pub(super) fn timer_fired(&mut self, now: Now, host: &mut impl Host) {
+        self.leaders_due = Instant::NEVER;
+        match self.deadline() {
+            Instant::NEVER => {}
+            at if at <= now.instant => self.step(now, OperationsEvent::Timer, host),
+            _ => self.set_timer(host),
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        self.core.as_ref().map_or(Instant::NEVER, Operations::deadline)
+    }
+
+    fn set_timer(&self, host: &mut impl Host) {
+        host.set_timer(Address::Leaders, self.leaders_due.min(self.deadline()));
+    }
+}
