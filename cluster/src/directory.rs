@@ -6,7 +6,7 @@ mod hints;
 mod leaderless;
 mod observed;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -194,6 +194,12 @@ impl Directory {
     pub fn withdraw(&self, partition: &TopicPartition) {
         self.partitions.write().remove(partition);
         self.generation.advance();
+    }
+
+    /// The bytes in the log of each replica hosted here.
+    #[must_use]
+    pub fn log_sizes(&self) -> BTreeMap<TopicPartition, u64> {
+        self.partitions.read().values().map(|view| (view.partition, view.log.size_bytes())).collect()
     }
 
     /// Number of replicas hosted here.

@@ -6,7 +6,7 @@ use millrace_replica::{Caller, ConnectionId, ForceRefusal, ReplicaEvent, ReplyTo
 use millrace_storage::{DiskError, FlushWork, StorageJob, WarmJob};
 use millrace_types::{ErrorCode, TopicPartition};
 
-use super::{Host, MetadataInput, SupervisorEvent};
+use super::{GossipInput, Host, MetadataInput, SupervisorEvent};
 use crate::call::{Answer, Call};
 use crate::connection::ConnectionEvent;
 use crate::group::GroupEvent;
@@ -27,6 +27,8 @@ pub enum Address {
     Sessions,
     /// The table of leaders, which runs on the thread of the sessions.
     Leaders,
+    /// Gossip, which runs on the thread of the sessions.
+    Gossip,
 }
 
 /// An event and its receiver.
@@ -46,6 +48,8 @@ pub enum Message {
     Sessions(SessionsEvent),
     /// To the table of leaders.
     Leaders(LeadersEvent),
+    /// To gossip.
+    Gossip(GossipInput),
 }
 
 /// The reason why a host cannot deliver a message.
@@ -97,6 +101,7 @@ impl Message {
             Self::Connection(id, _) => Address::Connection(*id),
             Self::Sessions(_) => Address::Sessions,
             Self::Leaders(_) => Address::Leaders,
+            Self::Gossip(_) => Address::Gossip,
         }
     }
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
 use millrace_replica::{ConnectionId, ForceRefusal, Forced, Part, Room};
@@ -74,6 +75,10 @@ pub trait Network {
     /// Opens, writes to or closes a connection to another broker. Effects must be carried out in the order in which
     /// they are passed.
     fn peer_socket(&mut self, effect: SocketEffect);
+
+    /// Sends a datagram of gossip, which reaches the other broker as [`super::GossipInput::Datagram`]. Unlike all other
+    /// work, it may be dropped, and a host without datagrams drops all.
+    fn send_datagram(&mut self, _to: BrokerId, _payload: Bytes) {}
 }
 
 /// The socket of one client.

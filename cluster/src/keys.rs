@@ -1,0 +1,104 @@
+//! The cluster keys: they prove membership in a knock, and seal the datagrams of gossip (membership J10, G3, G4).
+//!
+//! A broker sends with the first key of its ring and accepts any. So a key is replaced in three rounds without a
+//! pause: add the new key everywhere, make it the first everywhere, remove the old one.
+
+mod datagram;
+mod text;
+
+use std::fmt;
+
+use hmac::{Hmac, Mac};
+use millrace_mutation::mutation;
+use sha2::Sha256;
+
+pub use datagram::{ClusterTag, MAX_DATAGRAM, NONCE_LENGTH, SEAL_LENGTH, Unopened};
+pub use text::{KeyFileError, MAX_KEYS};
+
+/// The length of a key and of a proof, in bytes.
+const KEY_LENGTH: usize = 32;
+
+/// The secrets that are derived from one key. Each use has its own, so that a proof reveals nothing about datagrams.
+#[derive(Clone, PartialEq, Eq)]
+struct Key {
+    proofs: [u8; KEY_LENGTH],
+    datagrams: [u8; KEY_LENGTH],
+    /// Identifies the key in logs and datagrams, whatever its position in the file. It is no secret.
+    fingerprint: [u8; 4],
+}
+
+impl Key {
+    fn new(secret: &[u8]) -> Self {
+        let derive =
+            |purpose: &str| -> [u8; KEY_LENGTH] { mac(secret, purpose.as_bytes()).finalize().into_bytes().into() };
+        let [a, b, c, d, ..] = derive("millrace fingerprint 1");
+        Self { proofs: derive("millrace proof 1"), datagrams: derive("millrace datagram 1"), fingerprint: [a, b, c, d] }
+    }
+}
+
+/// HMAC-SHA256 of `message`. HMAC pads a key to its block with zeros, so the padding here changes nothing.
+fn mac(key: &[u8], message: &[u8]) -> Hmac<Sha256> {
+    let mut block = hmac::digest::Key::<Hmac<Sha256>>::default();
+    block.iter_mut().zip(key).for_each(|(to, from)| *to = *from);
+    <Hmac<Sha256> as Mac>::new(&block).chain_update(message)
+}
+
+/// One or more keys. `Debug` and `Display` print only their fingerprints.
+#[derive(Clone, PartialEq, Eq)]
+pub struct KeyRing {
+    first: Key,
+    others: Vec<Key>,
+}
+
+impl KeyRing {
+    /// Parses the text of `cluster.key.file`: one key a line, in hex or base64. `#` starts a comment.
+    ///
+    /// # Errors
+    /// Names the line that is not a key, without its contents.
+    pub fn parse(text: &str) -> Result<Self, KeyFileError> {
+        let mut keys = text::keys(text)?.into_iter().map(|secret| Key::new(&secret));
+        Ok(Self { first: keys.next().ok_or(KeyFileError::Empty)?, others: keys.collect() })
+    }
+
+    /// The ring of a cluster without a key file. It keeps clusters apart, and is no secret.
+    #[must_use]
+    pub fn of_cluster(cluster_id: &str) -> Self {
+        let secret = mac(b"millrace cluster without a key", cluster_id.as_bytes()).finalize().into_bytes();
+        Self { first: Key::new(&secret), others: Vec::new() }
+    }
+
+    /// Proves the first key for `challenge`.
+    #[must_use]
+    pub fn prove(&self, challenge: &[u8]) -> [u8; 32] {
+        mac(&self.first.proofs, challenge).finalize().into_bytes().into()
+    }
+
+    /// Whether `proof` was made for `challenge` with any key of this ring. The comparison takes constant time.
+    #[must_use]
+    pub fn verify(&self, challenge: &[u8], proof: &[u8; 32]) -> bool {
+        self.accepted().iter().any(|key| mac(&key.proofs, challenge).verify_slice(proof).is_ok())
+    }
+
+    /// Membership G4: every key of the ring is accepted, since brokers switch to a new key one by one.
+    #[mutation(OneKey => vec![&self.first])]
+    fn accepted(&self) -> Vec<&Key> {
+        std::iter::once(&self.first).chain(&self.others).collect()
+    }
+}
+
+impl fmt::Display for KeyRing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "[{:08x}", u32::from_be_bytes(self.first.fingerprint))?;
+        self.others.iter().try_for_each(|key| write!(f, ",{:08x}", u32::from_be_bytes(key.fingerprint)))?;
+        f.write_str("]")
+    }
+}
+
+impl fmt::Debug for KeyRing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "KeyRing{self}")
+    }
+}
+
+#[cfg(test)]
+mod tests;

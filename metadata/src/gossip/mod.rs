@@ -1,0 +1,23 @@
+//! Gossip: the liveness, load and address of each broker, spread in datagrams (`docs/internals/gossip.md`).
+//!
+//! The failure detector is SWIM, from the crate foca. It asks third brokers before it suspects one, so it tells a dead
+//! broker from a broken link. Gossip carries hints and decides nothing. [`Gossip`] does no I/O: it addresses datagrams
+//! by broker id, and its host resolves, seals and sends them.
+
+mod codec;
+mod core;
+mod event;
+mod identity;
+mod packet;
+mod peer;
+mod report;
+mod swim;
+#[cfg(test)]
+mod tests;
+
+pub use self::core::Gossip;
+pub use self::event::{GossipEffect, GossipEvent, Standing};
+pub use self::identity::Process;
+pub use self::packet::MAX_PAYLOAD;
+pub use self::report::{Digest, Location, Report};
+pub use foca::State;

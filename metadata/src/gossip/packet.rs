@@ -1,0 +1,80 @@
+//! The payload of a datagram: a short preface, then a message as foca frames it.
+//!
+//! ```text
+//! preface: state and incarnation of the receiver as the sender lists it | 0, or 1 and the sender's report
+//! foca:    header | count (2 bytes) and members | reports, each after its length (2 bytes)
+//! ```
+//!
+//! An announcement ends after its header.
+
+use bytes::{Buf, BufMut, Bytes};
+use foca::{Header, Member, Message, State};
+
+use super::codec::{MAX_REPORT, Malformed, Wire, number};
+use super::identity::Identity;
+use super::report::Report;
+
+/// The longest payload. A sealed datagram then fits into the 1,280 bytes that IPv6 never fragments (membership G3).
+pub const MAX_PAYLOAD: usize = 1_152;
+
+/// The longest message of foca. It leaves room for the longest preface.
+pub(super) const MAX_MESSAGE: usize = MAX_PAYLOAD - MAX_REPORT - 5;
+
+/// A decoded payload.
+#[derive(Debug)]
+pub(super) struct Packet {
+    pub(super) header: Header<Identity>,
+    /// The receiver, as the sender lists it.
+    pub(super) verdict: Member<Identity>,
+    pub(super) members: Vec<Member<Identity>>,
+    pub(super) reports: Vec<Report>,
+}
+
+impl Packet {
+    /// Puts the preface before a message of foca.
+    pub(super) fn encode(verdict: &Member<Identity>, own: Option<&Report>, message: &[u8]) -> Bytes {
+        let mut out = verdict.state().encoded();
+        u64::from(verdict.incarnation()).put(&mut out);
+        out.push(own.is_some().into());
+        own.inspect(|own| own.put(&mut out));
+        out.put_slice(message);
+        out.into()
+    }
+
+    pub(super) fn decode(mut bytes: &[u8]) -> Result<Self, Malformed> {
+        if bytes.len() > MAX_PAYLOAD {
+            return Err(Malformed);
+        }
+        let bytes = &mut bytes;
+        let (state, incarnation) = (State::get(bytes)?, number(bytes)?);
+        let mut reports = match bytes.try_get_u8()? {
+            0 => Vec::new(),
+            1 => vec![Report::get(bytes)?],
+            _ => return Err(Malformed),
+        };
+        let header: Header<Identity> = Wire::get(bytes)?;
+        let count = if header.message == Message::Announce { 0 } else { bytes.try_get_u16()? };
+        let mut members = Vec::new();
+        for _ in 0..count {
+            members.push(Wire::get(bytes)?);
+        }
+        while bytes.has_remaining() {
+            let length = bytes.try_get_u16()?.into();
+            let (mut report, rest) = bytes.split_at_checked(length).ok_or(Malformed)?;
+            // A later release may append fields to a report, so the rest of it is ignored.
+            reports.push(Report::get(&mut report)?);
+            *bytes = rest;
+        }
+        Ok(Self { verdict: Member::new(header.dst, incarnation, state), header, members, reports })
+    }
+
+    /// The header and the members as a message of foca.
+    pub(super) fn message(&self) -> Vec<u8> {
+        let mut out = self.header.encoded();
+        if self.header.message != Message::Announce {
+            out.put_u16(u16::try_from(self.members.len()).unwrap_or(u16::MAX));
+            self.members.iter().for_each(|member| member.put(&mut out));
+        }
+        out
+    }
+}

@@ -1,0 +1,111 @@
+//! The report that a broker spreads about itself, and the rule for when it sends a new one (membership G3).
+
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{DirectoryId, Instant};
+
+use super::identity::Process;
+use crate::{Image, PeerAddress};
+
+/// An unchanged report is sent again after this time, for brokers that have missed it.
+const REFRESH: Duration = Duration::from_secs(30);
+
+/// The least time between two reports, for each broker of the cluster. All brokers pass on all reports, so this keeps
+/// the traffic of one broker independent of the cluster's size.
+const SPACING_PER_BROKER: Duration = Duration::from_millis(50);
+
+/// A change of a figure by less than this is no news, even if it is more than a tenth.
+const NOISE: u64 = 1_024;
+
+/// The figures of a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Digest {
+    /// The metadata epoch that it has applied.
+    pub metadata_epoch: u64,
+    /// The first four bytes of the hash chain at that epoch.
+    pub metadata_hash: [u8; 4],
+    /// The bytes in its logs.
+    pub stored_bytes: u64,
+    /// The bytes per second that are appended to its logs.
+    pub bytes_per_second: u64,
+}
+
+impl Digest {
+    /// The digest of a broker that has applied `image`.
+    #[must_use]
+    pub const fn new(image: &Image, stored_bytes: u64, bytes_per_second: u64) -> Self {
+        let [a, b, c, d, ..] = *image.hash().as_bytes();
+        Self { metadata_epoch: image.epoch(), metadata_hash: [a, b, c, d], stored_bytes, bytes_per_second }
+    }
+
+    /// Whether the broker has other metadata than `image` at the same epoch.
+    #[must_use]
+    pub fn contradicts(&self, image: &Image) -> bool {
+        self.metadata_epoch == image.epoch() && self.metadata_hash != Self::new(image, 0, 0).metadata_hash
+    }
+
+    fn differs_much_from(&self, sent: &Self) -> bool {
+        let differs = |now: u64, sent: u64| now.abs_diff(sent) >= (sent / 10).max(NOISE) || (now == 0) != (sent == 0);
+        self.metadata_epoch != sent.metadata_epoch
+            || differs(self.stored_bytes, sent.stored_bytes)
+            || differs(self.bytes_per_second, sent.bytes_per_second)
+    }
+}
+
+/// The data directory and the peer address of a process.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Location {
+    /// The data directory.
+    pub directory: DirectoryId,
+    /// The peer address.
+    pub address: PeerAddress,
+}
+
+/// A broker's statement about itself. Other brokers pass it on unchanged.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Report {
+    /// The author.
+    pub process: Process,
+    /// Counts the reports of the process.
+    pub number: u64,
+    /// Its figures.
+    pub digest: Digest,
+    /// Its address, if it knows one.
+    pub location: Option<Location>,
+}
+
+impl Report {
+    /// Membership G6: the author's newest report wins, not the one that arrives last.
+    #[mutation(LastReportWins => self != known)]
+    pub(super) fn replaces(&self, known: &Self) -> bool {
+        (self.process, self.number) > (known.process, known.number)
+    }
+}
+
+/// The last report of this broker.
+#[derive(Debug, Default)]
+pub(super) struct OwnReport {
+    sent: Option<(Report, Instant)>,
+}
+
+impl OwnReport {
+    pub(super) fn last(&self) -> Option<&Report> {
+        self.sent.as_ref().map(|(report, _)| report)
+    }
+
+    /// Numbers `report` and returns it if it must be spread, in a cluster of `brokers` brokers.
+    pub(super) fn offer(&mut self, now: Instant, mut report: Report, brokers: usize) -> Option<&Report> {
+        if let Some((sent, at)) = &self.sent {
+            let spacing = SPACING_PER_BROKER.saturating_mul(u32::try_from(brokers).unwrap_or(u32::MAX));
+            let has_moved = (report.process, &report.location) != (sent.process, &sent.location);
+            let has_changed = report.digest.differs_much_from(&sent.digest) && now.since(*at) >= spacing;
+            if !has_moved && !has_changed && now.since(*at) < REFRESH {
+                return None;
+            }
+            report.number = sent.number + 1;
+        }
+        self.sent = Some((report, now));
+        self.last()
+    }
+}

@@ -1,0 +1,261 @@
+//! Brokers that gossip over a network with delay, loss and cuts, in virtual time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_types::{BrokerId, DirectoryId, Instant, Random};
+use uuid::Uuid;
+
+use crate::PeerAddress;
+use crate::gossip::{Digest, Gossip, GossipEffect, GossipEvent, Location, MAX_PAYLOAD, Process, Standing, State};
+
+/// The seal of a datagram, and the headers of UDP and IPv4.
+const OVERHEAD: usize = 50 + 28;
+
+/// The interval at which hosts measure their figures.
+const MEASURE: Duration = Duration::from_secs(2);
+
+pub(super) const fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+pub(super) fn location(id: i32) -> Location {
+    let address = PeerAddress { host: format!("10.0.0.{id}"), port: 9192 };
+    Location { directory: DirectoryId(Uuid::from_u128(7)), address }
+}
+
+enum Due {
+    Datagram(Bytes),
+    Timer,
+    Measure,
+}
+
+struct Broker {
+    gossip: Gossip,
+    digest: Digest,
+    timer: Instant,
+    paused_until: Instant,
+}
+
+pub(super) struct Network {
+    pub(super) now: Instant,
+    /// The share of datagrams that are lost, in per cent.
+    pub(super) loss: usize,
+    /// The bytes that were sent, with all headers.
+    pub(super) sent: usize,
+    /// Every datagram that was sent since a test has set this to `Some`, with its receiver.
+    pub(super) tapped: Option<Vec<(i32, Bytes)>>,
+    /// Every opinion other than alive that a broker has had: (of whom, whether down).
+    pub(super) doubts: BTreeSet<(i32, bool)>,
+    registered: BTreeSet<BrokerId>,
+    brokers: BTreeMap<i32, Broker>,
+    /// The directions (from, to) in which nothing arrives.
+    cuts: BTreeSet<(i32, i32)>,
+    sessions: BTreeSet<(i32, i32)>,
+    queue: BTreeMap<(Instant, u64), (i32, Due)>,
+    queued: u64,
+    random: Random,
+}
+
+impl Network {
+    /// The registered brokers 1 to `count`, of which none runs.
+    pub(super) fn registered(count: i32, seed: u64) -> Self {
+        Self {
+            now: Instant::ZERO.after(seconds(1)),
+            loss: 0,
+            sent: 0,
+            tapped: None,
+            doubts: BTreeSet::new(),
+            registered: (1..=count).map(BrokerId).collect(),
+            brokers: BTreeMap::new(),
+            cuts: BTreeSet::new(),
+            sessions: BTreeSet::new(),
+            queue: BTreeMap::new(),
+            queued: 0,
+            random: Random::new(Random::seed(&[seed])),
+        }
+    }
+
+    /// Starts the brokers 1 to `count`, and waits until they agree and the first rumours have ended.
+    pub(super) fn settled(count: i32, seed: u64) -> Self {
+        let mut network = Self::registered(count, seed);
+        for id in 1..=count {
+            network.start(id, 1, 1);
+            let stagger = network.random.delay_below(seconds(2) / count.cast_unsigned());
+            network.run(stagger);
+        }
+        network.until(seconds(1), "the brokers agree after the start", Self::agrees);
+        let phase = network.random.delay_below(seconds(1));
+        network.run(seconds(3) + phase);
+        network
+    }
+
+    pub(super) fn start(&mut self, id: i32, start: u64, incarnation: u64) {
+        let gossip = Gossip::new(Process { broker: BrokerId(id), start, incarnation }, self.random.number());
+        let digest =
+            Digest { metadata_epoch: start, stored_bytes: 1 << 36, bytes_per_second: 1 << 24, ..Digest::default() };
+        self.brokers.insert(id, Broker { gossip, digest, timer: Instant::NEVER, paused_until: Instant::ZERO });
+        self.step(id, GossipEvent::Brokers(self.registered.clone()));
+        self.handle(id, Due::Measure);
+        self.follow_sessions();
+    }
+
+    pub(super) fn kill(&mut self, id: i32) {
+        self.brokers.remove(&id);
+        self.follow_sessions();
+    }
+
+    /// Stops a process for a while. It then handles its timer before the datagrams that have arrived meanwhile.
+    pub(super) fn pause(&mut self, id: i32, time: Duration) {
+        let until = self.now.after(time);
+        let broker = self.brokers.get_mut(&id).expect("it runs");
+        (broker.paused_until, broker.timer) = (until, until);
+        self.push(until, id, Due::Timer);
+    }
+
+    pub(super) fn cut(&mut self, directions: impl IntoIterator<Item = (i32, i32)>) {
+        self.cuts.extend(directions);
+        self.follow_sessions();
+    }
+
+    /// Cuts the brokers up to `last` off from the others.
+    pub(super) fn split(&mut self, last: i32) {
+        let others: Vec<i32> = self.brokers.keys().copied().filter(|id| *id > last).collect();
+        self.cut((1..=last).flat_map(|one| others.iter().flat_map(move |other| [(one, *other), (*other, one)])));
+    }
+
+    pub(super) fn heal(&mut self) {
+        self.cuts.clear();
+        self.follow_sessions();
+    }
+
+    /// Two running brokers have a session if both directions work.
+    fn follow_sessions(&mut self) {
+        let pairs = self.brokers.keys().flat_map(|one| self.brokers.keys().map(move |other| (*one, *other)));
+        let works = |&(one, other): &(i32, i32)| {
+            one != other && !self.cuts.contains(&(one, other)) && !self.cuts.contains(&(other, one))
+        };
+        let sessions: BTreeSet<(i32, i32)> = pairs.filter(works).collect();
+        let before = std::mem::replace(&mut self.sessions, sessions.clone());
+        for (id, other) in before.difference(&sessions) {
+            self.step(*id, GossipEvent::SessionDown(BrokerId(*other)));
+        }
+        for (id, other) in sessions.difference(&before) {
+            self.step(*id, GossipEvent::SessionUp(BrokerId(*other)));
+        }
+    }
+
+    /// Changes the figures of a broker, and lets it measure them at once.
+    pub(super) fn change(&mut self, id: i32, change: impl FnOnce(&mut Digest)) {
+        let digest = &mut self.brokers.get_mut(&id).expect("it runs").digest;
+        change(digest);
+        let event = GossipEvent::Measured(*digest, Some(location(id)));
+        self.step(id, event);
+    }
+
+    pub(super) fn step(&mut self, id: i32, event: GossipEvent) {
+        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let mut effects = Vec::new();
+        broker.gossip.step(self.now, event, &mut effects);
+        if effects.contains(&GossipEffect::Changed) {
+            let doubted = broker.gossip.standings().filter(|(_, standing)| standing.state != State::Alive);
+            self.doubts.extend(doubted.map(|(other, standing)| (other.0, standing.state == State::Down)));
+        }
+        let deadline = broker.gossip.deadline().max(self.now);
+        if std::mem::replace(&mut broker.timer, deadline) != deadline && deadline != Instant::NEVER {
+            self.push(deadline, id, Due::Timer);
+        }
+        for effect in effects {
+            assert_ne!(effect, GossipEffect::Malformed);
+            if let GossipEffect::Send { to, payload } = effect {
+                self.send(id, to.0, payload);
+            }
+        }
+    }
+
+    fn send(&mut self, from: i32, to: i32, payload: Bytes) {
+        assert!(payload.len() <= MAX_PAYLOAD && from != to);
+        self.sent += payload.len() + OVERHEAD;
+        if let Some(tapped) = &mut self.tapped {
+            tapped.push((to, payload.clone()));
+        }
+        if !self.cuts.contains(&(from, to)) && self.random.below(100) >= self.loss {
+            let delay = Duration::from_micros(200) + self.random.delay_below(Duration::from_millis(5));
+            self.push(self.now.after(delay), to, Due::Datagram(payload));
+        }
+    }
+
+    fn push(&mut self, at: Instant, id: i32, due: Due) {
+        self.queued += 1;
+        self.queue.insert((at, self.queued), (id, due));
+    }
+
+    fn handle(&mut self, id: i32, due: Due) {
+        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let (resumed, now) = (broker.paused_until, self.now);
+        match due {
+            due if now < resumed => self.push(resumed, id, due),
+            Due::Datagram(payload) => self.step(id, GossipEvent::Datagram(payload)),
+            Due::Timer if broker.timer <= now => {
+                broker.timer = Instant::NEVER;
+                self.step(id, GossipEvent::Timer);
+                assert!(self.brokers[&id].timer > now, "a timer leaves nothing due");
+            }
+            Due::Timer => {}
+            Due::Measure => {
+                self.change(id, |_| {});
+                self.push(now.after(MEASURE), id, Due::Measure);
+            }
+        }
+    }
+
+    pub(super) fn run(&mut self, time: Duration) {
+        let end = self.now.after(time);
+        while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= end) {
+            let ((at, _), (id, due)) = next.remove_entry();
+            self.now = at;
+            self.handle(id, due);
+        }
+        self.now = end;
+    }
+
+    /// Runs until `condition` holds, and returns the virtual time that this took.
+    pub(super) fn until(&mut self, limit: Duration, what: &str, condition: impl Fn(&Self) -> bool) -> Duration {
+        let began = self.now;
+        while !condition(self) {
+            assert!(self.now.since(began) < limit, "not within {limit:?}: {what}");
+            self.run(Duration::from_millis(10));
+        }
+        self.now.since(began)
+    }
+
+    pub(super) fn standing(&self, id: i32, of: i32) -> Option<Standing> {
+        self.brokers[&id].gossip.standings().find(|(other, _)| other.0 == of).map(|(_, standing)| standing)
+    }
+
+    /// Whether all running brokers list `of` in this state.
+    pub(super) fn all_list(&self, of: i32, state: State) -> bool {
+        self.brokers.keys().all(|id| self.standing(*id, of).is_some_and(|standing| standing.state == state))
+    }
+
+    /// Whether the last report of a broker has its present figures.
+    pub(super) fn has_reported(&self, id: i32) -> bool {
+        self.standing(id, id).is_some_and(|standing| standing.digest == Some(self.brokers[&id].digest))
+    }
+
+    /// Whether all running brokers have the present figures of `of`.
+    pub(super) fn all_know(&self, of: i32) -> bool {
+        let digest = Some(self.brokers[&of].digest);
+        self.brokers.keys().all(|id| self.standing(*id, of).is_some_and(|standing| standing.digest == digest))
+    }
+
+    /// Whether all running brokers list each other as alive, with their present figures.
+    pub(super) fn agrees(&self) -> bool {
+        let is_right = |(other, standing): &(BrokerId, Standing)| {
+            let present = |other: &Broker| Standing { state: State::Alive, digest: Some(other.digest) };
+            self.brokers.get(&other.0).map(present) == Some(*standing)
+        };
+        self.brokers.values().all(|broker| broker.gossip.standings().filter(is_right).count() == self.brokers.len())
+    }
+}

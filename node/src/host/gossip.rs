@@ -1,0 +1,173 @@
+//! Carries out the effects of gossip, on the thread of the sessions, and publishes its results in the directory.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_cluster::{Contact, Directory, Gossiped, GossipedLoad, Liveness};
+use millrace_metadata::Image;
+use millrace_metadata::gossip::{
+    Digest, Gossip, GossipEffect, GossipEvent, Location, Process, Report, Standing, State,
+};
+use millrace_raft::ReplicaInstance;
+use millrace_types::{BrokerId, Instant};
+
+use super::load_meter::LoadMeter;
+use super::{Address, Host};
+
+/// How often the broker measures its figures. Gossip decides whether they are worth a report.
+const MEASURE: Duration = Duration::from_secs(2);
+
+/// An event that a host delivers to gossip.
+#[derive(Debug, Clone)]
+pub enum GossipInput {
+    /// The payload of a datagram that the host has opened.
+    Datagram(Bytes),
+    /// The timer of [`Address::Gossip`] has fired.
+    Timer,
+}
+
+/// Starts and stops gossip as the metadata change, and runs it in between.
+#[derive(Debug, Default)]
+pub(super) struct HostedGossip {
+    running: Option<Box<Running>>,
+    /// The brokers with a session. Gossip may start after some sessions have.
+    sessions: BTreeSet<BrokerId>,
+}
+
+#[derive(Debug)]
+struct Running {
+    core: Gossip,
+    meter: LoadMeter,
+    next_measure: Instant,
+    /// The deadline that the host has been given.
+    timer: Instant,
+}
+
+impl HostedGossip {
+    pub(super) const fn new() -> Self {
+        Self { running: None, sessions: BTreeSet::new() }
+    }
+
+    /// Follows the brokers of the newest image.
+    pub(super) fn follow(&mut self, now: Instant, host: &mut impl Host) {
+        let image = host.context().front.directory.image();
+        let Some(me) = process(&image, host.context().me) else {
+            if self.running.take().is_some() {
+                host.set_timer(Address::Gossip, Instant::NEVER);
+                host.context().front.directory.observed().set_gossip([].into());
+            }
+            return;
+        };
+        let mut events = vec![GossipEvent::Registered(me.start)];
+        if self.running.is_none() {
+            // A copied or restored disk is neither registered nor given a session, and must not pass for alive.
+            let is_registered = image.broker(me.broker).is_some_and(|broker| broker.incarnation == me.incarnation);
+            if !is_registered && self.sessions.is_empty() {
+                return;
+            }
+            let (core, meter) = (Gossip::new(me, host.seed()), LoadMeter::default());
+            self.running = Some(Box::new(Running { core, meter, next_measure: now, timer: Instant::NEVER }));
+            events.extend(self.sessions.iter().copied().map(GossipEvent::SessionUp));
+        }
+        events.push(GossipEvent::Brokers(image.brokers().keys().copied().collect()));
+        self.run(now, events, host);
+    }
+
+    /// Tells gossip that the session with `broker` has begun or ended (membership G2).
+    pub(super) fn session_changed(&mut self, now: Instant, broker: BrokerId, is_up: bool, host: &mut impl Host) {
+        if is_up {
+            self.sessions.insert(broker);
+            self.run(now, [GossipEvent::SessionUp(broker)], host);
+        } else {
+            self.sessions.remove(&broker);
+            self.run(now, [GossipEvent::SessionDown(broker)], host);
+        }
+        if self.running.is_none() {
+            self.follow(now, host);
+        }
+    }
+
+    pub(super) fn step(&mut self, now: Instant, input: GossipInput, host: &mut impl Host) {
+        let Some(running) = &mut self.running else { return };
+        let event = match input {
+            GossipInput::Datagram(payload) => GossipEvent::Datagram(payload),
+            GossipInput::Timer => {
+                running.timer = Instant::NEVER;
+                GossipEvent::Timer
+            }
+        };
+        self.run(now, [event], host);
+    }
+
+    fn run(&mut self, now: Instant, events: impl IntoIterator<Item = GossipEvent>, host: &mut impl Host) {
+        let Some(running) = &mut self.running else { return };
+        let measured = (running.next_measure <= now).then(|| running.measure(now, host));
+        let (mut effects, mut has_changed) = (Vec::new(), false);
+        measured.into_iter().chain(events).for_each(|event| running.core.step(now, event, &mut effects));
+        for effect in effects {
+            match effect {
+                GossipEffect::Send { to, payload } => host.send_datagram(to, payload),
+                GossipEffect::Learned(report) => learn(report, &host.context().front.directory),
+                GossipEffect::Changed => has_changed = true,
+                GossipEffect::Malformed => tracing::debug!("dropped a datagram of gossip that cannot be decoded"),
+            }
+        }
+        if has_changed {
+            let standings = running.core.standings().map(|(broker, standing)| (broker, gossiped(standing)));
+            host.context().front.directory.observed().set_gossip(standings.collect());
+        }
+        // A timer that fires too early does no harm, so a later deadline waits for it.
+        let deadline = running.core.deadline().min(running.next_measure).max(now);
+        if deadline < running.timer {
+            running.timer = deadline;
+            host.set_timer(Address::Gossip, deadline);
+        }
+    }
+}
+
+impl Running {
+    fn measure(&mut self, now: Instant, host: &impl Host) -> GossipEvent {
+        self.next_measure = now.after(MEASURE);
+        let (directory, me) = (&host.context().front.directory, host.context().me);
+        let (stored_bytes, bytes_per_second) = self.meter.measure(now, directory.log_sizes());
+        let own = directory.contacts().get(me.key.broker);
+        let own = own.filter(|own| (own.directory, own.incarnation) == (me.key.directory, me.incarnation));
+        let location = own.map(|own| Location { directory: own.directory, address: own.address });
+        GossipEvent::Measured(Digest::new(&directory.image(), stored_bytes, bytes_per_second), location)
+    }
+}
+
+/// The name of this process in gossip. `None` unless the cluster is finalized, since the previous release does not
+/// gossip (membership U5), and has registered this data directory and another broker.
+fn process(image: &Image, me: ReplicaInstance) -> Option<Process> {
+    let broker = image.broker(me.key.broker).filter(|broker| broker.directory == me.key.directory)?;
+    let process = Process { broker: broker.id, start: image.start_of(broker.id)?, incarnation: me.incarnation };
+    (image.membership().is_finalized() && image.brokers().len() > 1).then_some(process)
+}
+
+/// Passes the address in a report on to the contacts. The next dial uses it.
+fn learn(report: Report, directory: &Directory) {
+    let (Process { broker, incarnation, .. }, image) = (report.process, directory.image());
+    if report.digest.contradicts(&image) {
+        tracing::error!(%broker, epoch = image.epoch(), "a broker gossips other metadata for the same epoch");
+    }
+    let is_registered = |at: &Location| image.broker(broker).is_some_and(|broker| broker.directory == at.directory);
+    if let Some(Location { directory: id, address }) = report.location.filter(is_registered) {
+        directory.contacts().hear_of(Contact { broker, directory: id, incarnation, address });
+    }
+}
+
+fn gossiped(standing: Standing) -> Gossiped {
+    let liveness = match standing.state {
+        State::Alive => Liveness::Alive,
+        State::Suspect => Liveness::Suspect,
+        State::Down => Liveness::Down,
+    };
+    let load = |Digest { metadata_epoch, stored_bytes, bytes_per_second, .. }| GossipedLoad {
+        metadata_epoch,
+        stored_bytes,
+        bytes_per_second,
+    };
+    Gossiped { liveness, load: standing.digest.map(load) }
+}

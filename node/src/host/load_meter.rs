@@ -1,0 +1,54 @@
+//! Derives the load of a broker from the sizes of its logs, so that the path of a produce counts nothing for it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use millrace_types::{Instant, TopicPartition};
+
+/// The number of measurements over which the rate is averaged.
+const WINDOW: usize = 8;
+
+/// Measures the stored bytes, and the rate at which the logs grow.
+#[derive(Debug, Default)]
+pub(super) struct LoadMeter {
+    sizes: BTreeMap<TopicPartition, u64>,
+    /// The last measurements: their time, and the total growth until then.
+    grown: VecDeque<(Instant, u64)>,
+}
+
+impl LoadMeter {
+    /// Returns the stored bytes and the bytes per second. Growth is counted for each log, so retention in one log hides
+    /// only that log's appends since the last call. A log that has just been opened has not grown.
+    pub(super) fn measure(&mut self, now: Instant, sizes: BTreeMap<TopicPartition, u64>) -> (u64, u64) {
+        let growth = sizes.iter().filter_map(|(partition, size)| size.checked_sub(*self.sizes.get(partition)?));
+        let total = growth.fold(self.grown.back().map_or(0, |(_, total)| *total), u64::saturating_add);
+        let (since, before) = self.grown.front().copied().unwrap_or((now, total));
+        if self.grown.len() == WINDOW {
+            self.grown.pop_front();
+        }
+        self.grown.push_back((now, total));
+        self.sizes = sizes;
+        let rate = (u128::from(total - before) * 1_000).checked_div(now.since(since).as_millis()).unwrap_or(0);
+        (self.sizes.values().copied().fold(0, u64::saturating_add), rate.try_into().unwrap_or(u64::MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_types::TopicId;
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn only_appends_count_and_only_for_a_while() {
+        let mut meter = LoadMeter::default();
+        let mut measure = |second: u64, sizes: &[u64]| {
+            let partitions = (0..).map(|partition| TopicPartition { topic: TopicId(Uuid::nil()), partition });
+            meter.measure(Instant::from_micros(second * 1_000_000), partitions.zip(sizes.iter().copied()).collect())
+        };
+        assert_eq!(measure(0, &[5_000, 100]), (5_100, 0));
+        assert_eq!(measure(2, &[1_000, 300, 9_000]), (10_300, 100), "one shrinks, one grows, one is opened");
+        let rates: Vec<u64> = (2..=9).map(|step| measure(2 * step, &[1_000, 300]).1).collect();
+        assert_eq!(rates, [50, 33, 25, 20, 16, 14, 12, 0]);
+    }
+}
