@@ -7,6 +7,7 @@ use crate::compare::Compare;
 use crate::failover::Failover;
 use crate::growth::Growth;
 use crate::history::History;
+use crate::membership::Membership;
 use crate::run::{Invocation, Single};
 use crate::workload::{Consume, EndToEnd, Produce, Workload};
 
@@ -34,6 +35,8 @@ pub(crate) enum Command {
     Growth(Box<Growth>),
     /// Consistency of the answers that clients get while faults are injected.
     History(Box<History>),
+    /// Pauses and delays while brokers join, leave and die.
+    Membership(Box<Membership>),
 }
 
 #[derive(Debug, Subcommand)]
@@ -56,6 +59,8 @@ enum Subcommands {
     Growth(Box<Growth>),
     /// Record the answers that clients get while brokers, networks and disks fail, and check that they are consistent.
     History(Box<History>),
+    /// Start brokers, let them join, leave and die, and measure the pauses of producers and the time to create a topic.
+    Membership(Box<Membership>),
 }
 
 impl clap::FromArgMatches for Command {
@@ -69,6 +74,7 @@ impl clap::FromArgMatches for Command {
             Subcommands::Clients(clients) => Self::Clients(clients),
             Subcommands::Growth(growth) => Self::Growth(growth),
             Subcommands::History(history) => Self::History(history),
+            Subcommands::Membership(membership) => Self::Membership(membership),
         })
     }
 

@@ -11,6 +11,7 @@ mod growth;
 mod history;
 mod load;
 mod machine;
+mod membership;
 mod output;
 mod owned;
 mod parse;
@@ -54,6 +55,7 @@ fn run(cli: &Cli) -> Result<(), BenchError> {
         Command::Clients(options) => return clients::run(options),
         Command::Growth(options) => return growth::run(options),
         Command::History(options) => return history::run(options),
+        Command::Membership(options) => return membership::run(options),
         Command::Compare(compare) => {
             compare.workload.validate()?;
             let runs = compare::run(compare)?;

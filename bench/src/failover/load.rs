@@ -38,6 +38,15 @@ struct Progress {
     stop: AtomicBool,
 }
 
+/// The records of a producer that has stopped.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Totals {
+    /// All records.
+    pub(crate) sent: u64,
+    /// The records that the client has failed to deliver.
+    pub(crate) failed: u64,
+}
+
 /// A producer on a thread of its own.
 #[derive(Debug)]
 pub(crate) struct Load {
@@ -88,12 +97,12 @@ impl Load {
         Err(BenchError::Timeout { what, seconds: patience.as_secs() })
     }
 
-    /// Stops the producer, and returns the number of records that it failed to deliver.
-    pub(crate) fn stop(self) -> Result<u64, BenchError> {
+    /// Stops the producer once all its records are acknowledged or have failed.
+    pub(crate) fn finish(self) -> Result<Totals, BenchError> {
         self.progress.stop.store(true, Ordering::Release);
         self.thread.join().map_err(|_| BenchError::Worker)??;
         let acknowledged = self.progress.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(acknowledged.failed)
+        Ok(Totals { sent: acknowledged.count, failed: acknowledged.failed })
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Acknowledged> {

@@ -58,7 +58,7 @@ pub(crate) fn run(options: &Failover) -> Result<(), BenchError> {
         trials.push(trial);
         cluster.in_order(options.replicas())?;
     }
-    let failed = load.stop()?;
+    let failed = load.finish()?.failed;
     Summary::new(options, trials, failed).publish(options.json.as_deref())
 }
 

@@ -48,7 +48,7 @@ pub(super) fn request_all(options: &Growth, size: u32) -> Result<Vec<Figure>, Be
     });
     let took = begun.elapsed();
     let longest = load.longest();
-    load.stop()?;
+    load.finish()?;
     Ok(vec![
         Figure::time("longest time without an acknowledgement", longest),
         Figure::time("until all have a response", took),

@@ -1,0 +1,173 @@
+//! The broker processes of one story, and the commands that an operator gives them.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::Membership;
+use crate::child::failed;
+use crate::error::BenchError;
+use crate::failover::{PATIENCE, pause};
+use crate::owned::{Folder, Process};
+use crate::raw::Cluster;
+
+/// The most brokers in a story.
+const BROKERS: u16 = 6;
+
+/// The lines of each broker's log that are shown after a failure.
+const LOG_LINES: usize = 15;
+
+/// Brokers on the loopback address. They are started one after the other, so broker `n` gets the id `n`.
+#[derive(Debug)]
+pub(super) struct Fleet {
+    program: PathBuf,
+    port: u16,
+    running: BTreeMap<u16, Process>,
+    /// Declared after `running`, so that the brokers are killed before the folder is deleted.
+    folder: Folder,
+}
+
+impl Fleet {
+    pub(super) fn new(options: &Membership) -> Result<Self, BenchError> {
+        let folder = Folder::make(options.folder.as_deref(), "membership").map_err(failed(1, "make the folder of"))?;
+        let program = std::path::absolute(&options.millrace).map_err(failed(1, "find the program of"))?;
+        Ok(Self { program, port: options.port, running: BTreeMap::new(), folder })
+    }
+
+    /// The address of broker `n` for clients.
+    pub(super) fn address(&self, n: u16) -> String {
+        self.socket(n, 0)
+    }
+
+    /// The addresses that any broker of the story may have.
+    pub(super) fn bootstrap(&self) -> String {
+        (1..=BROKERS).map(|n| self.address(n)).collect::<Vec<_>>().join(",")
+    }
+
+    fn socket(&self, n: u16, offset: u16) -> String {
+        format!("127.0.0.1:{}", self.port + 3 * (n - 1) + offset)
+    }
+
+    /// Starts broker `n`, which joins a running broker if there is one, and waits until it answers clients.
+    pub(super) fn start(&mut self, n: u16) -> Result<(), BenchError> {
+        let mut command = Command::new(&self.program);
+        command.args(["serve", "--peer", &self.socket(n, 1)]);
+        if let Some(seed) = self.running.keys().next() {
+            command.args(["--join", &self.socket(*seed, 1)]);
+        }
+        self.spawn(n, command)?;
+        self.await_answer(n)
+    }
+
+    /// Starts `program` as broker `n` of a cluster file that lists three brokers. It stops the running one first.
+    pub(super) fn start_listed(&mut self, n: u16, program: &Path) -> Result<(), BenchError> {
+        if let Some(process) = self.running.get_mut(&n) {
+            process.signal(Signal::TERM).map_err(failed(n, "signal"))?;
+            self.await_exit(n)?;
+        }
+        let file = self.folder.path().join(format!("{n}.toml"));
+        let brokers = [1, 2, 3].map(|id| format!("[[brokers]]\nid = {id}\npeer = \"{}\"\n", self.socket(id, 1)));
+        let text = format!("cluster_id = \"listed\"\n{}", brokers.concat());
+        std::fs::write(&file, text).map_err(failed(n, "write the cluster file of"))?;
+        let mut command = Command::new(program);
+        command.args(["serve", "--broker-id", &n.to_string(), "--cluster-file"]).arg(file);
+        self.spawn(n, command)
+    }
+
+    fn spawn(&mut self, n: u16, mut command: Command) -> Result<(), BenchError> {
+        command.args(["--listen", &self.address(n), "--admin", &self.socket(n, 2)]);
+        command.args(["--set", "group.initial.rebalance.delay.ms=0", "--data-dir"]);
+        command.arg(self.folder.path().join(n.to_string()));
+        let log = File::options().append(true).create(true).open(self.log(n)).map_err(failed(n, "open the log of"))?;
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        self.running.insert(n, Process::start(&mut command).map_err(failed(n, "start"))?);
+        Ok(())
+    }
+
+    /// Waits until broker `n` answers clients.
+    pub(super) fn await_answer(&self, n: u16) -> Result<(), BenchError> {
+        until(&format!("broker {n} does not answer"), || Cluster::open(&self.address(n)).is_ok())
+    }
+
+    /// Ends broker `n` as `kill -9` does, without waiting for its end. The caller drops the returned process.
+    pub(super) fn kill(&mut self, n: u16) -> Result<Process, BenchError> {
+        let mut process = self.take(n)?;
+        process.signal(Signal::KILL).map_err(failed(n, "signal"))?;
+        Ok(process)
+    }
+
+    /// Waits until broker `n` has exited by itself, as a removed broker does.
+    pub(super) fn await_exit(&mut self, n: u16) -> Result<(), BenchError> {
+        match self.take(n)?.wait(PATIENCE).map_err(failed(n, "wait for"))? {
+            Some(status) if status.success() => Ok(()),
+            Some(status) => Err(BenchError::Options(format!("broker {n} has ended with {status}"))),
+            None => {
+                Err(BenchError::Timeout { what: format!("broker {n} has not exited"), seconds: PATIENCE.as_secs() })
+            }
+        }
+    }
+
+    fn take(&mut self, n: u16) -> Result<Process, BenchError> {
+        self.running.remove(&n).ok_or_else(|| BenchError::Options(format!("broker {n} does not run")))
+    }
+
+    /// Runs `millrace cluster` with the words of `line` at broker `n`.
+    pub(super) fn cluster(&self, n: u16, line: &str) -> Result<String, BenchError> {
+        self.command(&format!("cluster {line} --admin {}", self.socket(n, 2)))
+    }
+
+    /// Waits until broker `n` reaches `brokers` brokers, of which `acceptors` are acceptors.
+    pub(super) fn await_size(&self, n: u16, brokers: usize, acceptors: usize) -> Result<(), BenchError> {
+        until(&format!("the cluster has not reached {brokers} brokers and {acceptors} acceptors"), || {
+            let status = self.cluster(n, "status --json").ok().and_then(|text| serde_json::from_str(&text).ok());
+            let status: Value = status.unwrap_or_default();
+            let reachable = status["brokers"].as_array().into_iter().flatten().filter(|one| one["reachable"] == true);
+            reachable.count() == brokers && status["acceptors"].as_array().map(Vec::len) == Some(acceptors)
+        })
+    }
+
+    /// Runs `millrace` with the words of `line`, and returns its standard output.
+    pub(super) fn command(&self, line: &str) -> Result<String, BenchError> {
+        let [out, err] = ["out", "err"].map(|name| self.folder.path().join(name));
+        let io = |source| BenchError::Io { address: format!("millrace {line}"), operation: "run", source };
+        let mut command = Command::new(&self.program);
+        command.args(line.split_whitespace()).stdin(Stdio::null());
+        command.stdout(File::create(&out).map_err(io)?).stderr(File::create(&err).map_err(io)?);
+        let status = Process::start(&mut command).and_then(|mut process| process.wait(PATIENCE)).map_err(io)?;
+        if status.is_some_and(|status| status.success()) {
+            return std::fs::read_to_string(out).map_err(io);
+        }
+        let said = std::fs::read_to_string(err).map_err(io)?;
+        let how = if status.is_some() { "failed" } else { "did not end" };
+        Err(BenchError::Options(format!("`millrace {line}` {how}: {}", said.trim())))
+    }
+
+    /// Prints the end of each broker's log, since the folder is about to be deleted.
+    pub(super) fn print_logs(&self) {
+        for (n, log) in (1..=BROKERS).filter_map(|n| Some((n, std::fs::read_to_string(self.log(n)).ok()?))) {
+            let lines: Vec<&str> = log.lines().collect();
+            lines[lines.len().saturating_sub(LOG_LINES)..].iter().for_each(|line| eprintln!("broker {n}: {line}"));
+        }
+    }
+
+    fn log(&self, n: u16) -> PathBuf {
+        self.folder.path().join(format!("{n}.log"))
+    }
+}
+
+/// Waits until `holds` returns true. `what` describes the timeout.
+fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), BenchError> {
+    let deadline = Instant::now() + PATIENCE;
+    while !holds() {
+        if Instant::now() > deadline {
+            return Err(BenchError::Timeout { what: what.to_owned(), seconds: PATIENCE.as_secs() });
+        }
+        pause(Duration::from_millis(100));
+    }
+    Ok(())
+}
