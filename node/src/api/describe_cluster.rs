@@ -7,6 +7,7 @@ use kafka_protocol::messages::{ApiKey, BrokerId, DescribeClusterRequest, Describ
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::ErrorCode;
 
+use super::reports::{self, OperationReport};
 use super::{Api, Context, Step, authorized, lookup};
 use crate::wire::{self, WireError};
 
@@ -53,12 +54,15 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let operations =
         if request.include_cluster_authorized_operations { authorized::CLUSTER } else { authorized::UNKNOWN };
     // Any broker serves any admin request, so each broker names itself as the controller.
-    let response = DescribeClusterResponse::default()
+    let mut response = DescribeClusterResponse::default()
         .with_error_message(None)
         .with_cluster_id(StrBytes::from_string(image.cluster_id().to_owned()))
         .with_controller_id(BrokerId(cx.settings.broker_id.0))
         .with_brokers(image.brokers().values().filter_map(broker).collect())
         .with_cluster_authorized_operations(operations);
+    if request.unknown_tagged_fields.contains_key(&reports::TAG) {
+        response.unknown_tagged_fields = OperationReport::write_all(&OperationReport::all(cx.directory));
+    }
     cx.reply(&response)
 }
 

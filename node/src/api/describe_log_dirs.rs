@@ -12,6 +12,7 @@ use millrace_metadata::{Image, Topic};
 use millrace_types::TopicPartition;
 
 use super::answer::Source;
+use super::reports::{self, ReplicaReport, Tags};
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
@@ -33,11 +34,12 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 
 fn describe(cx: &Context<'_>, request: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let image = cx.directory.image();
+    let with_reports = request.unknown_tagged_fields.contains_key(&reports::TAG);
     let topics = match &request.topics {
-        None => image.topics().filter_map(|topic| described(cx, topic, None)).collect(),
+        None => image.topics().filter_map(|topic| described(cx, topic, None, with_reports)).collect(),
         Some(_) => wanted(request, &image)
             .into_values()
-            .filter_map(|(topic, numbers)| described(cx, topic, Some(&numbers)))
+            .filter_map(|(topic, numbers)| described(cx, topic, Some(&numbers), with_reports))
             .collect(),
     };
     let space = &cx.settings.space;
@@ -47,7 +49,8 @@ fn describe(cx: &Context<'_>, request: &DescribeLogDirsRequest) -> DescribeLogDi
         .with_topics(topics)
         .with_total_bytes(bytes(space.total()))
         .with_usable_bytes(bytes(space.free()));
-    DescribeLogDirsResponse::default().with_results(vec![result])
+    let tags = if with_reports { reports::write_unreachable(cx.directory) } else { Tags::new() };
+    DescribeLogDirsResponse::default().with_results(vec![result]).with_unknown_tagged_fields(tags)
 }
 
 /// Returns the requested topics and their requested partitions, without duplicates or unknown topics.
@@ -64,14 +67,21 @@ fn wanted<'a>(request: &DescribeLogDirsRequest, image: &'a Image) -> BTreeMap<&'
 
 /// Describes the partitions of `topic` that this broker hosts, limited to `numbers` if given. Returns `None` if no
 /// partition matches.
-fn described(cx: &Context<'_>, topic: &Topic, numbers: Option<&BTreeSet<i32>>) -> Option<DescribeLogDirsTopic> {
+fn described(
+    cx: &Context<'_>,
+    topic: &Topic,
+    numbers: Option<&BTreeSet<i32>>,
+    with_reports: bool,
+) -> Option<DescribeLogDirsTopic> {
     let partition = |at: TopicPartition| {
         if numbers.is_some_and(|numbers| !numbers.contains(&at.partition)) {
             return None;
         }
         let view = cx.directory.partition(&at)?;
         let size = i64::try_from(view.log.size_bytes()).unwrap_or(i64::MAX);
-        Some(DescribeLogDirsPartition::default().with_partition_index(at.partition).with_partition_size(size))
+        let tags = if with_reports { ReplicaReport::of(&view).write() } else { Tags::new() };
+        let partition = DescribeLogDirsPartition::default().with_partition_index(at.partition);
+        Some(partition.with_partition_size(size).with_unknown_tagged_fields(tags))
     };
     let partitions: Vec<_> = topic.partitions_on(cx.settings.broker_id).filter_map(partition).collect();
     let name = || TopicName(StrBytes::from_string(topic.name.to_string()));

@@ -3,15 +3,16 @@
 //! Millrace has no controller quorum and no topic `__cluster_metadata`. For Kafka's tools, the response maps the
 //! metadata log to Kafka's terms:
 //!
-//! - The leader is the broker that answers, since every broker serves admin requests.
-//! - The voters are the registered brokers.
+//! - The voters are the acceptors, and the observers are the other registered brokers.
+//! - The leader is the broker that answers, since every broker serves admin requests. Kafka's tools look the leader up
+//!   among the voters, so an observer names an acceptor instead.
 //! - An offset of the log is a metadata epoch, since every entry takes one.
 
 use bytes::Bytes;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{ApiKey, BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::{Broker, Image};
+use millrace_metadata::{Acceptor, Broker, Image};
 use millrace_types::ErrorCode;
 
 use super::{Api, Context, Step};
@@ -76,27 +77,32 @@ fn unknown(request: DescribeQuorumRequest, version: i16) -> DescribeQuorumRespon
 
 fn partition(cx: &Context<'_>, image: &Image) -> PartitionData {
     let epoch = i64::try_from(image.epoch()).unwrap_or(i64::MAX);
-    let voter =
-        |broker: &Broker| {
-            let own = broker.id == cx.settings.broker_id;
-            // The metadata epoch is reported as the log end offset. This broker knows only its own epoch, so other
-            // brokers get -1.
+    let me = cx.settings.broker_id;
+    let voters = image.acceptors().iter().map(|acceptor| acceptor.broker);
+    let leader = voters.min_by_key(|id| (*id != me, !cx.directory.is_reachable(*id), *id)).unwrap_or(me);
+    let replica =
+        |Acceptor { broker, directory }: Acceptor| {
+            // The metadata epoch is reported as the log end offset. This broker knows only its own epoch, so other brokers
+            // get -1. The leader gets it too, because tools compute the lag from the leader's offset.
+            let is_known = broker == me || broker == leader;
             let mut state = ReplicaState::default()
-                .with_replica_id(BrokerId(broker.id.0))
-                .with_log_end_offset(if own { epoch } else { -1 });
+                .with_replica_id(BrokerId(broker.0))
+                .with_log_end_offset(if is_known { epoch } else { -1 });
             if cx.version >= TIMES_FROM {
-                let time = if own { cx.now.wall } else { -1 };
+                let time = if is_known { cx.now.wall } else { -1 };
                 state = state.with_last_fetch_timestamp(time).with_last_caught_up_timestamp(time);
             }
-            if cx.version >= NODES_FROM { state.with_replica_directory_id(broker.directory.0) } else { state }
+            if cx.version >= NODES_FROM { state.with_replica_directory_id(directory.0) } else { state }
         };
+    let registered = image.brokers().values().map(|one| Acceptor { broker: one.id, directory: one.directory });
     let data = PartitionData::default()
         .with_partition_index(PARTITION)
-        .with_leader_id(BrokerId(cx.settings.broker_id.0))
-        // Each broker always reports itself as the quorum leader, so every restart counts as a new leader epoch.
+        .with_leader_id(BrokerId(leader.0))
+        // The metadata log has no leader epochs, so every restart of this broker counts as a new one.
         .with_leader_epoch(i32::try_from(cx.settings.incarnation).unwrap_or(i32::MAX))
         .with_high_watermark(epoch)
-        .with_current_voters(image.brokers().values().map(voter).collect());
+        .with_current_voters(image.acceptors().iter().copied().map(replica).collect())
+        .with_observers(registered.filter(|one| !image.acceptors().contains(one)).map(replica).collect());
     if cx.version >= NODES_FROM { data.with_error_message(None) } else { data }
 }
 
@@ -113,6 +119,7 @@ fn node(broker: &Broker, listener: &str) -> Node {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::describe_quorum_request;
+    use millrace_metadata::{Change, Entry};
 
     use super::*;
     use crate::testing::DIRECTORY;
@@ -128,10 +135,31 @@ mod tests {
         DescribeQuorumRequest::default().with_topics(wanted.iter().map(one).collect())
     }
 
+    fn set_acceptors(admin: &Admin, ids: &[i32]) {
+        let acceptor = |id: &i32| Acceptor { broker: millrace_types::BrokerId(*id), directory: DIRECTORY };
+        admin.apply(&Entry::new(vec![Change::SetAcceptors { acceptors: ids.iter().map(acceptor).collect() }]));
+    }
+
     #[test]
-    fn every_version_names_the_brokers_as_voters() {
+    fn the_leader_is_a_voter_whoever_the_acceptors_are() {
+        let mut admin = Admin::new(&[]);
+        (2..=4).for_each(|id| admin.broker(id));
+        admin.world.set_reachable(3, true);
+        for (acceptors, leader, observers) in [(&[1][..], 1, &[2, 3, 4][..]), (&[2, 3, 4], 3, &[1])] {
+            set_acceptors(&admin, acceptors);
+            let response = admin.request(2, &request(&[(TOPIC, &[0])]));
+            let partition = &response.topics[0].partitions[0];
+            let ids = |states: &[ReplicaState]| states.iter().map(|state| state.replica_id.0).collect::<Vec<_>>();
+            assert_eq!(ids(&partition.current_voters), acceptors);
+            assert_eq!((partition.leader_id.0, &ids(&partition.observers)[..]), (leader, observers));
+        }
+    }
+
+    #[test]
+    fn every_version_names_the_acceptors_as_voters() {
         let mut admin = Admin::new(&[]);
         admin.broker(2);
+        set_acceptors(&admin, &[1, 2]);
         let epoch = i64::try_from(admin.image().epoch()).unwrap();
         for version in API.min..=API.max {
             let response = admin.request(version, &request(&[(TOPIC, &[0])]));

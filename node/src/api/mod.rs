@@ -49,11 +49,13 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod outbox;
 mod produce;
+pub mod reports;
 mod step;
 mod sync_group;
 mod table;
 #[cfg(test)]
 mod tests;
+mod unregister_broker;
 
 pub use answer::BuildJob;
 pub use context::Context;

@@ -9,7 +9,7 @@ use super::{
     describe_groups, describe_log_dirs, describe_quorum, describe_topic_partitions, elect_leaders, fetch,
     find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group, leave_group,
     list_config_resources, list_groups, list_offsets, list_partition_reassignments, metadata, offset_commit,
-    offset_delete, offset_fetch, offset_for_leader_epoch, produce, sync_group,
+    offset_delete, offset_fetch, offset_for_leader_epoch, produce, sync_group, unregister_broker,
 };
 use crate::wire::WireError;
 
@@ -47,6 +47,7 @@ pub const APIS: &[Api] = &[
     offset_delete::API,
     describe_quorum::API,
     describe_cluster::API,
+    unregister_broker::API,
     list_config_resources::API,
     describe_topic_partitions::API,
 ];

@@ -1,0 +1,84 @@
+//! Tests of the reports: their encoding, and the responses that carry them.
+
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
+use millrace_metadata::membership::{MembershipChange, Operation, OperationKind};
+use millrace_metadata::{Change, Entry};
+use millrace_types::TopicPartition;
+
+use super::*;
+use crate::testing::admin::Admin;
+
+fn progress() -> Progress {
+    Progress {
+        executor: BrokerId(2),
+        partitions_left: 7,
+        bytes_left: 1 << 40,
+        time_left: Some(Duration::from_millis(1_500)),
+        waits_for: Some("Broker 4 is unreachable.".to_owned()),
+    }
+}
+
+/// Every proper prefix of the field's bytes, except the empty one.
+fn truncations(tags: &Tags) -> impl Iterator<Item = Tags> {
+    (1..tags[&TAG].len()).map(|length| tagged(tags[&TAG][..length].to_vec()))
+}
+
+#[test]
+fn truncated_reports_and_false_counts_are_refused() {
+    let replica = ReplicaReport { in_sync: vec![BrokerId(1), BrokerId(3)], ..ReplicaReport::default() }.write();
+    assert!(truncations(&replica).all(|tags| ReplicaReport::read(&tags).is_none()));
+    let operation = OperationReport { number: 1, ended: None, moved: 2, progress: Some(progress()) };
+    let operations = OperationReport::write_all(&[operation]);
+    assert!(truncations(&operations).all(|tags| OperationReport::read_all(&tags).is_none()));
+    assert_eq!(read_unreachable(&tagged(vec![0xff; 12])), None);
+}
+
+#[test]
+fn log_dirs_report_replicas_and_unreachable_brokers_only_on_request() {
+    let mut admin = Admin::new(&[]);
+    admin.world.neighbour(2, None);
+    admin.world.neighbour(3, None);
+    admin.world.set_reachable(3, false);
+    let id = admin.world.placed("t", &[&[1, 2, 3], &[1, 2, 3]]);
+    let (led, followed) = (TopicPartition::new(id, 0), TopicPartition::new(id, 1));
+    admin.world.lead(led, 4, &[1, 2]);
+    admin.world.view(led).set_held_by_all(Some(-9));
+    admin.world.lead(followed, 4, &[1, 2]);
+    admin.world.follow(followed, 5, Some(2));
+    admin.world.view(followed).set_disk(false, true);
+    admin.world.view(followed).limit_reads(0);
+
+    let request = DescribeLogDirsRequest::default().with_topics(None);
+    let plain = admin.request(4, &request);
+    assert!(plain.unknown_tagged_fields.is_empty());
+    assert!(plain.results[0].topics[0].partitions.iter().all(|one| one.unknown_tagged_fields.is_empty()));
+
+    let response = admin.request(4, &request.with_unknown_tagged_fields(asking()));
+    assert_eq!(read_unreachable(&response.unknown_tagged_fields), Some(vec![BrokerId(3)]));
+    let report = |at: usize| ReplicaReport::read(&response.results[0].topics[0].partitions[at].unknown_tagged_fields);
+    let (leader, in_sync) = (Some(BrokerId(1)), vec![BrokerId(1), BrokerId(2)]);
+    assert_eq!(report(0), Some(ReplicaReport { epoch: 4, leader, max_lag: 9, in_sync, ..ReplicaReport::default() }));
+    let (leader, faults) = (Some(BrokerId(2)), BTreeSet::from([DiskFault::Full, DiskFault::Failed]));
+    assert_eq!(report(1), Some(ReplicaReport { epoch: 5, leader, faults, ..ReplicaReport::default() }));
+}
+
+#[test]
+fn the_cluster_reports_operations_only_on_request() {
+    let mut admin = Admin::new(&[]);
+    let kind = OperationKind::Rebalance { replicas: None };
+    let begin = |number| MembershipChange::BeginOperation(Operation { number, kind, bytes_per_second: None, moved: 3 });
+    let ends = [MembershipChange::EndOperation(3, Ended::Done), MembershipChange::EndOperation(4, Ended::Cancelled)];
+    admin.apply(&Entry::new((1..=4).map(begin).chain(ends).map(Change::Membership).collect()));
+    admin.world.shared.directory.observed().set_progress(2, progress());
+
+    assert!(admin.request(2, &DescribeClusterRequest::default()).unknown_tagged_fields.is_empty());
+    let response = admin.request(2, &DescribeClusterRequest::default().with_unknown_tagged_fields(asking()));
+    let report = |number, ended, progress| OperationReport { number, ended, moved: 3, progress };
+    let expected = vec![
+        report(1, None, None),
+        report(2, None, Some(progress())),
+        report(3, Some(Ended::Done), None),
+        report(4, Some(Ended::Cancelled), None),
+    ];
+    assert_eq!(OperationReport::read_all(&response.unknown_tagged_fields), Some(expected));
+}
