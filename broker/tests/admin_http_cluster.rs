@@ -1,12 +1,18 @@
 //! Tests of the HTTP interface in a cluster: any broker answers for all of them, or reports which parts are unknown.
+//! The commands `millrace cluster` and `millrace explain` are tested here too, since they are its clients.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
 mod common;
 
+use std::io::{BufRead, BufReader, Read, Write};
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Child, ChildStderr, Command, Stdio};
+
 use common::cluster::{Cluster, SharedTopic};
-use common::{commit, text, until};
-use kafka_protocol::messages::FindCoordinatorRequest;
+use common::{Broker, commit, program, signal, text, until, wait, with_signals};
+use kafka_protocol::messages::{FindCoordinatorRequest, UnregisterBrokerRequest};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 const PARTITIONS: usize = 3;
@@ -121,4 +127,156 @@ fn groups_of_a_paused_broker_are_reported_as_unknown() {
 
     cluster.broker(halted).resume();
     until("all is known again", || (get(&cluster, asked, &other).1["total_lag"] == 3).then_some(()));
+}
+
+/// Returns a command of the binary that uses the admin interface of `broker`.
+fn command(broker: &Broker, line: &str) -> Command {
+    let mut command = program();
+    command.args(line.split(' ')).arg(format!("--admin={}", broker.admin));
+    command
+}
+
+/// Runs a command, and checks its exit code and that its output or its errors contain each of `parts`.
+fn run(broker: &Broker, line: &str, code: i32, parts: &[&str]) {
+    let output = command(broker, line).output().expect("the binary runs");
+    let printed = String::from_utf8_lossy(if code == 0 { &output.stdout } else { &output.stderr });
+    let has_all = parts.iter().all(|part| printed.contains(part));
+    assert!(output.status.code() == Some(code) && has_all, "{line}: expected {code}, {parts:?}: {output:?}");
+}
+
+/// A command that runs in the background, and is killed if the test fails.
+struct Background(Child, BufReader<ChildStderr>);
+
+impl Background {
+    fn start(broker: &Broker, line: &str) -> Self {
+        let mut command = with_signals("--default-signal=INT", &command(broker, line));
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
+        let errors = BufReader::new(child.stderr.take().expect("piped"));
+        Self(child, errors)
+    }
+
+    /// Reads standard error up to a line that contains `part`.
+    fn says(&mut self, part: &str) {
+        let mut said = String::new();
+        while !said.contains(part) {
+            assert!(self.1.read_line(&mut said).expect("text") > 0, "{part} is not in {said}");
+        }
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _gone = self.0.kill();
+        let _gone = self.0.wait();
+    }
+}
+
+fn await_finalized(cluster: &Cluster) {
+    until("a finalized cluster", || (get(cluster, 1, "cluster/status").1["finalized"] == true).then_some(()));
+}
+
+/// Waits until broker `id` finds this health in every partition of `t`, and returns the explanation of the first.
+fn await_health(cluster: &Cluster, id: usize, health: &str) -> Value {
+    until(health, || {
+        let (_, explained) = get(cluster, id, "topics/t/explain");
+        let is_only = explained["counts"].as_object()?.keys().eq([health]);
+        is_only.then(|| explained["partitions"][0].clone())
+    })
+}
+
+#[test]
+fn a_broker_alone_answers_every_command_of_membership() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let broker = Broker::start(directory.path(), &[]);
+    let mut client = broker.connect();
+    assert_eq!(client.create_topic("t", 1, &[]), 0);
+    client.await_leaders("t");
+    run(&broker, "cluster finalize", 0, &["feature level 1 is finalized"]);
+    run(&broker, "cluster status", 0, &["acceptors 1: a majority is reachable", "active"]);
+    run(&broker, "cluster rebalance --json", 0, &[r#""state":"done""#]);
+    run(&broker, "cluster cancel 1", 5, &["Operation 1 has already finished."]);
+    run(&broker, "cluster cancel 2", 4, &["there is no operation 2"]);
+    run(&broker, "cluster cancel", 4, &["no operation is in progress"]);
+    run(&broker, "cluster rebalance --replicas 3", 5, &["cannot have 3 replicas"]);
+    run(&broker, "cluster decommission 9", 4, &["Broker 9 is not registered"]);
+    run(&broker, "cluster decommission 1 --rate fast", 2, &["50MB/s"]);
+    run(&broker, "cluster forget 1", 5, &["it holds partition t-0"]);
+    run(&broker, "explain t", 0, &["t-0 is healthy. Broker 1 leads, and broker 1 is in sync.\n"]);
+    run(&broker, "explain t 1", 4, &["no partition 1"]);
+    run(&broker, "explain a/b", 4, &["there is no topic a"]);
+    assert_eq!(broker.json("POST", "/api/v1/cluster/operations", r#"{"kind": "drain"}"#).0, 400);
+    assert_eq!(client.call(&UnregisterBrokerRequest::default().with_broker_id(9.into()), 0).error_code, 102);
+
+    // A form on any web page can send this request, so it must not finalize an upgrade.
+    let mut stream = std::net::TcpStream::connect(broker.admin).expect("the admin interface listens");
+    let request = "POST /api/v1/cluster/finalize HTTP/1.0\r\nOrigin: null\r\nContent-Length: 0\r\n\r\n";
+    stream.write_all(request.as_bytes()).expect("sent");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    assert!(response.starts_with("HTTP/1.0 400") && response.contains("from a web page"), "{response}");
+}
+
+#[test]
+fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker() {
+    let mut cluster = Cluster::start(4, &[], &[]);
+    await_finalized(&cluster);
+    cluster.create(1, &SharedTopic { name: "t", partitions: 4, configs: &[] }, 3);
+    await_health(&cluster, 1, "healthy");
+    run(cluster.broker(1), "cluster drain 4", 0, &["operation 1 (drain broker 4): drained"]);
+    until("a broker without leaderships", || {
+        let broker = &get(&cluster, 2, "cluster/status").1["brokers"][3];
+        (broker["state"] == "draining" && broker["leaderships"] == 0 && broker["replicas"] == 3).then_some(())
+    });
+    run(cluster.broker(2), "cluster undrain 4", 0, &["broker 4 may lead partitions again"]);
+
+    // One partition has to move to broker 3, so the operation cannot end while that is away.
+    cluster.kill(3);
+    let mut first = Background::start(cluster.broker(1), "cluster decommission 4 --rate 50MB/s");
+    first.says("operation 2 (decommission broker 4) has begun");
+    signal(first.0.id(), Signal::INT);
+    first.says("`millrace cluster cancel 2` cancels it");
+    assert_eq!(wait(&mut first.0).signal(), Some(2));
+    let (_, operation) = get(&cluster, 2, "cluster/operations/2");
+    assert_eq!((&operation["state"], &operation["bytes_per_second"]), (&json!("running"), &json!(50_000_000)));
+
+    let mut second = Background::start(cluster.broker(4), "cluster decommission 4 --json");
+    second.says("operation 2 (decommission broker 4) is already in progress");
+    cluster.kill(4);
+    second.says("asking the other brokers");
+    cluster.restart(3);
+    assert!(wait(&mut second.0).success());
+    let last = BufReader::new(second.0.stdout.take().expect("piped")).lines().last().expect("a line").expect("text");
+    assert_eq!(serde_json::from_str::<Value>(&last).expect("JSON")["state"], "done", "{last}");
+    run(cluster.broker(1), "cluster decommission 4", 0, &["operation 2 (decommission broker 4): done"]);
+    until("three brokers", || (get(&cluster, 3, "cluster/status").1["brokers"].as_array()?.len() == 3).then_some(()));
+}
+
+#[test]
+fn without_a_majority_administration_gets_a_clear_error_while_clients_go_on() {
+    let mut cluster = cluster(&["offsets.topic.replication.factor=1"]);
+    await_finalized(&cluster);
+    cluster.create(1, &SharedTopic { name: "single", partitions: 3, configs: &[] }, 1);
+    let own = (0..3).find(|partition| cluster.leader("single", *partition, None) == 1).expect("one on each broker");
+    let own = i32::try_from(own).expect("small");
+    let mut names = (0..100).map(|number| format!("g{number}"));
+    let group = names.find(|group| coordinator(&cluster, group) == 1).expect("three brokers coordinate");
+    cluster.await_in_sync(1, "t", 3);
+
+    cluster.kill(3);
+    assert_eq!(await_health(&cluster, 1, "under-replicated")["summary"], "It waits for broker 3 to return.");
+    cluster.kill(2);
+    await_health(&cluster, 1, "unavailable");
+    let broker = cluster.broker(1);
+    run(broker, "explain t 0", 0, &["2 of its 3 voters are needed", "ends at offset 5", "Start brokers 2 and 3."]);
+    run(broker, "cluster status", 0, &["acceptors 1, 2, 3: no majority is reachable"]);
+    let cause = "only with a majority of the brokers 1, 2, 3, but broker 1 cannot reach 2, 3";
+    run(broker, "cluster drain 1", 3, &[cause]);
+    let (status, error) = broker.json("POST", "/api/v1/topics", r#"{"name": "new"}"#);
+    assert!(status == 504 && error["message"].as_str().is_some_and(|text| text.contains(cause)), "{error}");
+
+    let mut client = broker.connect();
+    assert_eq!(client.produce("single", own, &["a", "b", "c"]), Ok(0));
+    assert_eq!(client.fetch_all("single", own).len(), 3);
+    commit(&mut client, &group, "single", own, 2);
+    assert_eq!(get(&cluster, 1, &format!("groups/{group}")).1["total_lag"], 1);
 }

@@ -38,7 +38,7 @@ fn page(broker: &Broker, path: &str) -> String {
 #[ignore = "needs Chromium"]
 fn the_console_shows_topics_and_groups() {
     let directory = tempdir().expect("a directory");
-    let broker = Broker::start(directory.path(), &[]);
+    let broker = Broker::start(directory.path(), &["broker.rack=r<b>"]);
     let mut client = broker.connect();
     assert_eq!(client.create_topic("orders", 2, &[("retention.ms", "60000")]), 0);
     client.await_leaders("orders");
@@ -51,6 +51,11 @@ fn the_console_shows_topics_and_groups() {
     let topic = page(&broker, "#/topics/orders");
     for shown in ["<h1>orders</h1>", "2 partitions, 1 replica of each, 3 records", "<td>60000</td>", "Delete topic"] {
         assert!(topic.contains(shown), "{shown} is not in {topic}");
+    }
+    assert!(topic.contains("All partitions are healthy."), "{topic}");
+    let cluster = page(&broker, "#/cluster");
+    for shown in ["<h1>Cluster</h1>", "<td>data, acceptor</td>", "<td>r&lt;b&gt;</td>", "There has been none."] {
+        assert!(cluster.contains(shown), "{shown} is not in {cluster}");
     }
     let missing = page(&broker, "#/groups/none");
     assert!(missing.contains("there is no group none"), "{missing}");

@@ -239,6 +239,14 @@ pub(super) fn run_to_end(command: impl Future<Output = Result<(), CliError>>) ->
     let result = runtime.block_on(command);
     // A thread that is blocked on standard input or output must not delay the exit.
     runtime.shutdown_background();
+    quietly(result)
+}
+
+/// Turns a command's result into a success if only the reader of its output has left.
+///
+/// # Errors
+/// Any other error of the command.
+pub(super) fn quietly(result: Result<(), CliError>) -> CliResult {
     match result {
         Err(error) if error.code == 0 => Ok(()),
         result => Ok(result?),

@@ -23,8 +23,31 @@ pub(super) fn ask(
     body: Option<&Value>,
     timeout: Duration,
 ) -> Result<Value, CliError> {
+    let (status, body) = request(address, method, path, body, timeout)?;
+    if status == 200 {
+        return Ok(body);
+    }
+    let code = if status == 404 { EXIT_MISSING } else { EXIT_REFUSED };
+    let part = |name: &str| body[name].as_str().unwrap_or("?").to_owned();
+    Err(CliError::with_code(code, format!("{address}: {}: {}", part("error"), part("message"))))
+}
+
+/// Like [`ask`], but returns any status with its body. A response without content has the body `null`.
+///
+/// # Errors
+/// No admin interface answers within `timeout`.
+pub(super) fn request(
+    address: &str,
+    method: &str,
+    path: &str,
+    body: Option<&Value>,
+    timeout: Duration,
+) -> Result<(u16, Value), CliError> {
     let body = body.map(Value::to_string).unwrap_or_default();
     let answer = exchange(address, method, path, &body, timeout).map_err(|error| {
+        // The operating system reports a read timeout as "resource temporarily unavailable".
+        let is_late = error.kind() == std::io::ErrorKind::WouldBlock;
+        let error = if is_late { format!("no answer within {} s", timeout.as_secs()) } else { error.to_string() };
         let text = format!("{address}: {error}\n  Is a broker's admin interface there? Name it with --admin.");
         CliError::with_code(EXIT_UNREACHABLE, text)
     })?;
@@ -32,13 +55,8 @@ pub(super) fn ask(
     let malformed = || CliError::new(format!("{address}: this is not the response of an admin interface"));
     let (head, body) = text.split_once("\r\n\r\n").ok_or_else(malformed)?;
     let status: u16 = head.split(' ').nth(1).and_then(|status| status.parse().ok()).ok_or_else(malformed)?;
-    let body: Value = serde_json::from_str(body).map_err(|_| malformed())?;
-    if status == 200 {
-        return Ok(body);
-    }
-    let code = if status == 404 { EXIT_MISSING } else { EXIT_REFUSED };
-    let part = |name: &str| body[name].as_str().unwrap_or("?").to_owned();
-    Err(CliError::with_code(code, format!("{address}: {}: {}", part("error"), part("message"))))
+    let body = if status == 204 { Value::Null } else { serde_json::from_str(body).map_err(|_| malformed())? };
+    Ok((status, body))
 }
 
 /// Sends one request and returns the raw response. Uses HTTP/1.0, so the response ends when the server closes the

@@ -1,13 +1,16 @@
 //! The command line: one file per command.
 
+mod admin;
 mod broker;
 mod check;
+mod cluster;
 mod completion;
 mod config;
 mod connect;
 mod consume;
 mod docs;
 mod escape;
+mod explain;
 mod group;
 mod group_describe;
 mod http;
@@ -54,6 +57,10 @@ pub enum Command {
     Topic(topic::TopicArgs),
     /// List the brokers of a cluster and whether each is reachable.
     Broker(broker::BrokerArgs),
+    /// Show the brokers, and drain, decommission, replace or rebalance them.
+    Cluster(cluster::ClusterArgs),
+    /// Tell why the partitions of a topic are unavailable, under-replicated or slow.
+    Explain(explain::ExplainArgs),
     /// Compare the replicas of a partition, or recover a partition that has permanently lost its majority.
     Partition(partition::PartitionArgs),
     /// List, describe and delete consumer groups, and reset their offsets.
@@ -81,6 +88,8 @@ pub fn run(cli: Cli) -> ExitCode {
         Some(Command::Serve(args)) => serve::run(&args),
         Some(Command::Topic(args)) => topic::run(&args),
         Some(Command::Broker(args)) => broker::run(&args),
+        Some(Command::Cluster(args)) => cluster::run(&args),
+        Some(Command::Explain(args)) => explain::run(&args),
         Some(Command::Partition(args)) => partition::run(&args),
         Some(Command::Group(args)) => group::run(&args),
         Some(Command::Produce(args)) => produce::run(&args),

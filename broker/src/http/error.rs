@@ -33,6 +33,11 @@ impl ApiError {
         Self { status, body: ErrorBody { error: error.to_owned(), message } }
     }
 
+    /// The description for people.
+    pub(super) fn message(&self) -> &str {
+        &self.body.message
+    }
+
     /// The error for an invalid request.
     pub(crate) fn bad(error: &dyn fmt::Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "INVALID_REQUEST", error.to_string())

@@ -1,8 +1,9 @@
 //! The routes that change the set of brokers: operations, finalizing an upgrade, and forgetting a broker.
 
+use actix_web::http::StatusCode;
 use actix_web::http::header::ORIGIN;
 use actix_web::web::{Data, Json, Path, ServiceConfig};
-use actix_web::{HttpMessage, HttpRequest, HttpResponse, delete, get, post};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError, delete, get, post};
 use millrace_metadata::membership::{MembershipCommand, MembershipResult};
 use millrace_metadata::{Command, CommandResult, ItemError};
 use millrace_types::{BrokerId, ErrorCode};
@@ -59,8 +60,11 @@ pub(crate) async fn describe_operation(state: Data<State>, number: Path<u64>) ->
     responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
 #[delete("/cluster/operations/{number}")]
 pub(crate) async fn cancel(state: Data<State>, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
-    change(&state, MembershipCommand::Cancel(*number)).await?;
-    find(&state, *number).map(Json)
+    let cancelled = change(&state, MembershipCommand::Cancel(*number)).await;
+    match (cancelled, find(&state, *number)) {
+        (Err(refusal), Err(missing)) if refusal.status_code() == StatusCode::CONFLICT => Err(missing),
+        (cancelled, found) => cancelled.and(found).map(Json),
+    }
 }
 
 /// Finalizes an upgrade. Afterwards the previous release cannot run in this cluster.

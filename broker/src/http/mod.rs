@@ -8,6 +8,7 @@ mod brokers;
 mod configs;
 mod console;
 mod error;
+pub(crate) mod explain;
 mod fallback;
 mod force;
 mod group_list;
@@ -129,6 +130,7 @@ fn configure(config: &mut ServiceConfig) {
         .service(topics::alter)
         .service(topics::delete)
         .service(partitions::list)
+        .service((explain::explain_topic, explain::explain_partition))
         .service(force::force)
         .service(group_list::list)
         .service(groups::describe)

@@ -8,7 +8,8 @@ use utoipa::OpenApi;
 use utoipa::openapi::PathItem;
 
 use super::{
-    brokers, console, force, group_list, groups, health, log_dirs, membership, metrics, partitions, status, topics,
+    brokers, console, explain, force, group_list, groups, health, log_dirs, membership, metrics, partitions, status,
+    topics,
 };
 
 #[derive(OpenApi)]
@@ -42,6 +43,8 @@ use super::{
         topics::alter,
         topics::delete,
         partitions::list,
+        explain::explain_topic,
+        explain::explain_partition,
         force::force,
         group_list::list,
         groups::describe,

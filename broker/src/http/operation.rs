@@ -89,6 +89,15 @@ pub(crate) enum OperationState {
     Cancelled,
 }
 
+impl From<Ended> for OperationState {
+    fn from(ended: Ended) -> Self {
+        match ended {
+            Ended::Done => Self::Done,
+            Ended::Cancelled => Self::Cancelled,
+        }
+    }
+}
+
 /// An operation that is in progress or has recently ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Operation {
@@ -167,13 +176,13 @@ impl Operation {
 
     /// The operations that have recently ended, in the order of their ends.
     pub(super) fn ended(image: &Image) -> impl Iterator<Item = Self> + '_ {
-        image.membership().ended.iter().map(|one| {
-            let state = match one.ended {
-                Ended::Done => OperationState::Done,
-                Ended::Cancelled => OperationState::Cancelled,
-            };
-            Self::new(&one.operation, state, None)
-        })
+        image.membership().ended.iter().map(|one| Self::new(&one.operation, one.ended.into(), None))
+    }
+
+    /// Whether there is nothing left to wait for: the operation has ended, or is a drain that has reached its aim.
+    pub(crate) fn is_settled(&self) -> bool {
+        let has_none_left = self.progress.as_ref().is_some_and(|progress| progress.partitions_left == 0);
+        self.state != OperationState::Running || (self.kind == Kind::Drain && has_none_left)
     }
 }
 

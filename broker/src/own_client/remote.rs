@@ -11,11 +11,10 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Request;
 use millrace_client::FrameReader;
-use millrace_metadata::Endpoint;
 use millrace_types::BrokerId;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::sync::Semaphore;
 
 use crate::own_client::codec::{self, CodecError};
@@ -82,16 +81,23 @@ impl RemoteClient {
         };
         let answered = async {
             let _permit = self.permits.acquire().await.map_err(|error| lost(&error))?;
-            exchange(endpoint, &frame).await.map_err(|error| lost(&error))
+            exchange((endpoint.host.as_str(), endpoint.port), &frame).await.map_err(|error| lost(&error))
         };
         let frame = tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| RemoteError::Timeout(broker))??;
         codec::decode::<R>(frame, version).map_err(|error| RemoteError::Codec(broker, error))
     }
 }
 
+/// Sends a request to the broker at `address` (`host:port`). Returns `None` if it does not answer in time.
+pub(crate) async fn call_at<R: Request>(address: &str, request: &R, version: i16) -> Option<R::Response> {
+    let frame = codec::encode(request, version).ok()?;
+    let frame = tokio::time::timeout(TIMEOUT, exchange(address, &frame)).await.ok()?.ok()?;
+    codec::decode::<R>(frame, version).ok()
+}
+
 /// Sends `request` on a new connection and returns the response. Adds and strips the length prefixes.
-async fn exchange(endpoint: &Endpoint, request: &Bytes) -> std::io::Result<Bytes> {
-    let mut stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
+async fn exchange(address: impl ToSocketAddrs, request: &Bytes) -> std::io::Result<Bytes> {
+    let mut stream = TcpStream::connect(address).await?;
     let mut frame = BytesMut::with_capacity(4 + request.len());
     frame.put_i32(i32::try_from(request.len()).map_err(std::io::Error::other)?);
     frame.put_slice(request);

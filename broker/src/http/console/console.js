@@ -8,6 +8,8 @@ const view = document.getElementById("view");
 const dialog = document.getElementById("dialog");
 /** The text in each filter, by the key of its list. */
 const filters = {};
+/** Whether the user has opened or closed an explanation, by its id. A refresh keeps that. */
+const opened = {};
 
 /** Creates an element. Children are elements or text, never markup; `on` has its event listeners. */
 function el(name, { on = {}, ...attributes } = {}, ...children) {
@@ -108,14 +110,77 @@ const overview = {
   },
 };
 
+const duration = (seconds) => (seconds < 90 ? `${seconds} s` : seconds < 5400 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`);
+
+/** Names the aim of an operation. */
+const aim = ({ kind, broker, with: other, replicas }) =>
+  [kind, broker === null ? "" : ` broker ${broker}`, other === null ? "" : ` by broker ${other}`, replicas === null ? "" : ` to ${plural(replicas, "replica")}`].join("");
+
+/** Shows how far an operation is, and what it waits for. */
+function progress({ kind, state, moved, progress }) {
+  if (state !== "running") return kind === "drain" ? state : `${state}, ${plural(moved, "partition")} moved`;
+  if (progress === null) return "in progress, no report yet";
+  const left = progress.partitions_left;
+  const cause = progress.waits_for === null ? null : el("p", { class: "bad" }, progress.waits_for);
+  if (kind === "drain") return [left === 0 ? "drained" : `${plural(left, "leadership")} to hand over`, cause];
+  const time = progress.seconds_left ? `, ${duration(progress.seconds_left)} left` : "";
+  const text = `${count(moved)} of ${plural(moved + left, "partition")} moved, ${bytes(progress.bytes_left)} to copy${time}`;
+  return [el("progress", { max: Math.max(moved + left, 1), value: moved, "aria-label": "Partitions moved" }), text, cause];
+}
+
+const clusterView = {
+  title: () => "Cluster",
+  load: (_, signal) => ask("cluster/status", { signal }),
+  show: (status) => {
+    const broker = (broker) => [
+      String(broker.id), broker.address ?? "unknown", broker.peer_address ?? "", broker.rack ?? "",
+      [broker.role, broker.acceptor ? "acceptor" : null].filter(Boolean).join(", "), broker.state,
+      el("span", { class: broker.reachable ? "good" : "bad" }, broker.reachable ? "yes" : "no"), broker.gossip ?? "",
+      count(broker.leaderships), count(broker.replicas),
+      broker.load ? bytes(broker.load.stored_bytes) : "", broker.load ? `${bytes(broker.load.bytes_per_second)}/s` : "",
+    ];
+    const columns = [["Broker"], ["Address"], ["Peer address"], ["Rack"], ["Role"], ["State"], ["Reachable"], ["Gossip"], ["Leads", "number"], ["Replicas", "number"], ["Stored", "number"], ["Writes", "number"]];
+    const cancel = (operation) => el("button", { id: `cancel-${operation.number}`, class: "plain", type: "button", "aria-label": `Cancel operation ${operation.number}`, on: { click: () => cancelOperation(operation) } }, "cancel");
+    const operation = (operation) => [String(operation.number), aim(operation), progress(operation), operation.state === "running" ? cancel(operation) : ""];
+    const operations = [...status.operations, ...[...status.ended_operations].reverse()];
+    const upgrade = status.outdated_brokers.length > 0 ? `these brokers are not upgraded: ${status.outdated_brokers.join(", ")}` : "`millrace cluster finalize` ends the upgrade";
+    return [
+      el("h1", {}, "Cluster"),
+      el("p", { class: "quiet" }, sentence(`Feature level ${status.feature_level} is ${status.finalized ? "finalized" : `in use; ${upgrade}`}.`)),
+      status.majority_reachable ? null : el("p", { class: "bad" }, "No majority of the acceptors is reachable, so topics, settings and brokers cannot change."),
+      status.open ? null : el("p", { class: "bad" }, "The cluster serves no client until a majority of its founders has joined."),
+      section("Brokers", null, table(columns, status.brokers.map(broker), "There is none.")),
+      section("Operations", null, table([["Number"], ["Aim"], ["Progress"], [""]], operations.map(operation), "There has been none.")),
+    ];
+  },
+};
+
+/** Shows a sentence of the broker as text, with the parts between backticks as code. */
+const sentence = (text) => text.split("`").map((part, at) => (at % 2 === 1 ? el("code", {}, part) : part));
+
+/** Shows why partitions are not healthy. The worst one is open at first. */
+function health({ topic, counts, partitions, notes }) {
+  const ill = partitions.filter((partition) => partition.health !== "healthy");
+  const total = Object.entries(counts).reduce((sum, [health, number]) => (health === "healthy" ? sum : sum + number), 0);
+  const explanation = ({ partition, health, summary, findings, advice }, at) => {
+    const id = `explain-${topic}-${partition}`;
+    const head = el("summary", { id }, el("span", { class: health === "moving" ? undefined : "bad" }, `Partition ${partition} is ${health}.`), ` ${summary}`);
+    const list = el("ul", {}, [...findings, ...advice].map((text) => el("li", {}, sentence(text))));
+    return el("details", { open: opened[id] ?? at === 0, on: { toggle: (event) => { opened[id] = event.target.open; } } }, head, list);
+  };
+  const rest = total > ill.length ? el("p", { class: "quiet" }, `The worst ${count(ill.length)} of ${count(total)} are shown.`) : null;
+  const content = ill.length === 0 ? el("p", { class: "good" }, "All partitions are healthy.") : ill.map(explanation);
+  return section("Health", null, content, rest, notes.map((note) => el("p", { class: "quiet" }, note)));
+}
+
 const topicView = {
   title: (name) => name,
   load: async (name, signal) => {
     const path = `topics/${encodeURIComponent(name)}`;
-    const [topic, partitions] = await Promise.all([ask(path, { signal }), ask(`${path}/partitions`, { signal })]);
-    return { topic, partitions };
+    const [topic, partitions, explanation] = await Promise.all(["", "/partitions", "/explain"].map((part) => ask(path + part, { signal })));
+    return { topic, partitions, explanation };
   },
-  show: ({ topic, partitions }) => {
+  show: ({ topic, partitions, explanation }) => {
     const records = partitions.reduce((sum, { log_start_offset: from, high_watermark: to }) => (sum === null || to === null || from === null ? null : sum + to - from), 0);
     const replicas = (partition) => partition.replicas.flatMap((broker, at) => {
       const inSync = partition.in_sync_replicas.includes(broker);
@@ -134,6 +199,7 @@ const topicView = {
     return [
       el("div", { class: "bar" }, el("h1", {}, topic.name), topic.internal ? null : remove),
       el("p", { class: "quiet" }, `${plural(topic.partitions, "partition")}, ${plural(topic.replication_factor, "replica")} of each, ${records === null ? "an unknown number of records" : plural(records, "record")}`),
+      health(explanation),
       section("Partitions", null, table([["Partition"], ["Leader"], ["Replicas"], ["First offset", "number"], ["End", "number"], [""]], partitions.map(row), "There is none.")),
       filtered("settings", "Settings", null, [["Setting"], ["Value"], ["Set by"], [""]], topic.configs, (config) => config.key, setting, "There is none."),
     ];
@@ -206,6 +272,11 @@ function deleteTopic(name) {
   }, true);
 }
 
+function cancelOperation(operation) {
+  const text = operation.kind === "drain" ? "The broker may lead partitions again." : "Finished moves stay, and the others return to their brokers.";
+  form(`End operation ${operation.number} (${aim(operation)})?`, text, [], "End it", () => ask(`cluster/operations/${operation.number}`, { method: "DELETE" }), true);
+}
+
 // The current view, and its refresh.
 
 let shown = { view: overview, name: null, cluster: null, data: null, text: null };
@@ -257,7 +328,7 @@ async function refresh() {
 
 function navigate() {
   const [, kind, name] = location.hash.match(/^#\/(topics|groups)\/(.+)$/) ?? [];
-  const chosen = { topics: topicView, groups: groupView }[kind] ?? overview;
+  const chosen = { topics: topicView, groups: groupView }[kind] ?? (location.hash === "#/cluster" ? clusterView : overview);
   shown = { view: chosen, name: name ? decodeURIComponent(name) : null, cluster: null, data: null, text: null };
   document.title = `${chosen.title(shown.name)} · Millrace`;
   view.replaceChildren(el("p", { class: "quiet" }, "Loading"));

@@ -1,0 +1,70 @@
+//! Begins operations, or attaches to them, and waits for their end. A signal ends only the wait.
+
+use serde_json::json;
+
+use super::display::{Display, title, verdict};
+use super::follow::Follower;
+use crate::cli::admin::AdminFlags;
+use crate::cli::connect::{CliError, EXIT_REFUSED, print, run_to_end};
+use crate::cli::{CliResult, complain};
+use crate::http::operation::{NewOperation, Operation, OperationState};
+use crate::http::status::ClusterStatus;
+use crate::signals::Signals;
+
+/// Begins an operation for each request. A refusal is printed at once, and does not keep the others from running.
+///
+/// # Errors
+/// A request was refused, an operation was cancelled, or no broker answers any more.
+pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bool) -> CliResult {
+    let status: ClusterStatus = flags.ask("GET", "cluster/status", None)?;
+    // A broker without partitions exits at once when it is removed, so the broker that is asked goes last.
+    wanted.sort_by_key(|one| (one.broker == Some(status.broker_id), one.broker));
+    wanted.dedup();
+    let (mut operations, mut refusal) = (Vec::new(), None);
+    for one in wanted {
+        match flags.ask::<Operation>("POST", "cluster/operations", Some(&json!(one))) {
+            Ok(operation) => operations.push(operation),
+            Err(error) => {
+                complain(&error.to_string());
+                refusal = refusal.or(Some(error.code));
+            }
+        }
+    }
+    run_to_end(async {
+        if !no_wait {
+            let mut signals = Signals::listen()?;
+            announce(&status, &operations);
+            let (mut display, mut follower) = (Display::new(flags.json), Follower::new(flags, &status));
+            let result = tokio::select! {
+                result = follower.follow(&mut operations, &mut display) => result,
+                signal = signals.wait() => Err(CliError::ended_by(signal)),
+            };
+            drop(display);
+            result.inspect_err(|_| leave(&operations))?;
+        }
+        for operation in &operations {
+            print(flags.json, &json!(operation), || verdict(operation))?;
+        }
+        let is_cancelled = operations.iter().any(|operation| operation.state == OperationState::Cancelled);
+        let cancellation = is_cancelled.then_some(EXIT_REFUSED);
+        refusal.or(cancellation).map_or(Ok(()), |code| Err(CliError::with_code(code, "")))
+    })
+}
+
+fn announce(status: &ClusterStatus, operations: &[Operation]) {
+    for operation in operations.iter().filter(|operation| operation.state == OperationState::Running) {
+        let is_old = status.operations.iter().any(|known| known.number == operation.number);
+        let how = if is_old { "is already in progress" } else { "has begun" };
+        complain(&format!("{} {how}; Ctrl-C leaves it running", title(operation)));
+    }
+}
+
+fn leave(operations: &[Operation]) {
+    for operation in operations.iter().filter(|operation| operation.state == OperationState::Running) {
+        complain(&format!(
+            "{} goes on. The same command attaches to it again, and `millrace cluster cancel {}` cancels it.",
+            title(operation),
+            operation.number
+        ));
+    }
+}

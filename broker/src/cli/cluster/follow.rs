@@ -1,0 +1,108 @@
+//! Follows operations to their end, also while the broker that was asked is away.
+//!
+//! The admin interfaces of the other brokers listen only on their own machines. So the command then reads the state of
+//! the operations from their ports for clients.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use kafka_protocol::messages::DescribeClusterRequest;
+use millrace_node::api::reports::{self, OperationReport};
+use tokio::time::Instant;
+
+use super::display::Display;
+use crate::cli::admin::AdminFlags;
+use crate::cli::connect::{CliError, EXIT_UNREACHABLE};
+use crate::http::operation::{Operation, OperationProgress, OperationState};
+use crate::http::status::ClusterStatus;
+use crate::own_client::remote::call_at;
+
+/// The pause between two polls.
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// The seconds that a poll waits for the admin interface before it asks another broker.
+const POLL_SECONDS: u64 = 2;
+
+/// The brokers that can report on an operation.
+pub(super) struct Follower<'a> {
+    flags: &'a AdminFlags,
+    cluster_id: &'a str,
+    /// The other brokers' addresses for clients. The first one is asked, and moves to the end if it fails.
+    others: VecDeque<&'a str>,
+}
+
+impl<'a> Follower<'a> {
+    pub(super) fn new(flags: &'a AdminFlags, status: &'a ClusterStatus) -> Self {
+        let others = status.brokers.iter().filter(|broker| broker.id != status.broker_id);
+        let others = others.filter_map(|broker| broker.address.as_deref()).collect();
+        Self { flags, cluster_id: &status.cluster_id, others }
+    }
+
+    /// Updates and shows the operations until each has ended or is a complete drain.
+    ///
+    /// # Errors
+    /// No broker has reported on the operations for the timeout, or the output is closed.
+    pub(super) async fn follow(&mut self, operations: &mut [Operation], display: &mut Display) -> Result<(), CliError> {
+        let (mut reported, mut was_away) = (Instant::now(), false);
+        while !operations.iter().all(Operation::is_settled) {
+            display.show(operations)?;
+            tokio::time::sleep(INTERVAL).await;
+            let Err(cause) = self.ask_admin(operations).await else {
+                (reported, was_away) = (Instant::now(), false);
+                continue;
+            };
+            if !std::mem::replace(&mut was_away, true) {
+                display.note(&format!("{cause}; asking the other brokers until it answers again"));
+            }
+            if self.ask_other(operations).await {
+                reported = Instant::now();
+            } else if reported.elapsed() >= self.flags.timeout() {
+                let text = format!("no broker has reported for {} s: {cause}", self.flags.timeout().as_secs());
+                return Err(CliError::with_code(EXIT_UNREACHABLE, text));
+            }
+        }
+        Ok(())
+    }
+
+    async fn ask_admin(&self, operations: &mut [Operation]) -> Result<(), String> {
+        let flags = self.flags.within(POLL_SECONDS);
+        let asked = tokio::task::spawn_blocking(move || flags.ask::<Vec<Operation>>("GET", "cluster/operations", None));
+        let answer = asked.await.map_err(|error| error.to_string())?;
+        // The further lines of the error are advice for a command that has not reached any broker.
+        let listed = answer.map_err(|error| error.to_string().lines().next().unwrap_or_default().to_owned())?;
+        let key = |one: &Operation| (one.number, one.kind, one.broker);
+        let find = |old: &Operation| listed.iter().find(|new| key(new) == key(old)).cloned();
+        if update(operations, find) { Ok(()) } else { Err("the broker does not list the operation".to_owned()) }
+    }
+
+    async fn ask_other(&mut self, operations: &mut [Operation]) -> bool {
+        let Some(address) = self.others.front() else { return false };
+        let request = DescribeClusterRequest::default().with_unknown_tagged_fields(reports::asking());
+        let response = call_at(address, &request, 0).await.filter(|one| one.cluster_id.as_str() == self.cluster_id);
+        let listed = response.and_then(|one| OperationReport::read_all(&one.unknown_tagged_fields)).unwrap_or_default();
+        let find = |old: &Operation| {
+            let report = listed.iter().find(|report| report.number == old.number)?;
+            let state = report.ended.map_or(OperationState::Running, OperationState::from);
+            let progress = report.progress.clone().map(OperationProgress::from);
+            Some(Operation { state, moved: report.moved, progress, ..old.clone() })
+        };
+        let has_reported = update(operations, find);
+        if !has_reported {
+            self.others.rotate_left(1);
+        }
+        has_reported
+    }
+}
+
+/// Replaces each unsettled operation by its newer state, and returns whether all were found. A settled one stays so,
+/// even if a broker that lags reports an older state.
+fn update(operations: &mut [Operation], find: impl Fn(&Operation) -> Option<Operation>) -> bool {
+    let mut has_all = true;
+    for operation in operations.iter_mut().filter(|operation| !operation.is_settled()) {
+        match find(operation) {
+            Some(newer) => *operation = newer,
+            None => has_all = false,
+        }
+    }
+    has_all
+}

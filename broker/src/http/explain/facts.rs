@@ -1,0 +1,115 @@
+//! The facts from which a partition is explained, and the conclusions that follow from them directly.
+
+use std::collections::BTreeMap;
+
+use millrace_cluster::{Leader, Liveness};
+use millrace_metadata::Assignment;
+use millrace_node::api::reports::ReplicaReport;
+use millrace_types::BrokerId;
+
+/// The facts that all partitions of a topic share.
+#[derive(Debug, Clone)]
+pub(super) struct TopicFacts {
+    /// The topic's name.
+    pub(super) name: String,
+    /// `min.insync.replicas`.
+    pub(super) min_in_sync: usize,
+    /// Whether acks=all waits for every in-sync replica (`ack.policy=isr`).
+    pub(super) waits_for_all: bool,
+    /// The broker that explains.
+    pub(super) me: BrokerId,
+    /// The brokers of the partitions, and the one that explains.
+    pub(super) brokers: BTreeMap<BrokerId, BrokerFacts>,
+    /// The kind of each operation in progress, by number.
+    pub(super) operations: BTreeMap<u64, &'static str>,
+    /// Whether a majority of the acceptors is reachable.
+    pub(super) has_acceptors: bool,
+}
+
+/// The facts about one broker.
+#[derive(Debug, Clone, Default)]
+pub(super) struct BrokerFacts {
+    /// Whether it is the explaining broker, or has a session with that.
+    pub(super) has_session: bool,
+    /// Its state according to gossip.
+    pub(super) gossip: Option<Liveness>,
+    /// The brokers that it has no session with; `None` if it has not reported.
+    pub(super) unreachable: Option<Vec<BrokerId>>,
+    /// Whether an operation is removing it.
+    pub(super) is_leaving: bool,
+}
+
+/// The facts about one partition.
+#[derive(Debug, Clone)]
+pub(super) struct PartitionFacts {
+    /// The partition's number.
+    pub(super) number: i32,
+    /// Its brokers, and the move in progress.
+    pub(super) assignment: Assignment,
+    /// Its leader according to the explaining broker.
+    pub(super) known_leader: Option<Leader>,
+    /// The in-sync replicas of the last leader that the explaining broker knew.
+    pub(super) last_in_sync: Vec<BrokerId>,
+    /// The replicas that their brokers have reported.
+    pub(super) reports: BTreeMap<BrokerId, ReplicaReport>,
+    /// The voters that have had a new data directory since the partition was placed.
+    pub(super) wiped: Vec<BrokerId>,
+}
+
+impl TopicFacts {
+    /// Whether the broker has reported its replicas and sessions.
+    pub(super) fn has_reported(&self, id: BrokerId) -> bool {
+        self.unreachable_from(id).is_some()
+    }
+
+    fn unreachable_from(&self, id: BrokerId) -> Option<&[BrokerId]> {
+        self.brokers.get(&id)?.unreachable.as_deref()
+    }
+
+    /// Whether the broker has reported, or any broker has a session with it. Gossip is no proof: it lists a broker as
+    /// alive for some seconds after its end.
+    pub(super) fn is_running(&self, id: BrokerId) -> bool {
+        let reaches = |broker: &BrokerFacts| broker.unreachable.as_ref().is_some_and(|list| !list.contains(&id));
+        self.brokers.get(&id).is_some_and(|broker| broker.has_session) || self.brokers.values().any(reaches)
+    }
+
+    /// Whether two running brokers have no session with each other (membership G8).
+    pub(super) fn is_cut(&self, one: BrokerId, other: BrokerId) -> bool {
+        let misses = |from, to| self.unreachable_from(from).is_some_and(|list| list.contains(&to));
+        self.is_running(one) && self.is_running(other) && (misses(one, other) || misses(other, one))
+    }
+}
+
+impl PartitionFacts {
+    /// The leader with the greatest epoch. A broker's report about itself counts more than what others say about it.
+    pub(super) fn leader(&self, topic: &TopicFacts) -> Option<Leader> {
+        let named = self.reports.iter().filter_map(|(id, report)| {
+            let broker = report.leader?;
+            let in_sync = if broker == *id { &report.in_sync } else { &self.last_in_sync };
+            let is_credible = broker == *id || (topic.is_running(broker) && !topic.has_reported(broker));
+            let in_sync = if in_sync.contains(&broker) { in_sync.as_slice().into() } else { [broker].into() };
+            is_credible.then_some(Leader { broker, epoch: report.epoch, in_sync })
+        });
+        let known = self.known_leader.clone().filter(|leader| !topic.has_reported(leader.broker));
+        named.chain(known).max_by_key(|leader| leader.epoch)
+    }
+
+    /// The number of voters that elect a leader and commit a record.
+    pub(super) fn majority(&self) -> usize {
+        self.assignment.hosts().count() / 2 + 1
+    }
+
+    /// The number of records by which a follower's log is shorter than the leader's. If the follower has not reported,
+    /// the leader's figure for its slowest follower is used, provided that it can belong to no other.
+    pub(super) fn lag(&self, leader: BrokerId, follower: BrokerId) -> Option<u64> {
+        let led = self.reports.get(&leader)?;
+        let behind = |report: &ReplicaReport| u64::try_from(led.log_end.saturating_sub(report.log_end)).unwrap_or(0);
+        if let Some(report) = self.reports.get(&follower) {
+            return Some(behind(report));
+        }
+        let is_ahead = |id: &BrokerId| self.reports.get(id).is_some_and(|report| behind(report) < led.max_lag);
+        let replicas = &self.assignment.replicas;
+        let is_slowest = replicas.contains(&follower) && replicas.iter().filter(|id| **id != follower).all(is_ahead);
+        is_slowest.then_some(led.max_lag)
+    }
+}

@@ -1,0 +1,122 @@
+//! Explains a partition that has a leader.
+
+use millrace_cluster::Leader;
+use millrace_node::api::reports::DiskFault;
+use millrace_types::BrokerId;
+
+use super::findings::{Findings, Health, brokers, records};
+
+/// An in-sync follower counts as slow from this many records behind. Fewer are in flight under any heavy load.
+const SLOW_LAG: u64 = 10_000;
+
+/// Writes the findings. A healthy partition keeps only its summary.
+pub(super) fn explain(findings: &mut Findings<'_>, leader: &Leader) {
+    let (assignment, id, in_sync) = (&findings.partition.assignment, leader.broker, &leader.in_sync);
+    let verb = if in_sync.len() == 1 { "is" } else { "are" };
+    findings.written.leader = Some(id.0);
+    findings.written.summary = format!("Broker {id} leads, and {} {verb} in sync.", brokers(in_sync));
+    findings.say(format!("Broker {id} leads in epoch {}, and {} {verb} in sync.", leader.epoch, brokers(in_sync)));
+    findings.name_voters();
+    check_leader(findings, id);
+    let followers = assignment.replicas.iter().filter(|follower| **follower != id);
+    followers.for_each(|follower| check_follower(findings, leader, *follower));
+    if let Some(awaited) = assignment.witness.and_then(|witness| check_contact(findings, id, witness)) {
+        findings.wait(Health::UnderReplicated, &awaited);
+    }
+    for newcomer in assignment.adding().into_iter().filter(|newcomer| !in_sync.contains(newcomer)) {
+        let awaited = catch_up(findings, id, newcomer, "is getting a replica, and votes when it has caught up");
+        findings.wait(Health::Moving, &awaited);
+    }
+    findings.name_move();
+    check_min_in_sync(findings, in_sync.len());
+    if findings.written.health == Health::Healthy {
+        findings.written.findings.clear();
+    }
+}
+
+fn check_leader(findings: &mut Findings<'_>, leader: BrokerId) {
+    let me = findings.topic.me;
+    if findings.topic.is_cut(me, leader) {
+        let awaited = findings.name_cut(me, leader);
+        findings.say(format!("Clients that ask broker {me} for the leader get none; other brokers may serve them."));
+        findings.wait(Health::Unavailable, &awaited);
+    }
+    if let Some(awaited) = findings.name_faults(leader) {
+        let has = |fault| findings.partition.reports.get(&leader).is_some_and(|report| report.faults.contains(&fault));
+        let health = match (has(DiskFault::Full) || has(DiskFault::Failed), has(DiskFault::Corrupt)) {
+            (true, _) => Health::Unwritable,
+            (false, true) => Health::UnderReplicated,
+            (false, false) => Health::Slow,
+        };
+        findings.wait(health, &awaited);
+    }
+}
+
+fn check_follower(findings: &mut Findings<'_>, leader: &Leader, follower: BrokerId) {
+    if !leader.in_sync.contains(&follower) {
+        let awaited = catch_up(findings, leader.broker, follower, "is out of sync");
+        return findings.wait(Health::UnderReplicated, &awaited);
+    }
+    let report = findings.partition.reports.get(&follower);
+    // The two logs are read at different moments, so the leader's own figure has to confirm the lag.
+    let confirmed = findings.partition.reports.get(&leader.broker).map_or(0, |report| report.max_lag);
+    let lag = findings.partition.lag(leader.broker, follower).unwrap_or(0).min(confirmed);
+    if let Some(awaited) = check_contact(findings, leader.broker, follower) {
+        findings.wait(Health::UnderReplicated, &awaited);
+    } else if let Some(awaited) = findings.name_faults(follower) {
+        let is_slow = report.is_some_and(|report| report.faults.iter().all(|fault| *fault == DiskFault::Hung));
+        findings.wait(if is_slow { Health::Slow } else { Health::UnderReplicated }, &awaited);
+        if report.is_some_and(|report| report.faults.iter().all(|fault| *fault == DiskFault::Corrupt)) {
+            return;
+        }
+    } else if lag >= SLOW_LAG && findings.topic.waits_for_all {
+        findings.say(format!("Broker {follower} is {} behind.", records(lag)));
+        findings.advise(format!("Check the load on the disk and the network of broker {follower}."));
+        findings.wait(Health::Slow, &format!("broker {follower} to catch up"));
+    } else {
+        return;
+    }
+    if findings.topic.waits_for_all {
+        findings.say(format!("Writes with acks=all wait for broker {follower} for as long as it counts as in sync."));
+    }
+}
+
+/// Describes a replica that is not in sync, and the cause. Returns the words for the remedy.
+fn catch_up(findings: &mut Findings<'_>, leader: BrokerId, follower: BrokerId, state: &str) -> String {
+    let lag = findings.partition.lag(leader, follower).map(|lag| format!(": it is {} behind", records(lag)));
+    findings.say(format!("Broker {follower} {state}{}.", lag.unwrap_or_default()));
+    let obstacle = check_contact(findings, leader, follower).or_else(|| findings.name_faults(follower));
+    obstacle.unwrap_or_else(|| format!("broker {follower} to catch up"))
+}
+
+/// Describes a broker that the leader does not reach. Returns the words for the remedy, or `None` if it is reached.
+fn check_contact(findings: &mut Findings<'_>, leader: BrokerId, id: BrokerId) -> Option<String> {
+    if findings.topic.is_running(id) {
+        return findings.topic.is_cut(leader, id).then(|| findings.name_cut(leader, id));
+    }
+    findings.name_absent(id);
+    if findings.topic.brokers.get(&id).is_some_and(|broker| broker.is_leaving) {
+        findings.advise(format!("An operation is removing broker {id}; `millrace cluster status` shows its progress."));
+        return Some(format!("another broker to take the place of broker {id}"));
+    }
+    findings.advise(format!(
+        "Start broker {id}. If it is lost for good, `millrace cluster replace {id} NEW` or `millrace cluster \
+         decommission {id}` gives its partitions to other brokers."
+    ));
+    Some(format!("broker {id} to return"))
+}
+
+fn check_min_in_sync(findings: &mut Findings<'_>, in_sync: usize) {
+    let (assignment, name) = (&findings.partition.assignment, &findings.topic.name);
+    // The setting is capped at the number of replicas, as in Kafka.
+    let needed = findings.topic.min_in_sync.min(assignment.replicas.len()).min(assignment.target_replicas().len());
+    if in_sync < needed {
+        findings.say(format!("Writes with acks=all are refused while fewer than {needed} replicas are in sync."));
+        findings.advise(format!(
+            "`millrace topic alter {name} --config min.insync.replicas={in_sync}` accepts writes again, with fewer \
+             copies of each record."
+        ));
+        findings
+            .wait(Health::Unwritable, &format!("{needed} in-sync replicas (min.insync.replicas), and has {in_sync}"));
+    }
+}

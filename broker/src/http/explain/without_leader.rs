@@ -1,0 +1,93 @@
+//! Explains a partition that has no leader.
+
+use millrace_node::api::reports::DiskFault;
+use millrace_types::BrokerId;
+
+use super::findings::{Findings, Health, brokers};
+
+/// Writes the findings: the state of each voter, and what keeps the voters from electing a leader.
+pub(super) fn explain(findings: &mut Findings<'_>) {
+    let (topic, partition) = (findings.topic, findings.partition);
+    findings.say("No broker leads it, so it can be neither written nor read.".to_owned());
+    findings.name_voters();
+    let voters: Vec<BrokerId> = partition.assignment.hosts().collect();
+    let able: Vec<BrokerId> = voters.iter().copied().filter(|id| check_voter(findings, *id)).collect();
+    let absent: Vec<BrokerId> = voters.iter().copied().filter(|id| !topic.is_running(*id)).collect();
+    if !absent.is_empty() {
+        findings.advise(format!("Start {}.", brokers(&absent)));
+    }
+    let mut cuts = Vec::new();
+    for (at, one) in able.iter().enumerate() {
+        let others = able.iter().skip(at + 1).filter(|other| topic.is_cut(*one, **other));
+        cuts.extend(others.map(|other| findings.name_cut(*one, *other)));
+    }
+    let majority = partition.majority();
+    let supporters = |candidate: &BrokerId| able.iter().filter(|id| !topic.is_cut(*candidate, **id)).count();
+    let mut candidates = able.iter().filter(|id| partition.assignment.has_replica(**id));
+    if able.len() < majority {
+        let awaited = match voters[..] {
+            [only] => format!("the replica on broker {only}"),
+            _ => format!("a majority: {majority} of its {} voters are needed, and it has {}", voters.len(), able.len()),
+        };
+        findings.wait(Health::Unavailable, &awaited);
+        advise_force(findings, &able);
+    } else if let Some(cut) = cuts.first().filter(|_| candidates.all(|id| supporters(id) < majority)) {
+        findings.wait(Health::Unavailable, cut);
+    } else {
+        await_election(findings, &able);
+    }
+    findings.name_move();
+}
+
+/// Describes a voter, and returns whether it can vote.
+fn check_voter(findings: &mut Findings<'_>, id: BrokerId) -> bool {
+    let partition = findings.partition;
+    if !findings.topic.is_running(id) {
+        findings.name_absent(id);
+        return false;
+    }
+    if !partition.assignment.has_replica(id) {
+        return true;
+    }
+    let has_fault = findings.name_faults(id).is_some();
+    let Some(report) = partition.reports.get(&id) else { return !has_fault };
+    // The assignment keeps the old directory after a refill, so only an empty log shows that none has happened.
+    if partition.wiped.contains(&id) && report.log_end == 0 {
+        findings.say(format!("Broker {id} has a new data directory, and votes only after a leader has refilled it."));
+        return false;
+    }
+    findings.say(format!("The log on broker {id} ends at offset {}.", report.log_end));
+    !report.faults.contains(&DiskFault::Hung) && !report.faults.contains(&DiskFault::Failed)
+}
+
+/// A majority is connected. The voters still elect no replica that may lack acknowledged records.
+fn await_election(findings: &mut Findings<'_>, able: &[BrokerId]) {
+    let last_in_sync = &findings.partition.last_in_sync;
+    if last_in_sync.is_empty() || last_in_sync.iter().any(|id| able.contains(id)) {
+        findings.say("Enough voters are connected, and an election normally takes less than a second.".to_owned());
+        findings.advise(
+            "Ask again in a moment. If there is still no leader, the voters may have lost acknowledged records: see \
+             their logs, and the topic's unclean.recovery.strategy."
+                .to_owned(),
+        );
+        return findings.wait(Health::Unavailable, "an election");
+    }
+    let holders = brokers(last_in_sync);
+    findings.say(format!("The last leader had only {holders} in sync, so the others may lack acknowledged records."));
+    findings.wait(Health::Unavailable, &format!("a replica with all acknowledged records, on {holders}"));
+    advise_force(findings, able);
+}
+
+fn advise_force(findings: &mut Findings<'_>, able: &[BrokerId]) {
+    let (name, partition) = (&findings.topic.name, findings.partition);
+    let survivors = able.iter().filter(|id| partition.assignment.has_replica(**id));
+    let survivors: Vec<String> = survivors.map(ToString::to_string).collect();
+    if let Some(first) = survivors.first() {
+        findings.advise(format!(
+            "Only if the other replicas are lost for good: `millrace partition force {name} {} --voters {} \
+             --accept-loss`, sent to broker {first}, continues without them and may lose acknowledged records.",
+            partition.number,
+            survivors.join(",")
+        ));
+    }
+}
