@@ -71,6 +71,46 @@ pub enum StartError {
         /// The brokers that vote on the metadata log, according to the data directory.
         deciders: Vec<BrokerId>,
     },
+    /// `node.id` differs from the id with which the data directory has joined.
+    #[error(
+        "data directory {}: it belongs to broker {stored}, but `node.id` is {configured}: set it to {stored}, or use \
+         another directory", path.display()
+    )]
+    WrongBroker {
+        /// The directory.
+        path: PathBuf,
+        /// The id stored in the data directory.
+        stored: BrokerId,
+        /// The id in the configuration.
+        configured: BrokerId,
+    },
+    /// The broker has a cluster of its own with topics, and a seed belongs to another cluster.
+    #[error(
+        "data directory {}: it holds the topics of cluster {own}, but the seed {seed} belongs to cluster {other}. Two \
+         clusters cannot be merged: start without --join, or join on an empty directory", path.display()
+    )]
+    SeedOfOtherCluster {
+        /// The directory.
+        path: PathBuf,
+        /// The cluster id stored in the data directory.
+        own: String,
+        /// The address of the seed.
+        seed: String,
+        /// The cluster id of the seed.
+        other: String,
+    },
+    /// The cluster does not admit the broker with its configuration.
+    #[error("cannot join the cluster: {0}")]
+    NotAdmitted(String),
+    /// The cluster has removed the broker of the data directory.
+    #[error(
+        "data directory {}: its broker was removed from the cluster, so its records are outdated. Nothing was deleted; \
+         start on an empty directory to join again", path.display()
+    )]
+    Removed {
+        /// The directory.
+        path: PathBuf,
+    },
     /// A configuration key is unknown.
     #[error("{place}: there is no configuration key `{key}`{}", hint(.similar.as_deref()))]
     UnknownKey {

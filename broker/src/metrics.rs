@@ -102,6 +102,18 @@ metrics! {
         "Fetch requests that wait for records or for the disk; one at most for each connection.";
     FRAMES_INVALID = "millrace_frames_invalid_total", Counter, Count, "",
         "Connections closed because of bytes that are no request, or a request above socket.request.max.bytes.";
+    GOSSIP_RECEIVED_BYTES = "millrace_gossip_received_bytes_total", Counter, Bytes, "",
+        "Bytes of the authentic datagrams received from other brokers.";
+    GOSSIP_RECEIVED = "millrace_gossip_received_datagrams_total", Counter, Count, "",
+        "Authentic datagrams received from other brokers.";
+    GOSSIP_REFUSED = "millrace_gossip_refused_datagrams_total", Counter, Count, "reason",
+        "Received datagrams that were dropped: for their format, cluster or key, or because 1,024 were in the queue.";
+    GOSSIP_SENT_BYTES = "millrace_gossip_sent_bytes_total", Counter, Bytes, "",
+        "Bytes of the datagrams sent to other brokers.";
+    GOSSIP_SENT = "millrace_gossip_sent_datagrams_total", Counter, Count, "",
+        "Datagrams sent to other brokers.";
+    GOSSIP_UNSENT = "millrace_gossip_unsent_datagrams_total", Counter, Count, "reason",
+        "Datagrams that were not sent: for lack of an address, after an error of the socket, or because 1,024 were in the queue.";
     GROUP_MEMBERS = "millrace_group_members", Gauge, Count, "",
         "Members of all groups that this broker coordinates.";
     GROUP_OFFSETS = "millrace_group_offsets", Gauge, Count, "",

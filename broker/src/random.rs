@@ -16,6 +16,15 @@ pub(crate) fn seed() -> u64 {
     high ^ low.rotate_left(32)
 }
 
+/// Returns a nonce for sealing a datagram, with more than 180 random bits.
+#[must_use]
+pub(crate) fn nonce() -> [u8; 24] {
+    let mut nonce = [0; 24];
+    let random = uuid().into_bytes().into_iter().chain(seed().to_le_bytes());
+    nonce.iter_mut().zip(random).for_each(|(to, from)| *to = from);
+    nonce
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -10,7 +10,7 @@ use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::{ROOM_BOUND, Room};
 use millrace_storage::{Disk, OpenSegments, StorageHandle, Upkeep};
 use millrace_types::{BrokerId, DirectoryId};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::clock::Clock;
 use crate::config::Members;
@@ -63,9 +63,9 @@ pub(crate) struct ServerState {
     pub(crate) replication: Replication,
     /// Identity of the data directory.
     pub(crate) directory_id: DirectoryId,
-    /// The brokers of the cluster; `None` without a cluster file.
+    /// The brokers of the cluster file; `None` without one.
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
-    /// The queues to and from the thread of the peer sockets; `None` without a cluster file.
+    /// The queues to and from the thread of the peer sockets; `None` if `peer.listener` is off.
     pub(crate) peer_queues: Option<(Arc<SocketQueue>, Arc<Arrivals>)>,
     /// The memory budget for messages queued for other brokers.
     pub(crate) room: Arc<Room>,
@@ -85,6 +85,8 @@ pub(crate) struct ServerState {
     counted: Vec<Counted>,
     peer_report: ArcSwap<PeerReport>,
     ready: AtomicBool,
+    /// Whether the cluster has removed this broker.
+    removed: watch::Sender<bool>,
     /// Whether a log was closed with records that may not be durable.
     unflushed: AtomicBool,
 }
@@ -124,8 +126,10 @@ pub(crate) struct Parts {
     pub(crate) disk: Arc<dyn Disk>,
     /// Identity of the data directory.
     pub(crate) directory_id: DirectoryId,
-    /// The brokers of the cluster; `None` without a cluster file.
+    /// The brokers of the cluster file; `None` without one.
     pub(crate) members: Option<Members>,
+    /// Whether the broker listens for other brokers.
+    pub(crate) has_peer_port: bool,
     /// The listener whose addresses appear in responses to the broker's own requests.
     pub(crate) internal_listener: Arc<str>,
 }
@@ -199,10 +203,9 @@ impl ServerState {
         let placement = Placement::new(parts.arbiters);
         let upkeep = Upkeep::new(parts.node.settings.scrub_bytes_per_second);
         let inboxes: Vec<Arc<Inbox>> = (0..placement.arbiters()).map(|_| Inbox::new()).collect();
-        let peer_queues = parts
-            .members
-            .as_ref()
-            .and_then(|_| inboxes.get(placement.sessions()))
+        let peer_queues = inboxes
+            .get(placement.sessions())
+            .filter(|_| parts.has_peer_port)
             .map(|inbox| (Arc::<SocketQueue>::default(), Arrivals::new(Arc::clone(inbox))));
         let room = Arc::new(Room::new(ROOM_BOUND));
         let hang_ups = Arc::<HangUps>::default();
@@ -237,6 +240,7 @@ impl ServerState {
             loads: (0..placement.arbiters()).map(|_| AtomicUsize::new(0)).collect(),
             counted: (0..placement.arbiters()).map(|_| Counted::default()).collect(),
             ready: AtomicBool::new(false),
+            removed: watch::Sender::new(false),
             unflushed: AtomicBool::new(false),
         })
     }
@@ -277,10 +281,31 @@ impl ServerState {
         self.peer_report.store(Arc::new(report));
     }
 
+    /// Whether the cluster has other brokers now, reachable or not.
+    pub(crate) fn has_other_brokers(&self) -> bool {
+        !self.peer_report.load().sessions.is_empty()
+    }
+
+    /// Records that the cluster has removed this broker, which then stops.
+    pub(crate) fn set_removed(&self) {
+        self.removed.send_replace(true);
+    }
+
+    /// Whether the cluster has removed this broker.
+    pub(crate) fn is_removed(&self) -> bool {
+        *self.removed.borrow()
+    }
+
+    /// Waits until the cluster has removed this broker.
+    pub(crate) async fn until_removed(&self) {
+        // The wait cannot fail, since `self` holds the sender.
+        let _removed = self.removed.subscribe().wait_for(|removed| *removed).await.is_ok();
+    }
+
     /// Finds brokers whose connections have ended, although the sessions still treat them as reachable. Client requests
     /// for partition leaders then wait until the sessions actor has handled the disconnect.
     pub(crate) fn look_for_lost_brokers(&self) {
-        if self.members.is_some() {
+        if self.has_other_brokers() {
             let lost = self.peer_ends.take_closed().into_iter();
             lost.for_each(|broker| self.node.directory.note_disconnect(self.clock.instant(), broker));
         }
@@ -293,15 +318,19 @@ impl ServerState {
 
     /// Whether client connections must be closed, because this broker hangs and others may serve the clients.
     pub(crate) fn leaves_clients(&self) -> bool {
-        self.pulse.is_silent() && self.members.is_some()
+        self.pulse.is_silent() && self.has_other_brokers()
     }
 
     /// Returns an explanation if the reachable brokers, counting this broker, are not a majority. Returns `None` if
-    /// they are a majority or the broker is standalone.
+    /// they are a majority. A broker that is still joining does not count, so a join never makes a member unready.
     pub(crate) fn without_majority(&self) -> Option<String> {
-        let brokers = self.members.as_ref()?.load().brokers.len();
-        let up = self.peer_report.load().sessions.iter().filter(|(_, status)| status.session.is_some()).count();
-        let (reachable, majority) = (up + 1, brokers / 2 + 1);
+        let (image, report) = (self.node.directory.image(), self.peer_report.load());
+        let is_listed = |id: BrokerId| self.members.as_ref().is_some_and(|file| file.load().address(id).is_some());
+        let counts = |id: BrokerId| image.cluster_id().is_empty() || image.broker(id).is_some() || is_listed(id);
+        let others = report.sessions.iter().filter(|(id, _)| counts(*id));
+        let brokers = others.clone().count() + 1;
+        let (reachable, majority) =
+            (others.filter(|(_, status)| status.session.is_some()).count() + 1, brokers / 2 + 1);
         (reachable < majority).then(|| {
             format!(
                 "{reachable} of {brokers} brokers are reachable, including this one, and a majority needs {majority}"

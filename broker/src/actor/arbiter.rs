@@ -70,7 +70,7 @@ impl Local {
             disk: Arc::clone(&shared.disk),
             room: Arc::clone(&shared.room),
             timing: millrace_raft::Settings::default(),
-            has_peers: shared.members.is_some(),
+            has_peers: shared.peer_queues.is_some(),
         };
         Rc::new(Self {
             number,
@@ -107,8 +107,8 @@ impl Local {
             Address::Replica(partition) => placement.partition(&partition),
             Address::Connection(id) => placement.connection(id),
             Address::Metadata => placement.metadata(),
-            Address::Sessions | Address::Leaders if self.context.has_peers => placement.sessions(),
-            Address::Sessions | Address::Leaders => self.number,
+            Address::Sessions | Address::Leaders | Address::Gossip if self.context.has_peers => placement.sessions(),
+            Address::Sessions | Address::Leaders | Address::Gossip => self.number,
             // A running coordinator must get its messages even after `__consumer_offsets` was removed from the metadata
             // image.
             Address::Group(number) if self.groups.borrow().contains_key(&number) => self.number,
@@ -152,7 +152,7 @@ impl Local {
             Address::Leaders => {
                 self.sessions.get().is_some_and(|sessions| sessions.waiting_for_leaders() >= MAX_ELECTIONS)
             }
-            Address::Connection(_) | Address::Sessions => false,
+            Address::Connection(_) | Address::Sessions | Address::Gossip => false,
         }
     }
 

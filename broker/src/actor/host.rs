@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::host::{
@@ -75,6 +76,12 @@ impl Network for ArbiterHost<'_> {
             sessions.queue_for_sockets(effect);
         }
     }
+
+    fn send_datagram(&mut self, to: BrokerId, payload: Bytes) {
+        if let Some((sockets, _)) = &self.0.shared.peer_queues {
+            sockets.send_datagram(to, payload);
+        }
+    }
 }
 
 impl Timers for ArbiterHost<'_> {
@@ -86,6 +93,7 @@ impl Timers for ArbiterHost<'_> {
             Address::Group(number) => local.groups.borrow().get(&number).map(|mail| Rc::clone(mail) as _),
             Address::Connection(id) => local.connections.mail(id).map(|mail| mail as _),
             Address::Sessions => local.sessions.get().map(|sessions| sessions.timer_for(at)),
+            Address::Gossip => local.sessions.get().map(|sessions| sessions.gossip_timer()),
             Address::Leaders => return local.sessions.get().map_or((), |sessions| sessions.wake_leaders_at(at)),
         };
         if let Some(timer) = timer {
@@ -162,6 +170,9 @@ impl Observer for ArbiterHost<'_> {
 
     fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal) {
         self.0.shared.meters.peers.hellos_refused(reason).increment(1);
+        if by_remote && reason == Refusal::Removed {
+            return self.0.shared.set_removed();
+        }
         if let Some(sessions) = self.0.sessions.get() {
             sessions.log_refusal(broker, by_remote, reason);
             sessions.report_now();

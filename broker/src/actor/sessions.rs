@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::{Refusal, SessionsEvent, SocketEffect};
-use millrace_node::host::HostedSessions;
+use millrace_node::host::{GossipInput, HostedSessions};
 use millrace_types::{BrokerId, Instant, Now};
 
 use super::arbiter::Local;
@@ -49,6 +49,7 @@ pub(super) struct SessionsHandle {
     /// The deadline of the sessions actor's timer.
     due: Cell<Instant>,
     leaders_due: Cell<Instant>,
+    gossip: Rc<GossipTimer>,
     /// Events for the table of partition leaders, which are handled at the end of the next turn.
     for_leaders: RefCell<Vec<LeadersEvent>>,
     /// Socket effects collected during this turn. They are sent to the peer socket thread as one batch.
@@ -58,6 +59,24 @@ pub(super) struct SessionsHandle {
     next_report: Cell<Instant>,
     /// The last logged refusal of a session, keyed by the peer and by whether the peer (true) or this broker refused.
     refusals: RefCell<BTreeMap<(BrokerId, bool), Logged>>,
+}
+
+/// The timer of gossip. The actor handles it at the end of a turn, after the datagrams that have arrived.
+struct GossipTimer {
+    slot: TimerSlot,
+    has_fired: Cell<bool>,
+    mail: Rc<Mail<Arrival>>,
+}
+
+impl Fire for GossipTimer {
+    fn slot(&self) -> &TimerSlot {
+        &self.slot
+    }
+
+    fn fire(&self, _: Instant) {
+        self.has_fired.set(true);
+        self.mail.schedule();
+    }
 }
 
 impl SessionsHandle {
@@ -73,6 +92,13 @@ impl SessionsHandle {
     /// Moves the events that the peer socket thread has queued into the event queue of the sessions actor.
     pub(super) fn take_arrivals(&self) {
         self.arrivals.take().for_each(|arrival| self.mail.push(arrival));
+        if self.arrivals.has_datagrams() {
+            self.mail.schedule();
+        }
+    }
+
+    pub(super) fn gossip_timer(&self) -> Rc<dyn Fire> {
+        Rc::<GossipTimer>::clone(&self.gossip)
     }
 
     pub(super) fn queue_for_sockets(&self, effect: SocketEffect) {
@@ -157,6 +183,7 @@ pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
         clock: local.shared.clock,
         due: Cell::new(Instant::NEVER),
         leaders_due: Cell::new(Instant::NEVER),
+        gossip: Rc::new(GossipTimer { slot: local.timers.slot(), has_fired: Cell::new(false), mail: Rc::clone(&mail) }),
         for_leaders: RefCell::default(),
         for_sockets: RefCell::default(),
         draining: RefCell::default(),
@@ -202,6 +229,10 @@ impl Behaviour for SessionsActor {
     fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After {
         for event in self.handle.for_leaders.take() {
             self.hosted.step_leaders(now, event, &mut ArbiterHost(local));
+        }
+        let datagrams = self.handle.arrivals.take_datagrams().into_iter().map(GossipInput::Datagram);
+        for input in datagrams.chain(self.handle.gossip.has_fired.take().then_some(GossipInput::Timer)) {
+            self.hosted.step_gossip(now, input, &mut ArbiterHost(local));
         }
         self.hosted.end_turn(now, &mut ArbiterHost(local));
         self.sockets.send(&mut self.handle.for_sockets.borrow_mut());

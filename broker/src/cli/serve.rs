@@ -22,13 +22,18 @@ pub struct ServeArgs {
     /// The data directory [default: ./millrace-data].
     #[arg(long, value_name = "DIRECTORY")]
     pub data_dir: Option<String>,
-    /// Id of the broker in its cluster [default: 1].
+    /// Peer addresses of other brokers, as host:port, or host for port 9792. A new broker joins their cluster, or
+    /// founds one with them if all are new. May be repeated.
+    #[arg(long, value_name = "ADDRESS[,...]")]
+    pub join: Vec<String>,
+    /// Id of the broker in its cluster [default: the stored id; 1 alone, the next free id when joining].
     #[arg(long, value_name = "NUMBER")]
     pub broker_id: Option<String>,
-    /// A TOML file that lists the brokers of the cluster. Without it, the broker runs alone.
+    /// A TOML file that lists the brokers which found the cluster.
     #[arg(long, value_name = "FILE")]
     pub cluster_file: Option<String>,
-    /// Address to bind for connections from other brokers, as host:port [default: as in the cluster file].
+    /// Address to bind for connections from other brokers, as host:port; `off` opens none [default: as in the cluster
+    /// file, or the host of --listen with port 9792 or a free one].
     #[arg(long, value_name = "ADDRESS")]
     pub peer: Option<String>,
     /// A file with configuration keys: TOML, or the server.properties of a Kafka broker.
@@ -42,7 +47,11 @@ pub struct ServeArgs {
 impl ServeArgs {
     fn flags(&self) -> Result<Flags, String> {
         let mut values = Vec::new();
-        let lists = [("--listen", "listeners", &self.listen), ("--advertise", "advertised.listeners", &self.advertise)];
+        let lists = [
+            ("--listen", "listeners", &self.listen),
+            ("--advertise", "advertised.listeners", &self.advertise),
+            ("--join", "cluster.join", &self.join),
+        ];
         for (flag, key, list) in lists {
             if !list.is_empty() {
                 values.push((flag, key.to_owned(), list.join(",")));

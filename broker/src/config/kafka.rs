@@ -61,11 +61,11 @@ pub(super) fn settle(values: &mut Values) {
     }
 }
 
-/// Returns an error text if `controllers` lists several Kafka controllers but `cluster.file` is not set. The broker
+/// Returns an error text if `controllers` lists several Kafka controllers but no other broker is named. The broker
 /// would start standalone, and clients would spread their records over unconnected brokers.
 fn others(values: &Values, controllers: &str) -> Option<String> {
     let controllers: Vec<&str> = controllers.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
-    if controllers.len() < 2 || values.known.contains_key("cluster.file") {
+    if controllers.len() < 2 || ["cluster.file", "cluster.join"].iter().any(|key| values.known.contains_key(*key)) {
         return None;
     }
     let broker = |(number, one): (usize, &&str)| match one.split_once('@') {

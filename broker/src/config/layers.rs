@@ -38,7 +38,7 @@ pub(super) struct Values {
 }
 
 /// The keys whose value is a path.
-const PATHS: [&str; 2] = ["cluster.file", "log.dir"];
+const PATHS: [&str; 3] = ["cluster.file", "cluster.key.file", "log.dir"];
 
 impl Values {
     /// Sets a key, or records why it cannot be set.

@@ -1,4 +1,4 @@
-//! The brokers of the cluster and their addresses.
+//! The brokers of a cluster file and their addresses.
 //!
 //! The rest of the broker depends only on [`Members`], not on the cluster file from which they are read.
 
@@ -11,6 +11,7 @@ use millrace_metadata::BrokerRole;
 use millrace_metadata::config::BrokerConfig;
 use millrace_types::BrokerId;
 
+use super::peering::PeerListener;
 use super::{cluster_file, own_id};
 use crate::error::StartError;
 use crate::net::address::{AddressError, ListenerAddress};
@@ -52,6 +53,12 @@ impl PeerAddress {
     #[must_use]
     pub fn is_wildcard(&self) -> bool {
         self.0.host.is_empty() || self.0.is_wildcard()
+    }
+
+    /// The address as recorded in the metadata log.
+    #[must_use]
+    pub fn of_log(&self) -> millrace_metadata::PeerAddress {
+        millrace_metadata::PeerAddress { host: self.host().to_owned(), port: self.port() }
     }
 
     pub(crate) fn listener(&self) -> &ListenerAddress {
@@ -121,17 +128,10 @@ impl Members {
 
 /// Loads the cluster members from `cluster.file`; `None` if that key is not set.
 pub(super) fn of(config: &BrokerConfig) -> Result<Option<Members>, StartError> {
-    let bind = config
-        .value("peer.listener")
-        .map(|text| text.parse::<PeerAddress>().map_err(|source| StartError::Address { key: "peer.listener", source }));
-    let bind = bind.transpose()?;
-    let Some(file) = config.value("cluster.file") else {
-        return match bind {
-            Some(_) => Err(StartError::Contradiction(
-                "`peer.listener` is set and `cluster.file` is not: a broker that is alone has no peers".to_owned(),
-            )),
-            None => Ok(None),
-        };
+    let Some(file) = config.value("cluster.file") else { return Ok(None) };
+    let bind = match PeerListener::of(config)? {
+        PeerListener::At(address) => Some(address),
+        PeerListener::Default | PeerListener::Off => None,
     };
     let file = cluster_file::read(Path::new(&file))?;
     file.members(own_id(config), bind, config.value("broker.rack").as_deref()).map(Some)

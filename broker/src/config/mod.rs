@@ -6,10 +6,13 @@ mod cluster_file;
 mod environment;
 mod file;
 mod kafka;
+mod id;
+mod keys;
 mod layers;
 mod listeners;
 mod members;
 mod path;
+mod peering;
 mod place;
 mod properties;
 mod report;
@@ -19,7 +22,6 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
 use millrace_metadata::config::BrokerConfig;
-use millrace_types::BrokerId;
 
 use crate::error::StartError;
 use crate::logging;
@@ -27,9 +29,12 @@ use crate::net::address::ListenerAddress;
 use layers::Values;
 
 pub use environment::variables;
+pub(crate) use id::own_id;
+pub use keys::Keys;
 pub use listeners::Advertised;
 pub use members::{Member, MemberRole, Members, PeerAddress};
 pub use path::expand;
+pub use peering::{DEFAULT_PEER_PORT, PeerListener, Peering};
 pub use report::{InForce, Report};
 
 /// The default number of arbiters. With more than two CPU cores, some are left for the storage threads, the admin
@@ -67,8 +72,12 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Threads that serve connections and partitions.
     pub arbiters: usize,
-    /// The brokers of the cluster; `None` for a standalone broker.
+    /// The brokers of the cluster file; `None` without one.
     pub members: Option<Members>,
+    /// The broker's peer address, seeds and role.
+    pub peering: Peering,
+    /// The keys of `cluster.key.file`.
+    pub keys: Keys,
     /// Warnings about settings that have no effect. Each says where the setting was made and why it is ignored.
     pub notices: Vec<String>,
 }
@@ -83,6 +92,11 @@ impl Config {
         config.ok_or_else(|| StartError::all(faults))
     }
 
+    /// The data directory as an absolute path, for messages.
+    pub(crate) fn absolute_data_dir(&self) -> PathBuf {
+        std::path::absolute(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone())
+    }
+
     /// Validates the values together. On errors, records them in `values` and returns `None`.
     fn new(values: &mut Values) -> Option<Self> {
         let broker = values.together();
@@ -93,10 +107,12 @@ impl Config {
         let advertised = listeners.as_deref().map(|listeners| Advertised::new(&broker, listeners));
         let advertised = advertised.and_then(|advertised| values.noted("advertised.listeners", advertised));
         let admin = values.noted("admin.listener", admin(&broker));
+        let keys = values.noted("cluster.key.file", Keys::of(&broker));
         let level = logging::check(&broker.value("log.level").unwrap_or_default());
         values.noted("log.level", level);
         let members = members?;
-        let broker = values.noted("broker.rack", with_rack(broker, members.as_ref()))?;
+        let peering = Peering::new(values, &broker, members.as_ref());
+        let broker = values.noted("broker.rack", id::with_rack(broker, members.as_ref()))?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let arbiters = match usize::try_from(broker.number("num.network.threads")) {
             Ok(0) | Err(_) => default_arbiters(cores).max(1),
@@ -107,26 +123,14 @@ impl Config {
             data_dir: Path::new(&broker.value("log.dir").unwrap_or_default()).to_owned(),
             arbiters,
             members,
+            peering: peering?,
+            keys: keys?,
             listeners: listeners?,
             advertised: advertised?,
             broker,
             notices: values.notices.clone(),
         })
     }
-}
-
-pub(crate) fn own_id(broker: &BrokerConfig) -> BrokerId {
-    BrokerId(i32::try_from(broker.number("node.id")).unwrap_or(i32::MAX))
-}
-
-/// Copies this broker's rack from the cluster file to `broker.rack`, unless that key is set, so that tools which read
-/// the broker's configuration see the rack.
-fn with_rack(broker: BrokerConfig, members: Option<&Members>) -> Result<BrokerConfig, StartError> {
-    const KEY: &str = "broker.rack";
-    let told = members.and_then(|members| members.brokers.get(&own_id(&broker))?.rack.as_deref());
-    let Some(rack) = told.filter(|_| broker.value(KEY).is_none_or(|rack| rack.is_empty())) else { return Ok(broker) };
-    BrokerConfig::new(broker.iter().chain([(KEY, rack)]))
-        .map_err(|source| StartError::InvalidValue { place: "cluster file".to_owned(), source })
 }
 
 /// Resolves `admin.listener`. Returns `None` if it is empty, and fails unless it is a loopback address.

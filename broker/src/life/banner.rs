@@ -3,11 +3,13 @@
 use std::fmt::Write;
 use std::net::SocketAddr;
 
+use millrace_metadata::PeerAddress;
 use millrace_storage::Identity;
 use uuid::Uuid;
 
 use crate::config::Config;
 use crate::net::address::ListenerAddress;
+use crate::peer::knock::is_loopback;
 
 /// Returns the startup banner: the broker's addresses with their actual ports, and example commands.
 pub(crate) fn text(
@@ -15,6 +17,7 @@ pub(crate) fn text(
     identity: &Identity,
     bound: &[ListenerAddress],
     admin: Option<SocketAddr>,
+    peer: Option<&PeerAddress>,
 ) -> String {
     let version = env!("CARGO_PKG_VERSION");
     let broker = config.broker.number("node.id");
@@ -26,8 +29,10 @@ pub(crate) fn text(
     if let Some(admin) = admin {
         let _ = writeln!(text, "admin on http://{admin}");
     }
-    let directory = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
-    let _ = writeln!(text, "data in {}", directory.display());
+    if let Some(peer) = peer {
+        let _ = writeln!(text, "peers on {peer}");
+    }
+    let _ = writeln!(text, "data in {}", config.absolute_data_dir().display());
     if let Some(first) = bound.first() {
         let host = match first.host.as_str() {
             "" | "0.0.0.0" | "::" => "localhost".to_owned(),
@@ -44,7 +49,21 @@ pub(crate) fn text(
     if let Some(admin) = admin {
         let _ = write!(text, "\n  curl http://{admin}/api/v1/topics\n  http://{admin} in a browser");
     }
+    if let Some(peer) = peer {
+        let _ = write!(text, "\n\n{}", join_command(config, broker, peer));
+    }
     text
+}
+
+/// Returns the command that starts another broker of this cluster, with a heading.
+fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
+    let key = config.broker.value("cluster.key.file").map(|file| format!(" --set cluster.key.file={file}"));
+    let join = format!("millrace serve --join {peer}{}", key.unwrap_or_default());
+    if !is_loopback(&peer.host) {
+        return format!("Add a broker on another machine:\n  {join} --listen :9092");
+    }
+    let own = format!("--listen 127.0.0.1:0 --admin 127.0.0.1:0 --data-dir millrace-data-{}", broker + 1);
+    format!("Add a broker on this machine:\n  {join} {own}")
 }
 
 /// Returns a cluster id in Kafka's format: 16 bytes in 22 characters of URL-safe Base64 without padding.

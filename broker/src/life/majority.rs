@@ -4,76 +4,83 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::Instant;
+use millrace_types::BrokerId;
 
+use super::reminder::Reminder;
 use crate::server_state::ServerState;
 
 /// How often to check whether a majority of the brokers is reachable.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a majority may be unreachable before the first warning. Brokers that start together need a moment to
-/// connect.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// How often a broker that has joined checks whether it may serve clients.
+const OPENING_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How often the warning about an unreachable majority is repeated.
-const REPEAT: Duration = Duration::from_secs(30);
-
-/// Logs which brokers this broker is waiting for, and starts a task that logs when it reaches or loses a majority. Does
-/// nothing for a standalone broker.
+/// Logs which brokers this broker is waiting for, and starts a task that logs when it reaches or loses a majority. The
+/// task is silent while the broker is alone.
 pub(crate) fn start(shared: &Arc<ServerState>) {
-    let Some(members) = shared.members.as_ref().map(|members| members.load_full()) else { return };
-    let me = shared.node.settings.broker_id;
-    let others = members.brokers.iter().filter(|(id, _)| **id != me);
-    let others: Vec<String> = others.map(|(id, member)| format!("{id} at {}", member.peer)).collect();
-    if others.is_empty() {
-        return;
+    if shared.has_other_brokers() {
+        tracing::info!(others = unreachable(shared), "waiting for a majority of the brokers");
     }
-    tracing::info!(others = others.join(", "), "waiting for a majority of the brokers");
-    actix_rt::spawn(watch(Arc::clone(shared)));
+    if shared.peer_queues.is_some() {
+        actix_rt::spawn(watch(Arc::clone(shared)));
+    }
 }
 
 async fn watch(shared: Arc<ServerState>) {
-    let mut since = shared.clock.instant();
-    let mut warned: Option<Instant> = None;
-    let mut has_majority = false;
+    let mut reminder = Some(Reminder::new(shared.clock.instant()));
     loop {
         tokio::time::sleep(INTERVAL).await;
         let now = shared.clock.instant();
-        match shared.without_majority() {
-            None => {
-                if !has_majority {
-                    tracing::info!("a majority of the brokers is reachable");
-                }
-                (has_majority, warned) = (true, None);
+        let Some(why) = shared.without_majority() else {
+            if reminder.take().is_some() && shared.has_other_brokers() {
+                tracing::info!("a majority of the brokers is reachable");
             }
-            Some(why) => {
-                if has_majority {
-                    (has_majority, since) = (false, now);
-                }
-                let due = warned.map_or_else(|| now.since(since) >= PATIENCE, |last| now.since(last) >= REPEAT);
-                if due {
-                    warn(&shared, &why);
-                    warned = Some(now);
-                }
-            }
+            continue;
+        };
+        if reminder.get_or_insert_with(|| Reminder::new(now)).is_due(now) {
+            let file = if shared.members.is_some() { "every cluster file has" } else { "they can connect to" };
+            tracing::warn!(
+                unreachable = unreachable(&shared),
+                own = address(&shared, shared.node.settings.broker_id),
+                "{why}: topics and settings cannot change here. Check that these brokers run, that {file} this \
+                 broker's own peer address, and that the data directory is not a copy of another one"
+            );
         }
     }
 }
 
-fn warn(shared: &ServerState, why: &str) {
-    let Some(members) = shared.members.as_ref().map(|members| members.load_full()) else { return };
+/// Waits until this broker has registered and its cluster is open. Clients would otherwise see an empty cluster, or one
+/// that may yet lose against another (membership J8).
+pub(super) async fn until_open(shared: &ServerState) {
+    let mut reminder = Reminder::new(shared.clock.instant());
+    loop {
+        let image = shared.node.directory.image();
+        let why = if image.cluster_id().is_empty() {
+            "this broker has an id, and has not yet reached a majority of the cluster to register"
+        } else if !image.membership().is_open() {
+            "the new cluster opens when most of its founders have joined. If its founder's disk is lost, start all \
+             founders on empty directories: they hold nothing yet"
+        } else {
+            return;
+        };
+        if reminder.is_due(shared.clock.instant()) {
+            tracing::warn!(why, unreachable = unreachable(shared), "waiting to serve clients");
+        }
+        tokio::time::sleep(OPENING_INTERVAL).await;
+    }
+}
+
+/// Lists the brokers without a session, with their addresses.
+fn unreachable(shared: &ServerState) -> String {
     let report = shared.peer_report();
-    let unreachable = report.sessions.iter().filter(|(_, status)| status.session.is_none());
-    let unreachable: Vec<String> = unreachable
-        .map(|(broker, status)| {
-            let address = members.address(*broker).map(ToString::to_string).unwrap_or_default();
-            let refused = if status.refused > 0 { ", refused" } else { "" };
-            format!("{broker} at {address}{refused}")
-        })
-        .collect();
-    tracing::warn!(
-        unreachable = unreachable.join(", "), own = %members.bind,
-        "{why}: topics and settings cannot change here. Check that these brokers run, that every cluster file has this broker's own \
-         peer address, and that the data directory is not a copy of another one"
-    );
+    let unreachable = report.sessions.iter().filter(|(_, status)| status.session.is_none()).map(|(broker, status)| {
+        let refused = if status.refused > 0 { ", refused" } else { "" };
+        format!("{broker} at {}{refused}", address(shared, *broker))
+    });
+    unreachable.collect::<Vec<_>>().join(", ")
+}
+
+fn address(shared: &ServerState, broker: BrokerId) -> String {
+    let listed = shared.members.as_ref().and_then(|members| members.load().address(broker).map(ToString::to_string));
+    listed.or_else(|| Some(shared.node.directory.contacts().get(broker)?.address.to_string())).unwrap_or_default()
 }

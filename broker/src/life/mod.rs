@@ -1,9 +1,15 @@
 //! Broker startup, periodic background tasks, and shutdown.
 
 pub(crate) mod banner;
+mod entering;
 pub(crate) mod janitor;
+mod knocking;
 pub(crate) mod majority;
+mod member;
+mod metadata;
 pub(crate) mod orphans;
+mod peer_port;
 mod peers;
+mod reminder;
 pub(crate) mod serve;
 pub(crate) mod shutdown;

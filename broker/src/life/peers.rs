@@ -1,10 +1,11 @@
 //! Starts the sessions with other brokers, and their sockets.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_cluster::Contact;
+use millrace_cluster::join::Member;
 use millrace_cluster::leaders::Leaders;
 use millrace_cluster::sessions::{LocalBroker, PeerSettings, Remembered, Sessions, Start};
 use millrace_node::Settings;
@@ -13,12 +14,15 @@ use millrace_storage::DataDir;
 use millrace_storage::wal::{ProcessStart, Wal};
 use millrace_types::{BrokerId, DirectoryId};
 
+use super::member;
+use super::peer_port::PeerPort;
 use crate::actor::sessions::SessionsParts;
-use crate::config::{Members, PeerAddress};
+use crate::config::Config;
 use crate::error::StartError;
+use crate::peer::knock::MAX_KNOCKS;
 use crate::peer::thread::{Parts, PeerThread};
 use crate::random;
-use crate::server_state::ServerState;
+use crate::server_state::{PeerReport, ServerState};
 
 /// The generation of the metadata log. It is constant, since no operation increments it.
 const GENERATION: u32 = 0;
@@ -29,6 +33,7 @@ const KEEPALIVES: u32 = 4;
 /// The recorded process starts (incarnation and nonce) of this broker and its peers. They are copied out of the
 /// write-ahead log before the storage threads take ownership of that log.
 pub(crate) struct Identity {
+    cluster_id: String,
     directory: DirectoryId,
     starts: Vec<Start>,
     seen: Vec<Remembered>,
@@ -50,6 +55,7 @@ impl Identity {
             (reported.broker, start)
         });
         Self {
+            cluster_id: data_dir.identity().cluster_id.clone(),
             directory: data_dir.identity().directory_id,
             starts: boots.map(start).collect(),
             seen: seen.collect(),
@@ -58,28 +64,13 @@ impl Identity {
     }
 }
 
-/// Binds the address that other brokers connect to.
-///
-/// # Errors
-/// When the host resolves to no address, or all its addresses are in use.
-pub(crate) fn bind(members: &Members) -> Result<TcpListener, StartError> {
-    let failed = |source| StartError::Bind { address: format!("{} (`peer.listener`)", members.bind), source };
-    let addresses = resolve(&members.bind).map_err(failed)?;
-    TcpListener::bind(addresses.as_slice()).map_err(failed)
-}
-
-fn resolve(address: &PeerAddress) -> std::io::Result<Vec<std::net::SocketAddr>> {
-    address.listener().resolve()
-}
-
-/// Builds everything needed to start the sessions with other brokers; `None` for a standalone broker.
+/// Builds everything needed to start the sessions with other brokers; `None` if `peer.listener` is off.
 pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<SessionsParts> {
     let (queue, arrivals) = shared.peer_queues.as_ref()?;
-    let members = shared.members.as_ref()?.load_full();
     let settings = &shared.node.settings;
     let tuned = tuned(settings);
     let local = LocalBroker {
-        cluster_id: members.cluster_id.clone(),
+        cluster_id: identity.cluster_id,
         broker: settings.broker_id,
         directory: identity.directory,
         starts: identity.starts,
@@ -88,8 +79,10 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
     };
     let directory = Arc::clone(&shared.node.directory);
     let leaders = Leaders::new(settings.broker_id, Arc::clone(&directory), settings.leader_patience);
-    let brokers = members.brokers.keys().copied();
+    let file = shared.members.as_ref().map(|members| members.load_full());
+    let brokers = file.iter().flat_map(|members| members.brokers.keys().copied());
     let core = Sessions::new(&local, brokers, &identity.seen, &tuned, directory, random::seed());
+    shared.set_peer_report(PeerReport { sessions: core.status().collect(), waiting: 0 });
     let hosted = HostedSessions::new(core, leaders);
     Some(SessionsParts {
         hosted,
@@ -99,15 +92,29 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
     })
 }
 
-/// Starts the thread of the peer sockets; `None` for a standalone broker.
+/// Starts the thread of the peer sockets and the knocks; `None` if `peer.listener` is off.
 ///
 /// # Errors
 /// When it cannot be started.
-pub(crate) fn sockets(shared: &ServerState, listener: TcpListener) -> Result<Option<PeerThread>, StartError> {
-    let (Some((queue, arrivals)), Some(members)) = (&shared.peer_queues, &shared.members) else { return Ok(None) };
+pub(crate) fn sockets(
+    shared: &Arc<ServerState>,
+    config: &Config,
+    data_dir: &DataDir,
+    port: Option<PeerPort>,
+) -> Result<Option<PeerThread>, StartError> {
+    let (Some((queue, arrivals)), Some(PeerPort { listener, address })) = (&shared.peer_queues, port) else {
+        return Ok(None);
+    };
+    let (me, identity) = (shared.me(), data_dir.identity());
+    let contact = Contact { broker: me.key.broker, directory: me.key.directory, incarnation: me.incarnation, address };
+    let founder = identity.joined.as_ref().map_or(DirectoryId(uuid::Uuid::nil()), |joined| joined.founder);
+    let (knocks, knocking) = tokio::sync::mpsc::channel(MAX_KNOCKS);
+    let me = Member { cluster_id: identity.cluster_id.clone(), founder, contact };
+    member::start(shared, config.keys.clone(), me, config.peering.seeds.clone(), knocking);
     let parts = Parts {
         listener,
-        members: Arc::clone(members),
+        members: shared.members.clone(),
+        knocks,
         queue: Arc::clone(queue),
         arrivals: Arc::clone(arrivals),
         meters: shared.meters.peers.clone(),
@@ -115,6 +122,7 @@ pub(crate) fn sockets(shared: &ServerState, listener: TcpListener) -> Result<Opt
         clock: shared.clock,
         ends: Arc::clone(&shared.peer_ends),
         directory: Arc::clone(&shared.node.directory),
+        keys: config.keys.clone(),
     };
     PeerThread::start(parts).map(Some).map_err(StartError::Thread)
 }

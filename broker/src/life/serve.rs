@@ -1,9 +1,9 @@
 //! Starts a broker in a safe order, serves, and stops it.
 //!
 //! ```text
-//! lock the data directory -> bind listeners -> write-ahead log (this start's Boot record is durable)
-//! -> replay the metadata -> storage threads -> arbiters -> sessions with other brokers
-//! -> register, open the logs, elect -> accept connections
+//! lock the data directory -> bind listeners -> join a cluster (a blank directory with seeds)
+//! -> write-ahead log (this start's Boot record is durable) -> replay the metadata -> storage threads -> arbiters
+//! -> sessions with other brokers -> register, open the logs, elect -> accept connections
 //! ```
 //!
 //! Clients that connect before the last step are not refused, since that would cost them a retry delay. The kernel
@@ -11,31 +11,27 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix_rt::System;
-use millrace_cluster::Directory;
-use millrace_metadata::log::Members;
-use millrace_metadata::membership::FEATURE_LEVEL;
-use millrace_metadata::{Broker, BrokerRole, Local, PeerAddress};
-use millrace_node::Settings;
+use millrace_cluster::{Contact, Directory};
+use millrace_metadata::{Image, Local};
 use millrace_node::host::{HostedMetadata, Remembered};
-use millrace_node::metadata_store::{MetadataStore, StoreOptions};
+use millrace_node::{FrontState, Settings};
 use millrace_raft::ReplicaKey;
 use millrace_storage::wal::{NewStart, Wal};
-use millrace_storage::{
-    DataDir, Disk, Journal, JournalOptions, METADATA_DIR, NewIdentity, StorageOptions, StorageThreads, WAL_DIR,
-};
-use millrace_types::{BrokerId, DirectoryId, TopicPartition};
+use millrace_storage::{DataDir, JournalOptions, StorageOptions, StorageThreads, WAL_DIR, joining};
+use millrace_types::{Incarnation, TopicPartition};
 
+use super::entering::{self, Entered};
 use super::shutdown::Running;
-use super::{banner, janitor, orphans, peers};
+use super::{banner, janitor, majority, metadata, orphans, peers};
 use crate::actor::journal_thread::JournalThread;
 use crate::actor::threads::Arbiters;
 use crate::clock::Clock;
-use crate::config::{self, Config, own_id};
+use crate::config::{Config, own_id};
 use crate::error::StartError;
 use crate::listener::Listener;
 use crate::logging::{self, Filter};
@@ -52,7 +48,7 @@ const LEADERS: Duration = Duration::from_secs(30);
 /// can direct clients to leaders on other brokers.
 const CLUSTER_LEADERS: Duration = Duration::from_secs(5);
 
-/// Runs a broker until a signal ends it.
+/// Runs a broker until a signal ends it, or its cluster removes it.
 ///
 /// # Errors
 /// When it cannot start.
@@ -75,9 +71,13 @@ async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
             return Ok(());
         }
     };
-    print(banner);
-    let signal = signals.wait().await;
-    tracing::info!(%signal, "stopping; press Ctrl-C again after a second to end at once");
+    if !running.shared.is_removed() {
+        print(banner);
+    }
+    tokio::select! {
+        signal = signals.wait() => tracing::info!(%signal, "stopping; press Ctrl-C again after a second to end at once"),
+        () = running.shared.until_removed() => note_removal(&running.data_dir),
+    }
     let clean = tokio::select! {
         clean = running.stop() => clean,
         () = signals.insisted() => {
@@ -90,6 +90,16 @@ async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
     Ok(())
 }
 
+/// Marks the data directory, so that a later start is refused even if the journal lacks the removal.
+fn note_removal(data_dir: &DataDir) {
+    tracing::warn!(
+        "this broker was removed from the cluster and stops; its data directory is kept, and may be deleted"
+    );
+    if let Err(error) = joining::mark_removed(&**data_dir.disk(), data_dir.identity().directory_id) {
+        tracing::warn!(%error, "cannot note the removal in the data directory; the cluster refuses a later start");
+    }
+}
+
 /// Prints the banner on a thread of its own, since the reader of standard output may be slow.
 fn print(text: String) {
     let print = move || drop(writeln!(std::io::stdout(), "{text}"));
@@ -98,29 +108,24 @@ fn print(text: String) {
     }
 }
 
-async fn start(config: Config, filter: Filter) -> Result<(Running, String), StartError> {
+async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), StartError> {
     let clock = Clock::start();
     let recorder = metrics::install()?;
-    let data_dir = lock(&config)?;
+    let locked = entering::lock(&config)?;
     let listeners = config.listeners.iter().cloned().map(Listener::bind).collect::<Result<Vec<_>, _>>()?;
-    let (mut wal, mut remembered) = open(&data_dir)?;
-    let disk = Arc::clone(data_dir.disk());
     let admin = config.admin.map(http::bind).transpose()?;
-    let peers = config.members.as_ref().map(peers::bind).transpose()?;
     let bound: Vec<ListenerAddress> = listeners.iter().map(|listener| listener.address.clone()).collect();
-
-    let (store, journal) = metadata(&config, &data_dir, &wal, &bound)?;
+    let entered = entering::enter(&mut config, locked, &bound).await?;
+    let (mut wal, mut remembered) = open(&entered.data_dir)?;
+    let (store, journal) = metadata::open(&config, &entered, &wal, &bound)?;
+    let Entered { data_dir, port, contacts, .. } = entered;
+    let peer = port.as_ref().map(|port| port.address.clone());
+    let disk = Arc::clone(data_dir.disk());
     let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
     let found = orphans::find(&*disk, store.image(), &wal, me)?;
     orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
     let store = store.with_left_behind(found.left_behind());
-    let incarnation = wal.starts().current.incarnation;
-    let log_dir = absolute(&config.data_dir).display().to_string();
-    let settings = Arc::new(Settings::new(&config.broker, incarnation, log_dir));
-    let local = Local { broker: Some(settings.broker_id), config: config.broker.clone() };
-    let directory = Arc::new(Directory::new(millrace_metadata::Image::new(local)));
-    directory.contacts().follow(&directory.image(), store.image());
-    let node = millrace_node::FrontState::new(directory, settings, random::seed());
+    let node = front(&config, wal.starts().current.incarnation, store.image(), contacts);
     filter.serve(&node.loggers);
 
     let identity = peers::Identity::of(&data_dir, &wal);
@@ -140,6 +145,7 @@ async fn start(config: Config, filter: Filter) -> Result<(Running, String), Star
         disk,
         directory_id: data_dir.identity().directory_id,
         members: config.members.clone(),
+        has_peer_port: port.is_some(),
         internal_listener: bound.first().map_or("", |address| &address.name).into(),
     });
     let journal = JournalThread::start(journal, Arc::clone(shared.inbox(shared.placement.metadata())));
@@ -147,7 +153,7 @@ async fn start(config: Config, filter: Filter) -> Result<(Running, String), Star
     let sessions = peers::sessions(&shared, identity);
     let arbiters = Arbiters::start(&shared, (HostedMetadata::new(store, remembered), journal), sessions);
     let arbiters = arbiters.map_err(StartError::Thread)?;
-    let peers = peers.map(|listener| peers::sockets(&shared, listener)).transpose()?.flatten();
+    let peers = peers::sockets(&shared, &config, &data_dir, port)?;
 
     orphans::remove(&found, &shared.disk, &shared.storage);
     janitor::start(&shared, recorder.clone());
@@ -159,35 +165,40 @@ async fn start(config: Config, filter: Filter) -> Result<(Running, String), Star
             Some(http::start(listener, http::State::new(&shared, recorder))?)
         }
     };
-    led(&shared).await;
+    tokio::select! {
+        () = led(&shared, data_dir.identity().joined.is_some()) => {}
+        () = shared.until_removed() => {}
+    }
     let accepting = listeners.into_iter().flat_map(|listener| listener.accept(&shared)).collect();
     shared.set_ready(true);
-    let banner = banner::text(&config, data_dir.identity(), &bound, admin_address);
+    let banner = banner::text(&config, data_dir.identity(), &bound, admin_address, peer.as_ref());
     Ok((Running { shared, accepting, http, arbiters, storage, peers, data_dir }, banner))
 }
 
-/// Waits, for a limited time, until the partitions of this broker have leaders.
-async fn led(shared: &ServerState) {
-    let patience = if shared.members.is_some() { CLUSTER_LEADERS } else { LEADERS };
+/// Creates the state of the client connections. `replayed` and `contacts` supply the addresses of the other brokers.
+fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: Vec<Contact>) -> FrontState {
+    let log_dir = config.absolute_data_dir().display().to_string();
+    let settings = Arc::new(Settings::new(&config.broker, incarnation, log_dir));
+    let local = Local { broker: Some(settings.broker_id), config: config.broker.clone() };
+    let directory = Arc::new(Directory::new(Image::new(local)));
+    directory.contacts().follow(&directory.image(), replayed);
+    for contact in contacts {
+        directory.contacts().hear_of(contact);
+    }
+    FrontState::new(directory, settings, random::seed())
+}
+
+/// Waits, for a limited time, until the partitions of this broker have leaders. A broker that has joined first waits
+/// for its cluster to be open, however long that takes.
+async fn led(shared: &ServerState, has_joined: bool) {
+    if has_joined {
+        majority::until_open(shared).await;
+    }
+    let patience = if shared.has_other_brokers() { CLUSTER_LEADERS } else { LEADERS };
     if tokio::time::timeout(patience, shared.starting.wait()).await.is_err() {
         let missing = shared.starting.missing();
         tracing::warn!(missing, "some partitions have no leader yet; the others are served");
     }
-}
-
-/// Locks the data directory.
-fn lock(config: &Config) -> Result<DataDir, StartError> {
-    let path = &config.data_dir;
-    let named = config.members.as_ref().map(|members| members.cluster_id.clone());
-    let cluster_id = named.clone().unwrap_or_else(|| banner::cluster_id(random::uuid()));
-    let identity = NewIdentity { directory_id: DirectoryId(random::uuid()), cluster_id };
-    let data_dir =
-        DataDir::open(path, identity).map_err(|source| StartError::DataDir { path: absolute(path), source })?;
-    let found = &data_dir.identity().cluster_id;
-    if let Some(expected) = named.filter(|named| named != found) {
-        return Err(StartError::WrongCluster { path: absolute(path), found: found.clone(), expected });
-    }
-    Ok(data_dir)
 }
 
 /// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.
@@ -204,63 +215,4 @@ fn open(data_dir: &DataDir) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>
     let clean = data_dir.was_clean() || wal.starts().same_boot();
     let remembered = wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect();
     Ok((wal, remembered))
-}
-
-/// Fails if the data directory belongs to a cluster member but no cluster file is configured. The broker would
-/// otherwise wait forever for peers that it never connects to.
-fn refuse_without_members(config: &Config, store: &MetadataStore) -> Result<(), StartError> {
-    let me = own_id(&config.broker);
-    let mut deciders: Vec<BrokerId> = store.image().acceptors().iter().map(|acceptor| acceptor.broker).collect();
-    deciders.sort_unstable();
-    if config.members.is_some() || deciders.is_empty() || deciders == [me] {
-        return Ok(());
-    }
-    Err(StartError::NoClusterFile { path: absolute(&config.data_dir), me, deciders })
-}
-
-/// Opens the metadata store and its journal.
-fn metadata(
-    config: &Config,
-    data_dir: &DataDir,
-    wal: &Wal,
-    bound: &[ListenerAddress],
-) -> Result<(MetadataStore, Journal), StartError> {
-    let disk: &Arc<dyn Disk> = data_dir.disk();
-    // A missing journal may also be created if the write-ahead log has no partitions yet: the very first start may have
-    // been interrupted before it created the journal.
-    let create = data_dir.is_fresh() || wal.partitions().next().is_none();
-    let options = JournalOptions { create, ..JournalOptions::default() };
-    disk.create_dir(Path::new(METADATA_DIR))?;
-    disk.sync_dir(Path::new(""))?;
-    let (journal, records, report) = Journal::open(disk, Path::new(METADATA_DIR), "metadata", options)?;
-    tracing::debug!(records = records.len(), ?report, "opened the metadata journal");
-    let id = own_id(&config.broker);
-    let member = config.members.as_ref().and_then(|members| members.brokers.get(&id));
-    let role = member.map_or(BrokerRole::Data, |member| member.role.of_log());
-    let broker = Broker {
-        id,
-        rack: config.broker.value("broker.rack").filter(|rack| !rack.is_empty()),
-        endpoints: config.advertised.endpoints(bound, &banner::host_name()),
-        directory: data_dir.identity().directory_id,
-        incarnation: wal.starts().current.incarnation,
-        role,
-        peer: member.map(|member| PeerAddress { host: member.peer.host().to_owned(), port: member.peer.port() }),
-        feature_level: FEATURE_LEVEL,
-    };
-    let finalize_after = u64::try_from(config.broker.number("cluster.finalize.delay.ms")).ok().map(Duration::from_millis);
-    let options = StoreOptions {
-        cluster_id: data_dir.identity().cluster_id.clone(),
-        members: config.members.as_ref().map_or_else(|| Members::alone(id), config::Members::of_log),
-        broker,
-        config: config.broker.clone(),
-        log: millrace_metadata::log::Settings { finalize_after, ..Default::default() },
-        seed: random::uuid().as_u128(),
-    };
-    let store = MetadataStore::new(options, &records)?;
-    refuse_without_members(config, &store)?;
-    Ok((store, journal))
-}
-
-fn absolute(path: &Path) -> PathBuf {
-    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -59,7 +59,7 @@ pub(crate) struct Running {
     pub(crate) arbiters: Arbiters,
     /// The storage threads.
     pub(crate) storage: StorageThreads,
-    /// The thread of the peer sockets, if the broker belongs to a cluster.
+    /// The thread of the peer sockets, unless `peer.listener` is off.
     pub(crate) peers: Option<PeerThread>,
     /// The data directory; its lock is held until the process ends.
     pub(crate) data_dir: DataDir,
@@ -69,7 +69,7 @@ impl Running {
     /// Stops the broker; returns whether the stop was clean.
     pub(crate) async fn stop(self) -> bool {
         self.shared.set_ready(false);
-        if self.peers.is_some() {
+        if self.shared.has_other_brokers() && !self.shared.is_removed() {
             if !everywhere(&self.shared, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
                 tracing::warn!("not all partitions were handed over to other leaders");
             }

@@ -81,7 +81,7 @@ async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
 
 /// Whether the kernel has connected the socket to itself, which can happen when the target is an unused local port in
 /// the ephemeral range.
-fn is_itself(stream: &TcpStream) -> bool {
+pub(super) fn is_itself(stream: &TcpStream) -> bool {
     matches!((stream.local_addr(), stream.peer_addr()), (Ok(local), Ok(remote)) if local == remote)
 }
 

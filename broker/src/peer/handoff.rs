@@ -8,15 +8,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use millrace_cluster::sessions::{LinkId, PeerEvent, SessionsEvent, SocketEffect};
 use millrace_types::{BrokerId, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::inbox::Inbox;
+use crate::metrics::GOSSIP_UNSENT;
 
 /// Once this many socket effects are queued, each further write is dropped and its connection is reset.
 pub(crate) const SOCKET_QUEUE_BOUND: usize = 65_536;
+
+/// The most datagrams that wait in each direction. Further ones are dropped, as a network would drop them.
+const DATAGRAM_BOUND: usize = 1_024;
 
 /// Reading from a connection pauses while more than this many of its bytes wait for the sessions actor.
 const READ_BOUND: usize = 4 << 20;
@@ -30,6 +35,8 @@ pub(crate) struct Batch {
     pub(crate) effects: Vec<SocketEffect>,
     /// Connections that must be reset, because a frame for them was dropped.
     pub(crate) overflowed: BTreeSet<LinkId>,
+    /// The payloads of gossip, with their receivers.
+    pub(crate) datagrams: Vec<(BrokerId, Bytes)>,
 }
 
 /// The queue to the thread of the peer sockets.
@@ -59,6 +66,17 @@ impl SocketQueue {
         self.changed.notify_one();
     }
 
+    /// Adds a payload of gossip, or drops it if too many wait.
+    pub(crate) fn send_datagram(&self, to: BrokerId, payload: Bytes) {
+        let mut queue = self.queue.lock();
+        if queue.datagrams.len() >= DATAGRAM_BOUND {
+            return metrics::counter!(GOSSIP_UNSENT, "reason" => "queue").increment(1);
+        }
+        queue.datagrams.push((to, payload));
+        drop(queue);
+        self.changed.notify_one();
+    }
+
     /// Tells the peer socket thread to exit after it has carried out the queued effects.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
@@ -70,7 +88,7 @@ impl SocketQueue {
         loop {
             let stopped = self.stopped.load(Ordering::Acquire);
             std::mem::swap(&mut *self.queue.lock(), into);
-            if stopped || !into.effects.is_empty() {
+            if stopped || !into.effects.is_empty() || !into.datagrams.is_empty() {
                 return !stopped;
             }
             self.changed.notified().await;
@@ -149,6 +167,8 @@ struct Waiting {
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     waiting: Mutex<Waiting>,
+    /// The payloads of gossip.
+    datagrams: Mutex<Vec<Bytes>>,
     /// Used to wake the actor's arbiter.
     inbox: Arc<Inbox>,
 }
@@ -156,13 +176,33 @@ pub(crate) struct Arrivals {
 impl Arrivals {
     /// Creates an empty queue that wakes the arbiter that owns `inbox`.
     pub(crate) fn new(inbox: Arc<Inbox>) -> Arc<Self> {
-        Arc::new(Self { waiting: Mutex::default(), inbox })
+        Arc::new(Self { waiting: Mutex::default(), datagrams: Mutex::default(), inbox })
     }
 
     /// Queues an event for the sessions actor.
     pub(crate) fn push(&self, arrival: impl Into<Arrival>) {
         self.waiting.lock().arrivals.push_back(arrival.into());
         self.inbox.wake();
+    }
+
+    /// Queues a payload of gossip. Returns `false` if it was dropped because too many wait.
+    pub(crate) fn push_datagram(&self, payload: Bytes) -> bool {
+        let mut datagrams = self.datagrams.lock();
+        if datagrams.len() >= DATAGRAM_BOUND {
+            return false;
+        }
+        datagrams.push(payload);
+        drop(datagrams);
+        self.inbox.wake();
+        true
+    }
+
+    pub(crate) fn has_datagrams(&self) -> bool {
+        !self.datagrams.lock().is_empty()
+    }
+
+    pub(crate) fn take_datagrams(&self) -> Vec<Bytes> {
+        std::mem::take(&mut self.datagrams.lock())
     }
 
     /// Records that bytes have arrived. This wakes no arbiter, so that keepalives cost an idle broker little.
@@ -188,7 +228,6 @@ impl Arrivals {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use futures_util::FutureExt;
     use millrace_node::wire::Frame;
 
@@ -241,6 +280,18 @@ mod tests {
         assert!(matches!(first, PeerEvent::Progress { connection: 7, at } if at.as_micros() == 1_000), "{first:?}");
         assert!(matches!(second, PeerEvent::Closed { connection: 7 }));
         assert_eq!(arrivals.take().count(), 0);
+    }
+
+    #[test]
+    fn datagrams_beyond_the_bound_are_dropped() {
+        let (queue, arrivals, mut taken) = (SocketQueue::default(), Arrivals::new(Inbox::new()), Batch::default());
+        for count in 1..=DATAGRAM_BOUND + 1 {
+            queue.send_datagram(BrokerId(2), Bytes::new());
+            assert_eq!(arrivals.push_datagram(Bytes::new()), count <= DATAGRAM_BOUND);
+        }
+        assert_eq!(queue.take(&mut taken).now_or_never(), Some(true));
+        assert_eq!((taken.datagrams.len(), arrivals.take_datagrams().len()), (DATAGRAM_BOUND, DATAGRAM_BOUND));
+        assert!(!arrivals.has_datagrams());
     }
 
     #[test]

@@ -1,10 +1,11 @@
-//! Accepts connections from other brokers. Each must begin with a hello frame, subject to a timeout and a size limit.
+//! Accepts connections from other brokers. Each must begin with a hello or a knock, within a time and size limit.
 
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_cluster::join::wire::is_knock;
 use millrace_cluster::sessions::{MAX_FIRST_FRAME, PeerFrame, SessionsEvent, decode};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -68,6 +69,11 @@ async fn greet(io: Rc<Io>, mut stream: TcpStream) {
             return tracing::debug!("a peer connection has sent no hello in time");
         }
     };
+    if is_knock(&frame) {
+        // An answer may wait for the metadata log, so another thread gives it. A caller that is dropped knocks again.
+        let _busy = stream.into_std().map(|stream| io.knocks.try_send((stream, frame)));
+        return;
+    }
     // Decode the hello here to learn the sender's broker id, which the events for the sessions actor must carry.
     let Ok(PeerFrame::Hello(hello)) = decode(frame.clone()) else {
         io.meters.refused.increment(1);

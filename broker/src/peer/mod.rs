@@ -9,9 +9,11 @@
 //! outgoing frames in order, and sends keepalives. The thread does no partition work, so heavy load cannot delay
 //! keepalives and make the broker look dead (`docs/peer_protocol.md`, P5).
 
+mod datagrams;
 mod dial;
 pub(crate) mod ends;
 pub(crate) mod handoff;
+pub(crate) mod knock;
 mod link;
 mod listen;
 mod names;

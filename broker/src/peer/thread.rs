@@ -14,16 +14,19 @@ use millrace_cluster::Directory;
 use millrace_cluster::sessions::{LinkId, SocketEffect};
 use millrace_types::BrokerId;
 use tokio::runtime::Runtime;
+use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};
 
+use super::datagrams::Datagrams;
 use super::dial::dial;
 use super::ends::Ends;
 use super::handoff::{Arrivals, Batch, SocketQueue};
+use super::knock::Knocking;
 use super::link::Link;
 use super::listen::listen;
 use super::names::Names;
 use crate::clock::Clock;
-use crate::config::{Members, PeerAddress};
+use crate::config::{Keys, Members, PeerAddress};
 use crate::metrics::PeerMeters;
 use crate::pulse::{BEAT, Pulse};
 
@@ -33,12 +36,17 @@ const DRAIN: Duration = Duration::from_secs(1);
 /// How often to check whether all connections have ended.
 const POLL: Duration = Duration::from_millis(5);
 
+/// The most lookups at a time for brokers that no cluster file lists. Their threads start on demand.
+const JOINED_NAMES: usize = 128;
+
 /// Everything needed to start the peer socket thread.
 pub(crate) struct Parts {
     /// The socket that other brokers connect to.
     pub(crate) listener: TcpListener,
-    /// The addresses of the other brokers.
-    pub(crate) members: Arc<ArcSwap<Members>>,
+    /// The brokers of the cluster file, if there is one.
+    pub(crate) members: Option<Arc<ArcSwap<Members>>>,
+    /// The queue to the task that answers knocks.
+    pub(crate) knocks: mpsc::Sender<Knocking>,
     /// Socket effects from the sessions actor.
     pub(crate) queue: Arc<SocketQueue>,
     /// Events for the sessions actor.
@@ -53,11 +61,14 @@ pub(crate) struct Parts {
     pub(crate) ends: Arc<Ends>,
     /// This broker's view of the partition leaders.
     pub(crate) directory: Arc<Directory>,
+    /// The cluster keys.
+    pub(crate) keys: Keys,
 }
 
 /// The state that the tasks of the thread share.
 pub(super) struct Io {
-    pub(super) members: Arc<ArcSwap<Members>>,
+    members: Option<Arc<ArcSwap<Members>>>,
+    pub(super) knocks: mpsc::Sender<Knocking>,
     pub(super) names: Names,
     pub(super) arrivals: Arc<Arrivals>,
     pub(super) meters: PeerMeters,
@@ -70,7 +81,7 @@ pub(super) struct Io {
     last: Cell<LinkId>,
     pub(super) clock: Clock,
     pub(super) ends: Arc<Ends>,
-    directory: Arc<Directory>,
+    pub(super) directory: Arc<Directory>,
 }
 
 impl Io {
@@ -85,7 +96,7 @@ impl Io {
 
     /// The peer address of `broker`. The cluster file comes first, since it may name a relay or another interface.
     pub(super) fn address_of(&self, broker: BrokerId) -> Option<PeerAddress> {
-        let listed = self.members.load().address(broker).cloned();
+        let listed = self.members.as_ref().and_then(|members| members.load().address(broker).cloned());
         listed.or_else(|| self.directory.contacts().get(broker)?.address.to_string().parse().ok())
     }
 
@@ -168,9 +179,10 @@ impl PeerThread {
     /// The thread cannot be spawned, or the socket cannot be registered with the runtime.
     pub(crate) fn start(parts: Parts) -> io::Result<Self> {
         parts.listener.set_nonblocking(true)?;
+        parts.keys.follow();
         // One blocking thread per broker is enough: only DNS lookups block, and each host name has one lookup at a
         // time.
-        let names = parts.members.load().brokers.len().max(1);
+        let names = parts.members.as_ref().map_or(0, |members| members.load().brokers.len()) + JOINED_NAMES;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(names).build()?;
         let queue = Arc::clone(&parts.queue);
         let thread = Builder::new().name("peers".to_owned()).spawn(move || run(runtime, parts))?;
@@ -187,9 +199,10 @@ impl PeerThread {
 }
 
 fn run(runtime: Runtime, parts: Parts) {
-    let Parts { listener, members, queue, arrivals, meters, pulse, clock, ends, directory } = parts;
+    let Parts { listener, members, knocks, queue, arrivals, meters, pulse, clock, ends, directory, keys } = parts;
     let io = Rc::new(Io {
         members,
+        knocks,
         names: Names::of_system(),
         arrivals,
         meters,
@@ -203,6 +216,8 @@ fn run(runtime: Runtime, parts: Parts) {
         directory,
     });
     LocalSet::new().block_on(&runtime, async move {
+        let datagrams = Datagrams::bind(listener.local_addr(), keys);
+        let receiving = datagrams.clone().map(|datagrams| spawn_local(datagrams.receive(Rc::clone(&io))));
         let listening = match tokio::net::TcpListener::from_std(listener) {
             Ok(listener) => spawn_local(listen(Rc::clone(&io), listener)),
             Err(error) => return tracing::error!(%error, "cannot start the peer listener; no broker can connect"),
@@ -214,7 +229,11 @@ fn run(runtime: Runtime, parts: Parts) {
             more = queue.take(&mut batch).await;
             std::mem::take(&mut batch.overflowed).into_iter().for_each(|connection| io.reset_overflowed(connection));
             batch.effects.drain(..).for_each(|effect| io.carry_out(effect));
+            for (to, payload) in batch.datagrams.drain(..) {
+                datagrams.as_ref().inspect(|datagrams| datagrams.send(&io, to, &payload));
+            }
         }
+        receiving.inspect(|receiving| receiving.abort());
         watching.abort();
         listening.abort();
         let _late = tokio::time::timeout(DRAIN, io.close_all()).await;

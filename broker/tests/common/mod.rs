@@ -3,6 +3,7 @@
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
 pub mod cluster;
+pub mod joined;
 pub mod numbers;
 pub mod proxy;
 

@@ -44,6 +44,12 @@ pub const BROKER_KEYS: &[Key] = &[
     )
     .decided_at_start(),
     key(
+        "advertised.peer.listener",
+        Kind::Text(None, Valid::NotEmpty),
+        "The address to which other brokers connect, as host or host:port. By default it is that of 'peer.listener', with the host of 'advertised.listeners' if it listens on every interface.",
+    )
+    .decided_at_start(),
+    key(
         "auto.create.topics.enable",
         Kind::Boolean(true),
         "Whether a Metadata request for an unknown topic may create the topic.",
@@ -69,9 +75,15 @@ pub const BROKER_KEYS: &[Key] = &[
         "The rack of the broker. The replicas of a partition are spread over racks.",
     ),
     key(
+        "broker.role",
+        Kind::Text(None, Valid::OneOf(&["broker", "witness"])),
+        "Whether the broker stores records, or is a witness that only votes. By default it keeps its role, and a new one stores records.",
+    )
+    .decided_at_start(),
+    key(
         "cluster.file",
         Kind::Text(None, Valid::NotEmpty),
-        "A TOML file that names the cluster and all its brokers. Without it the broker is a cluster of its own.",
+        "A TOML file that names the cluster and all its brokers. Without it and 'cluster.join', a new broker is a cluster of its own.",
     )
     .decided_at_start(),
     key(
@@ -80,6 +92,12 @@ pub const BROKER_KEYS: &[Key] = &[
         "Time after the last broker was upgraded at which the upgrade is finalized and can no longer be undone; -1 to wait for 'millrace cluster finalize'.",
     )
     .unit(Unit::Millis),
+    key(
+        "cluster.join",
+        Kind::List("", Valid::Any),
+        "The peer addresses of other brokers, as host:port or host for port 9792. A new broker joins their cluster, or founds one with them if all are new. A member only looks for its cluster there.",
+    )
+    .decided_at_start(),
     key(
         "cluster.key.file",
         Kind::Text(None, Valid::NotEmpty),
@@ -184,7 +202,7 @@ pub const BROKER_KEYS: &[Key] = &[
         int(1, 2_000),
         "The most partitions in the answer to one DescribeTopicPartitions request. The client requests the others with the returned cursor.",
     ),
-    key("node.id", Kind::Int(optional(0, INT)), "The broker's id in its cluster.")
+    key("node.id", Kind::Int(optional(0, INT)), "The broker's id in its cluster. Without it a broker keeps its id, and one that joins gets a new one.")
         .synonyms(&[Synonym { key: "broker.id", factor: 1 }])
         .decided_at_start(),
     key("num.network.threads", int(0, 0), "Threads that serve connections and partitions; 0 for about one for each CPU."),
@@ -226,7 +244,7 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "peer.listener",
         Kind::Text(None, Valid::NotEmpty),
-        "The address on which the broker listens for other brokers, as host:port. It must be the one in 'cluster.file', or an empty host with the same port.",
+        "The address on which the broker listens for other brokers, as host:port, or 'off' for none. By default it has the host of the first listener, and the port of the last start, else 9792, else a free one. With 'cluster.file' it must be the address in that file, or an empty host with the same port.",
     )
     .decided_at_start(),
     key(

@@ -225,7 +225,7 @@ impl HostedMetadata {
     fn start_witness(&mut self, partition: TopicPartition, voters: Vec<Voter>, host: &mut impl Host) {
         let context = host.context();
         if !context.has_peers {
-            return tracing::error!(%partition, "cannot start a witness: `cluster.file` lists no other brokers");
+            return tracing::error!(%partition, "cannot start a witness: `peer.listener` is off");
         }
         let hard_state = self.remembered.remove(&partition).unwrap_or_default().hard_state;
         let timeout = context.front.settings.peer_session_timeout;

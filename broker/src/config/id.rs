@@ -1,0 +1,36 @@
+//! The broker's id and rack, which the cluster file or the data directory may supply.
+
+use millrace_metadata::config::BrokerConfig;
+use millrace_types::BrokerId;
+
+use super::{Config, Members};
+use crate::error::StartError;
+
+impl Config {
+    /// The id that the operator has set; `None` if it is the default.
+    pub(crate) fn configured_id(&self) -> Option<BrokerId> {
+        self.broker.get("node.id").or_else(|| self.broker.get("broker.id")).map(|_| own_id(&self.broker))
+    }
+
+    /// Sets `node.id` to the id of the data directory, so that all cores and tools see that id.
+    pub(crate) fn set_id(&mut self, id: BrokerId) -> Result<(), StartError> {
+        let id = id.to_string();
+        self.broker = BrokerConfig::new(self.broker.iter().chain([("node.id", id.as_str())]))
+            .map_err(|source| StartError::InvalidValue { place: "data directory".to_owned(), source })?;
+        Ok(())
+    }
+}
+
+pub(crate) fn own_id(broker: &BrokerConfig) -> BrokerId {
+    BrokerId(i32::try_from(broker.number("node.id")).unwrap_or(i32::MAX))
+}
+
+/// Copies this broker's rack from the cluster file to `broker.rack`, unless that key is set, so that tools which read
+/// the broker's configuration see the rack.
+pub(super) fn with_rack(broker: BrokerConfig, members: Option<&Members>) -> Result<BrokerConfig, StartError> {
+    const KEY: &str = "broker.rack";
+    let told = members.and_then(|members| members.brokers.get(&own_id(&broker))?.rack.as_deref());
+    let Some(rack) = told.filter(|_| broker.value(KEY).is_none_or(|rack| rack.is_empty())) else { return Ok(broker) };
+    BrokerConfig::new(broker.iter().chain([(KEY, rack)]))
+        .map_err(|source| StartError::InvalidValue { place: "cluster file".to_owned(), source })
+}

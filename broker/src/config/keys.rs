@@ -1,0 +1,110 @@
+//! Loads `cluster.key.file`, and follows its changes so that a key can be rotated without a restart (membership G4).
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Once, Weak};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use millrace_cluster::keys::KeyRing;
+use millrace_metadata::config::BrokerConfig;
+
+use crate::error::StartError;
+
+/// How often the file is read again. Its contents are compared, since a mounted secret changes by a symbolic link.
+const REREAD: Duration = Duration::from_millis(500);
+
+/// The cluster keys of this process. All clones see the same ring.
+#[derive(Debug, Clone, Default)]
+pub struct Keys(Option<Arc<KeyFile>>);
+
+#[derive(Debug)]
+struct KeyFile {
+    path: PathBuf,
+    ring: ArcSwap<KeyRing>,
+    followed: Once,
+}
+
+impl Keys {
+    /// Reads the file that `cluster.key.file` names, if the key is set.
+    pub(super) fn of(config: &BrokerConfig) -> Result<Self, StartError> {
+        let Some(path) = config.value("cluster.key.file").map(PathBuf::from) else { return Ok(Self(None)) };
+        let refused =
+            |reason| StartError::ConfigSyntax { place: format!("`cluster.key.file` {}", path.display()), reason };
+        let ring = ArcSwap::from_pointee(read(&path).map_err(refused)?);
+        Ok(Self(Some(Arc::new(KeyFile { path, ring, followed: Once::new() }))))
+    }
+
+    /// The current ring; `None` without a key file. This never blocks, so callers ask again for each use.
+    #[must_use]
+    pub fn current(&self) -> Option<Arc<KeyRing>> {
+        self.0.as_ref().map(|file| file.ring.load_full())
+    }
+
+    /// Starts the thread that rereads the file, unless it runs already. It ends with the last clone of these keys.
+    pub fn follow(&self) {
+        let Some(file) = &self.0 else { return };
+        file.followed.call_once(|| {
+            tracing::info!(keys = %file.ring.load(), "loaded the cluster keys");
+            let file = Arc::downgrade(file);
+            if let Err(error) = std::thread::Builder::new().name("keys".to_owned()).spawn(move || follow(&file)) {
+                tracing::warn!(%error, "cannot start a thread: a change of `cluster.key.file` needs a restart");
+            }
+        });
+    }
+}
+
+fn read(path: &Path) -> Result<KeyRing, String> {
+    let text = super::text::read(path, |_| false).map_err(|error| format!("cannot read it: {error}"))?;
+    KeyRing::parse(&text).map_err(|error| error.to_string())
+}
+
+fn follow(file: &Weak<KeyFile>) {
+    let mut reported = None;
+    loop {
+        std::thread::sleep(REREAD);
+        let Some(file) = file.upgrade() else { return };
+        let failure = file.reread().err();
+        if let Some(reason) = failure.as_ref().filter(|_| failure != reported) {
+            let path = file.path.display();
+            tracing::warn!(%path, reason, "cannot use the changed `cluster.key.file`: the previous keys stay in use");
+        }
+        reported = failure;
+    }
+}
+
+impl KeyFile {
+    /// Replaces the ring if the file has other keys. After an error the ring stays.
+    fn reread(&self) -> Result<(), String> {
+        let ring = Arc::new(read(&self.path)?);
+        if self.ring.swap(Arc::clone(&ring)) != ring {
+            tracing::info!(keys = %ring, "the cluster keys have changed");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_changed_file_replaces_the_ring_and_a_broken_one_does_not() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("keys");
+        let config = BrokerConfig::new([("cluster.key.file", path.display().to_string())]).expect("a known key");
+        let error = Keys::of(&config).expect_err("no file").to_string();
+        assert!(error.contains("`cluster.key.file`") && error.contains("cannot read"), "{error}");
+        let (old, new) = ("01".repeat(32), "02".repeat(32));
+        std::fs::write(&path, &old).expect("written");
+        let keys = Keys::of(&config).expect("a valid file");
+        let reread = |text: &str| {
+            std::fs::write(&path, text).expect("written");
+            keys.0.as_ref().expect("a file").reread()
+        };
+        assert!(reread(&format!("{new}\nhalf")).expect_err("half a line").contains("line 2"));
+        assert_eq!(keys.current().as_deref(), KeyRing::parse(&old).ok().as_ref());
+        assert_eq!(reread(&new), Ok(()));
+        assert_eq!(keys.current().as_deref(), KeyRing::parse(&new).ok().as_ref());
+        assert!(Keys::of(&BrokerConfig::default()).expect("no key is needed").current().is_none());
+    }
+}

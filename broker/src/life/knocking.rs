@@ -1,0 +1,123 @@
+//! Hosts the cores that knock at the seeds before the broker starts. They run in the task of the start, so a signal
+//! ends them at any moment.
+
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use millrace_cluster::join::{
+    Answer, Binding, JoinEffect, JoinEvent, JoinOptions, Joiner, Knock, Loner, LonerDecision,
+};
+use millrace_replica::Core;
+use millrace_storage::Disk;
+use millrace_storage::joining::{self, Blank};
+use millrace_types::Instant;
+use tokio::net::TcpListener;
+use tokio::time::sleep;
+
+use super::peer_port::PeerPort;
+use super::reminder::Reminder;
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::error::StartError;
+use crate::peer::knock::{self, MAX_KNOCKS};
+
+/// The pause between two rounds of [`ask_seeds`], and after a failed accept.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Runs the core of a blank broker until it has a place in a cluster. The caller stores that place.
+pub(super) async fn join(
+    config: &Config,
+    disk: &dyn Disk,
+    port: &PeerPort,
+    options: JoinOptions,
+) -> Result<Binding, StartError> {
+    let directory_id = options.directory;
+    let joiner = RefCell::new(Joiner::new(options));
+    let drive = async {
+        let clock = Clock::start();
+        let mut knocks = FuturesUnordered::new();
+        let (mut event, mut timer) = (JoinEvent::Start, Instant::ZERO);
+        loop {
+            let mut effects = Vec::new();
+            joiner.borrow_mut().step(clock.now(), event, &mut effects);
+            // This loop never yields, so no knock is answered before a new name is durable.
+            for effect in effects {
+                match effect {
+                    JoinEffect::Knock { token, to, knock } => knocks.push(async move {
+                        JoinEvent::Answered { token, answers: knock::knock(&config.keys, &to, &knock).await }
+                    }),
+                    JoinEffect::Name(founder) => {
+                        joining::store_blank(disk, Blank { directory_id, names: Some(founder) })?
+                    }
+                    JoinEffect::Bind(binding) => return Ok(binding),
+                    JoinEffect::GiveUp(why) => return Err(StartError::NotAdmitted(why)),
+                    JoinEffect::Report(why) => tracing::warn!(%why, "waiting to join a cluster"),
+                    JoinEffect::Timer(at) => timer = at,
+                }
+            }
+            event = tokio::select! {
+                Some(answered) = knocks.next() => answered,
+                () = sleep(timer.since(clock.instant())) => JoinEvent::Timer,
+            };
+        }
+    };
+    answering(config, port, |knock| joiner.borrow_mut().answer(knock), drive).await?
+}
+
+/// Knocks at the seeds until `loner` has decided whether it keeps its cluster.
+pub(super) async fn ask_seeds(config: &Config, port: &PeerPort, loner: &Loner) -> Result<LonerDecision, StartError> {
+    let ask = async {
+        let (clock, knock, seeds) = (Clock::start(), loner.knock(), &config.peering.seeds);
+        let mut reminder = Reminder::new(clock.instant());
+        loop {
+            let answers = join_all(seeds.iter().map(|seed| knock::knock(&config.keys, seed, &knock))).await;
+            match loner.decide(&seeds.iter().cloned().zip(answers).collect::<Vec<_>>()) {
+                LonerDecision::Wait(why) if reminder.is_due(clock.instant()) => {
+                    tracing::warn!(%why, "waiting to join a cluster");
+                }
+                LonerDecision::Wait(_) => {}
+                decision => return decision,
+            }
+            sleep(PAUSE).await;
+        }
+    };
+    answering(config, port, |_| Some(loner.answer()), ask).await
+}
+
+/// Answers the knocks of other brokers until `work` ends. Later knocks wait in the kernel for the running broker.
+async fn answering<T>(
+    config: &Config,
+    port: &PeerPort,
+    answer: impl Fn(&Knock) -> Option<Answer>,
+    work: impl Future<Output = T>,
+) -> Result<T, StartError> {
+    let listener = port.listener.try_clone().and_then(|listener| {
+        listener.set_nonblocking(true)?;
+        TcpListener::from_std(listener)
+    });
+    let listener = listener.map_err(|source| StartError::Bind { address: port.address.to_string(), source })?;
+    tokio::select! {
+        result = work => Ok(result),
+        never = accept(config, &listener, &answer) => match never {},
+    }
+}
+
+async fn accept(config: &Config, listener: &TcpListener, answer: &impl Fn(&Knock) -> Option<Answer>) -> Infallible {
+    let mut serving = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            Some(()) = serving.next() => {}
+            accepted = listener.accept(), if serving.len() < MAX_KNOCKS => match accepted {
+                Ok((stream, _)) => serving.push(knock::serve(&config.keys, stream, None, async |knock| answer(&knock))),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a peer connection; retrying after a pause");
+                    sleep(PAUSE).await;
+                }
+            },
+        }
+    }
+}

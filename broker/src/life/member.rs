@@ -1,0 +1,134 @@
+//! The knocks of a running broker: it answers those of others, and greets the members that it lacks a session with
+//! (membership J3, G7). It also notices its own removal.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use millrace_cluster::join::{Answer, BoundAnswer, Greeter, Knock, Member, Reply, Verdict};
+use millrace_cluster::sessions::SessionsEvent;
+use millrace_metadata::{CommandResult, ItemError, PeerAddress};
+use millrace_types::ErrorCode;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+use crate::config::Keys;
+use crate::own_client::metadata::submit;
+use crate::peer::knock::{self, ADMISSION, Knocking, MAX_KNOCKS};
+use crate::server_state::ServerState;
+
+/// How often the broker checks for missing sessions and for its removal.
+const TICK: Duration = Duration::from_millis(100);
+
+/// The state that the two tasks share.
+struct Door {
+    shared: Arc<ServerState>,
+    keys: Keys,
+    me: Member,
+}
+
+/// Starts the tasks that answer and send knocks. The thread of the peer sockets fills `knocks`.
+pub(super) fn start(
+    shared: &Arc<ServerState>,
+    keys: Keys,
+    me: Member,
+    seeds: Vec<PeerAddress>,
+    knocks: mpsc::Receiver<Knocking>,
+) {
+    let door = Rc::new(Door { shared: Arc::clone(shared), keys, me });
+    actix_rt::spawn(Rc::clone(&door).greet(seeds));
+    actix_rt::spawn(door.serve(knocks));
+}
+
+impl Door {
+    async fn serve(self: Rc<Self>, mut knocks: mpsc::Receiver<Knocking>) {
+        let mut serving = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                Some(()) = serving.next() => {}
+                knocking = knocks.recv(), if serving.len() < MAX_KNOCKS => {
+                    let Some((stream, first)) = knocking else { return };
+                    let answer = async |knock| Some(self.answer(knock).await);
+                    match TcpStream::from_std(stream) {
+                        Ok(stream) => serving.push(knock::serve(&self.keys, stream, Some(first), answer)),
+                        Err(error) => tracing::warn!(%error, "cannot answer the knock of another broker"),
+                    }
+                }
+            }
+        }
+    }
+
+    async fn answer(&self, knock: Knock) -> Answer {
+        let directory = &self.shared.node.directory;
+        let answer = match self.me.answer(directory, &knock) {
+            Reply::Answer { answer, has_news } => {
+                self.follow_contacts(has_news);
+                answer
+            }
+            Reply::Submit(command) => {
+                let late = |_| {
+                    let text = "The metadata log has not decided in time. Most of its acceptors may be unreachable.";
+                    CommandResult::Failed(ItemError::new(ErrorCode::RequestTimedOut, text))
+                };
+                let result = timeout(ADMISSION, submit(&self.shared, *command)).await.unwrap_or_else(late);
+                self.me.admitted(directory, &result)
+            }
+        };
+        if let Some(answer) = answer.bound() {
+            log(&knock.address, answer);
+        }
+        answer
+    }
+
+    async fn greet(self: Rc<Self>, seeds: Vec<PeerAddress>) {
+        let (shared, keys) = (&self.shared, &self.keys);
+        let directory = &shared.node.directory;
+        let mut greeter = Greeter::new(self.me.clone(), seeds);
+        let greeting = &greeter.knock();
+        let mut knocks = FuturesUnordered::new();
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !shared.is_removed() {
+            tokio::select! {
+                _ = ticks.tick() => {
+                    if directory.image().membership().has_removed(shared.directory_id) {
+                        return shared.set_removed();
+                    }
+                    for to in greeter.due(shared.clock.instant(), directory) {
+                        knocks.push(async move { (knock::knock(keys, &to, greeting).await, to) });
+                    }
+                }
+                Some((answers, to)) = knocks.next() => {
+                    let greeted = greeter.answered(shared.clock.instant(), directory, &to, &answers);
+                    self.follow_contacts(greeted.has_news);
+                    if let Some(why) = greeted.refusal {
+                        tracing::warn!(at = %to, why, "another broker refuses this one");
+                    }
+                    if greeted.is_removed {
+                        shared.set_removed();
+                    }
+                }
+            }
+        }
+    }
+
+    fn follow_contacts(&self, has_news: bool) {
+        if let Some((_, arrivals)) = self.shared.peer_queues.as_ref().filter(|_| has_news) {
+            arrivals.push(SessionsEvent::BrokersChanged);
+        }
+    }
+}
+
+fn log(from: &PeerAddress, answer: &BoundAnswer) {
+    match &answer.verdict {
+        Verdict::Noted => {}
+        Verdict::Admitted(id) => tracing::info!(%id, peer = %from, "admitted a broker"),
+        Verdict::Later(why) | Verdict::Refused(why) => {
+            tracing::warn!(%from, why, "refused the knock of another broker")
+        }
+        Verdict::Removed => tracing::warn!(%from, "refused the knock of a broker that was removed from the cluster"),
+    }
+}

@@ -1,0 +1,95 @@
+//! Opens the metadata store at a start, and refuses a data directory that cannot run with this configuration.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_metadata::log::{Members, Settings};
+use millrace_metadata::membership::{FEATURE_LEVEL, Founder};
+use millrace_metadata::{Broker, Image, PeerAddress};
+use millrace_node::metadata_store::{MetadataStore, StoreOptions};
+use millrace_storage::joining::CoFounder;
+use millrace_storage::wal::Wal;
+use millrace_storage::{Disk, Identity, Journal, JournalOptions, METADATA_DIR};
+use millrace_types::BrokerId;
+
+use super::banner;
+use super::entering::Entered;
+use crate::config::{self, Config, own_id};
+use crate::error::StartError;
+use crate::net::address::ListenerAddress;
+use crate::random;
+
+/// Opens the metadata store and its journal.
+pub(super) fn open(
+    config: &Config,
+    entered: &Entered,
+    wal: &Wal,
+    bound: &[ListenerAddress],
+) -> Result<(MetadataStore, Journal), StartError> {
+    let data_dir = &entered.data_dir;
+    let disk: &Arc<dyn Disk> = data_dir.disk();
+    // A missing journal may also be created if the write-ahead log has no partitions yet: the very first start may have
+    // been interrupted before it created the journal.
+    let create = data_dir.is_fresh() || wal.partitions().next().is_none();
+    let options = JournalOptions { create, ..JournalOptions::default() };
+    disk.create_dir(Path::new(METADATA_DIR))?;
+    disk.sync_dir(Path::new(""))?;
+    let (journal, records, report) = Journal::open(disk, Path::new(METADATA_DIR), "metadata", options)?;
+    tracing::debug!(records = records.len(), ?report, "opened the metadata journal");
+    let broker = Broker {
+        id: own_id(&config.broker),
+        rack: config.broker.value("broker.rack").filter(|rack| !rack.is_empty()),
+        endpoints: config.advertised.endpoints(bound, &banner::host_name()),
+        directory: data_dir.identity().directory_id,
+        incarnation: wal.starts().current.incarnation,
+        role: entered.role,
+        peer: entered.port.as_ref().map(|port| port.address.clone()),
+        feature_level: FEATURE_LEVEL,
+    };
+    let delay = u64::try_from(config.broker.number("cluster.finalize.delay.ms")).ok();
+    let options = StoreOptions {
+        cluster_id: data_dir.identity().cluster_id.clone(),
+        members: founders(config, data_dir.identity()),
+        broker,
+        config: config.broker.clone(),
+        log: Settings { finalize_after: delay.map(Duration::from_millis), ..Settings::default() },
+        seed: random::uuid().as_u128(),
+    };
+    let store = MetadataStore::new(options, &records)?;
+    check_reach(config, entered, store.image())?;
+    Ok((store, journal))
+}
+
+/// Returns the brokers that found the cluster if the journal is empty.
+fn founders(config: &Config, identity: &Identity) -> Members {
+    let founder = |one: &CoFounder| Founder {
+        directory: one.directory_id,
+        peer: PeerAddress { host: one.host.clone(), port: one.port },
+    };
+    match &identity.joined {
+        Some(joined) if joined.founders.is_empty() => Members::joined(),
+        Some(joined) => Members::named_by(joined.broker_id, joined.founders.iter().map(founder).collect()),
+        None => config.members.as_ref().map_or_else(|| Members::alone(own_id(&config.broker)), config::Members::of_log),
+    }
+}
+
+/// Fails if the broker was removed, or would wait forever for members that it cannot connect to.
+fn check_reach(config: &Config, entered: &Entered, image: &Image) -> Result<(), StartError> {
+    let (me, identity, path) = (own_id(&config.broker), entered.data_dir.identity(), config.absolute_data_dir());
+    if image.membership().has_removed(identity.directory_id) {
+        return Err(StartError::Removed { path });
+    }
+    let mut deciders: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
+    deciders.sort_unstable();
+    let has_addresses = image.membership().is_finalized() || identity.joined.is_some();
+    if !has_addresses && config.members.is_none() && deciders.iter().any(|id| *id != me) {
+        return Err(StartError::NoClusterFile { path, me, deciders });
+    }
+    let has_others = image.brokers().keys().any(|id| *id != me) || (identity.joined.is_some() && deciders.is_empty());
+    if entered.port.is_none() && has_others {
+        let text = "`peer.listener` is off, but the data directory belongs to a cluster with other brokers";
+        return Err(StartError::Contradiction(text.to_owned()));
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! Chooses and binds the address at which other brokers reach this one.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+
+use millrace_metadata::PeerAddress;
+
+use super::banner;
+use crate::config::{Config, DEFAULT_PEER_PORT, PeerListener};
+use crate::error::StartError;
+use crate::net::address::ListenerAddress;
+use crate::peer::knock::is_loopback;
+
+/// The socket that other brokers connect to.
+#[derive(Debug)]
+pub(crate) struct PeerPort {
+    pub(crate) listener: TcpListener,
+    /// The address that this broker tells the others.
+    pub(crate) address: PeerAddress,
+}
+
+/// Binds the peer port; `None` if it is turned off. `bound` are the client listeners, and `registered` is the port of
+/// the broker's last registration.
+///
+/// # Errors
+/// A configured address cannot be bound. The default address gives way to any free port instead, since several
+/// standalone brokers may share a machine.
+pub(super) fn bind(
+    config: &Config,
+    bound: &[ListenerAddress],
+    registered: Option<u16>,
+) -> Result<Option<PeerPort>, StartError> {
+    let (own, ports) = match (&config.peering.listener, bound.first()) {
+        (PeerListener::At(address), _) => (address.listener(), vec![address.port()]),
+        (PeerListener::Default, Some(first)) => (first, registered.into_iter().chain([DEFAULT_PEER_PORT, 0]).collect()),
+        (PeerListener::Off, _) | (PeerListener::Default, None) => return Ok(None),
+    };
+    let host = own.host.clone();
+    let (listener, port) = first_free(own, &ports).map_err(|source| {
+        let address = PeerAddress { host: host.clone(), port: ports.last().copied().unwrap_or_default() };
+        StartError::Bind { address: format!("{address} (`peer.listener`)"), source }
+    })?;
+    let address = match &config.peering.advertised {
+        Some(set) if set.port() == 0 => PeerAddress { port, ..set.of_log() },
+        Some(set) => set.of_log(),
+        None if host.is_empty() || own.is_wildcard() => PeerAddress { host: advertised_host(config, bound), port },
+        None => PeerAddress { host, port },
+    };
+    config.keys.follow();
+    let is_local = listener.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback());
+    if !is_local && config.keys.current().is_none() {
+        tracing::warn!(
+            %address,
+            "any machine that reaches the peer port can join this cluster: set `cluster.key.file`, or \
+             `peer.listener=off` for a broker that stays alone"
+        );
+    }
+    Ok(Some(PeerPort { listener, address }))
+}
+
+/// Binds the first of `ports` that is free on the host of `own`.
+fn first_free(own: &ListenerAddress, ports: &[u16]) -> io::Result<(TcpListener, u16)> {
+    let mut addresses = own.resolve()?;
+    let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    for port in ports {
+        addresses.iter_mut().for_each(|address| address.set_port(*port));
+        match bind_any(&addresses) {
+            Ok(listener) => return listener.local_addr().map(|local| (listener, local.port())),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Binds the first address that this machine has. If that one is in use, the next is not tried: two brokers would then
+/// share one name and port, such as `localhost:9792` by IPv4 and by IPv6.
+fn bind_any(addresses: &[SocketAddr]) -> io::Result<TcpListener> {
+    let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host has no address");
+    for address in addresses {
+        match TcpListener::bind(address) {
+            Err(error) if error.kind() != io::ErrorKind::AddrInUse => failure = error,
+            result => return result,
+        }
+    }
+    Err(failure)
+}
+
+fn advertised_host(config: &Config, bound: &[ListenerAddress]) -> String {
+    let host_name = banner::host_name();
+    let first = config.advertised.endpoints(bound, &host_name).into_iter().next().map(|endpoint| endpoint.host);
+    // A peer port on every interface is meant for other machines, even if the clients are served on loopback only.
+    let is_local_only = bound.first().is_some_and(|first| is_loopback(&first.host));
+    first.filter(|host| !(is_local_only && is_loopback(host))).unwrap_or(host_name)
+}

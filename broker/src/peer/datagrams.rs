@@ -1,0 +1,200 @@
+//! The UDP socket of gossip, on the address of the peer listener. Datagrams are sealed and opened here, so that the
+//! arbiter of the sessions sees only authentic ones (`docs/internals/gossip.md`).
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use metrics::Counter;
+use millrace_cluster::keys::{ClusterTag, KeyRing, MAX_DATAGRAM, SEAL_LENGTH, Unopened};
+use millrace_metadata::gossip::MAX_PAYLOAD;
+use millrace_types::{BrokerId, Instant};
+use tokio::net::UdpSocket;
+use tokio::sync::watch;
+
+use super::names::Known;
+use super::thread::Io;
+use crate::config::{Keys, PeerAddress};
+use crate::metrics::{
+    GOSSIP_RECEIVED, GOSSIP_RECEIVED_BYTES, GOSSIP_REFUSED, GOSSIP_SENT, GOSSIP_SENT_BYTES, GOSSIP_UNSENT,
+};
+use crate::random;
+
+const _: () = assert!(MAX_PAYLOAD + SEAL_LENGTH <= MAX_DATAGRAM, "every payload can be sealed");
+
+/// The least time between two warnings about datagrams that no key opens.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The age at which the addresses of a host name are looked up again.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long receiving pauses after an error, so that a lasting error does not keep the thread busy.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// The last look-up of a broker's host name.
+struct Lookup {
+    address: PeerAddress,
+    known: watch::Receiver<Known>,
+    began: Instant,
+}
+
+/// The socket, with the keys and addresses that it needs.
+pub(super) struct Datagrams {
+    socket: UdpSocket,
+    local: SocketAddr,
+    keys: Keys,
+    /// The cluster's tag, and its ring if it has no key file. A new cluster has no id when the socket is bound.
+    cluster: OnceCell<(ClusterTag, Arc<KeyRing>)>,
+    lookups: RefCell<BTreeMap<BrokerId, Lookup>>,
+    next_warning: Cell<Instant>,
+    /// The counters of datagrams and of their bytes.
+    sent: (Counter, Counter),
+    received: (Counter, Counter),
+}
+
+impl Datagrams {
+    /// Binds the address of the peer listener. The broker also works without gossip, so a failure is only logged.
+    pub(super) fn bind(listener: io::Result<SocketAddr>, keys: Keys) -> Option<Rc<Self>> {
+        let bound = listener.and_then(|local| {
+            let socket = std::net::UdpSocket::bind(local)?;
+            socket.set_nonblocking(true)?;
+            Ok((UdpSocket::from_std(socket)?, local))
+        });
+        let (socket, local) = bound
+            .inspect_err(|error| {
+                tracing::warn!(%error, "cannot bind the peer address for UDP: gossip will report this broker as down");
+            })
+            .ok()?;
+        Some(Rc::new(Self {
+            socket,
+            local,
+            keys,
+            cluster: OnceCell::new(),
+            lookups: RefCell::default(),
+            next_warning: Cell::new(Instant::ZERO),
+            sent: (metrics::counter!(GOSSIP_SENT), metrics::counter!(GOSSIP_SENT_BYTES)),
+            received: (metrics::counter!(GOSSIP_RECEIVED), metrics::counter!(GOSSIP_RECEIVED_BYTES)),
+        }))
+    }
+
+    /// The cluster's tag and the current ring; `None` until the metadata name the cluster.
+    fn ring(&self, io: &Io) -> Option<(ClusterTag, Arc<KeyRing>)> {
+        let image = io.directory.image();
+        let id = Some(image.cluster_id()).filter(|id| !id.is_empty())?;
+        let (tag, keyless) = self.cluster.get_or_init(|| (ClusterTag::of(id), Arc::new(KeyRing::of_cluster(id))));
+        Some((*tag, self.keys.current().unwrap_or_else(|| Arc::clone(keyless))))
+    }
+
+    /// Seals and sends a payload, or drops it. It never waits, since gossip repeats whatever matters.
+    pub(super) fn send(&self, io: &Io, to: BrokerId, payload: &[u8]) {
+        if io.is_mute() {
+            return;
+        }
+        let datagram = self.ring(io).and_then(|(tag, ring)| ring.seal(tag, random::nonce(), payload));
+        let (Some(datagram), Some(target)) = (datagram, self.resolve(io, to)) else {
+            return metrics::counter!(GOSSIP_UNSENT, "reason" => "address").increment(1);
+        };
+        match socket2::SockRef::from(&self.socket).send_to(&datagram, &target.into()) {
+            Ok(_) => count(&self.sent, &datagram),
+            Err(error) => {
+                tracing::debug!(broker = %to, %target, %error, "cannot send a datagram");
+                metrics::counter!(GOSSIP_UNSENT, "reason" => "socket").increment(1);
+            }
+        }
+    }
+
+    /// The address of a broker; `None` until its host name has been looked up.
+    fn resolve(&self, io: &Io, broker: BrokerId) -> Option<SocketAddr> {
+        let (address, now) = (io.address_of(broker)?, io.clock.instant());
+        if let Ok(ip) = address.host().parse() {
+            return target(self.local, &[SocketAddr::new(ip, address.port())]);
+        }
+        let mut lookups = self.lookups.borrow_mut();
+        let is_fresh = |lookup: &Lookup| now < lookup.began.after(LOOKUP_INTERVAL);
+        if !lookups.get(&broker).is_some_and(|lookup| lookup.address == address && is_fresh(lookup)) {
+            lookups.retain(|_, lookup| is_fresh(lookup));
+            lookups.insert(broker, Lookup { known: io.names.look_up(&address), address, began: now });
+        }
+        target(self.local, &lookups.get(&broker)?.known.borrow().addresses)
+    }
+
+    /// Receives datagrams for as long as the thread runs.
+    pub(super) async fn receive(self: Rc<Self>, io: Rc<Io>) {
+        // The extra byte shows that a datagram is too long, since the kernel truncates it silently.
+        let mut buffer = [0; MAX_DATAGRAM + 1];
+        loop {
+            match self.socket.recv_from(&mut buffer).await {
+                Ok((length, from)) => self.deliver(&io, &buffer[..length], from),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot receive a datagram");
+                    tokio::time::sleep(PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn deliver(&self, io: &Io, datagram: &[u8], from: SocketAddr) {
+        let Some((tag, ring)) = self.ring(io).filter(|_| !io.is_mute()) else { return };
+        let reason = match ring.open(tag, datagram).map(|payload| io.arrivals.push_datagram(Bytes::from(payload))) {
+            Ok(true) => return count(&self.received, datagram),
+            Ok(false) => "queue",
+            Err(Unopened::Format) => "format",
+            Err(Unopened::Cluster) => "cluster",
+            Err(Unopened::Key) => {
+                self.warn_of_key(io.clock.instant(), from, &ring);
+                "key"
+            }
+        };
+        metrics::counter!(GOSSIP_REFUSED, "reason" => reason).increment(1);
+    }
+
+    fn warn_of_key(&self, now: Instant, from: SocketAddr, ring: &KeyRing) {
+        if now >= self.next_warning.get() {
+            self.next_warning.set(now.after(WARNING_INTERVAL));
+            tracing::warn!(
+                %from,
+                keys = %ring,
+                "refused gossip with an unknown key: `cluster.key.file` must hold the first key of every broker"
+            );
+        }
+    }
+}
+
+fn count((datagrams, bytes): &(Counter, Counter), datagram: &[u8]) {
+    datagrams.increment(1);
+    bytes.increment(datagram.len() as u64);
+}
+
+/// The first of a host's addresses that a socket bound to `local` can reach. An address of the socket's own family
+/// comes first. A socket on all IPv6 interfaces also reaches IPv4, by mapped addresses.
+fn target(local: SocketAddr, addresses: &[SocketAddr]) -> Option<SocketAddr> {
+    let mapped = |address: &SocketAddr| match address.ip() {
+        IpAddr::V4(ip) if local.ip().is_unspecified() => {
+            Some(SocketAddr::new(ip.to_ipv6_mapped().into(), address.port()))
+        }
+        _ => None,
+    };
+    let same = addresses.iter().find(|address| address.is_ipv4() == local.is_ipv4());
+    same.copied().or_else(|| addresses.iter().find_map(mapped))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_of_a_family_that_the_socket_reaches() {
+        let parse = |text: &str| text.parse::<SocketAddr>().expect("an address");
+        let (four, six) = (parse("127.0.0.1:1"), parse("[::1]:1"));
+        assert_eq!(target(four, &[six, four]), Some(four));
+        assert_eq!(target(parse("0.0.0.0:1"), &[six]), None);
+        assert_eq!(target(six, &[four]), None);
+        assert_eq!(target(parse("[::]:1"), &[four, six]), Some(six));
+        assert_eq!(target(parse("[::]:1"), &[four]), Some(parse("[::ffff:127.0.0.1]:1")));
+    }
+}

@@ -1,0 +1,200 @@
+//! The sockets of a knock: one connection, four frames. `millrace_cluster::join` makes all decisions.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use millrace_cluster::join::wire::{Exchange, KnockError, MAX_KNOCK_FRAME, Nonce, is_knock};
+use millrace_cluster::join::{Answer, Answers, Knock};
+use millrace_metadata::PeerAddress;
+use thiserror::Error;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
+
+use super::dial::is_itself;
+use crate::config::Keys;
+use crate::random;
+
+/// The time limit for connecting, and for each frame that needs no decision.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The time limit for a lookup. The system's resolver asks its second name server after five seconds.
+const LOOKUP: Duration = Duration::from_secs(12);
+
+/// How long a member may take to admit a broker. The caller waits for [`PATIENCE`] longer.
+pub(crate) const ADMISSION: Duration = Duration::from_secs(4);
+
+/// The most addresses of one name that are knocked at.
+const MAX_ADDRESSES: usize = 16;
+
+/// The most knocks that a broker answers at once.
+pub(crate) const MAX_KNOCKS: usize = 128;
+
+/// An accepted connection, with the first frame of its knock.
+pub(crate) type Knocking = (std::net::TcpStream, Bytes);
+
+/// Why a knock has no answer. Each text continues a sentence about the other broker.
+#[derive(Debug, Error)]
+enum Failure {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("it has not answered in time")]
+    Late(#[from] tokio::time::error::Elapsed),
+    #[error(transparent)]
+    Exchange(#[from] KnockError),
+    #[error("it is an HTTP port; --join needs the peer port, which a broker prints at its start as `peers on`")]
+    Http,
+    #[error(
+        "it has closed the connection, as a Kafka client port or a release without joins does; --join needs the peer \
+         port, which a broker prints at its start as `peers on`"
+    )]
+    Closed,
+    #[error(
+        "it is on another machine, and cannot reach this broker's peer address {0}: set --listen or --peer to an \
+         address of this machine"
+    )]
+    Loopback(PeerAddress),
+}
+
+/// Sends `knock` to every address of `to`, and returns the answers.
+pub(crate) async fn knock(keys: &Keys, to: &PeerAddress, knock: &Knock) -> Answers {
+    let found = timeout(LOOKUP, lookup_host((to.host.as_str(), to.port))).await;
+    let found = found.map_err(|_late| "the name server has not answered in time".to_owned())?;
+    let mut addresses: Vec<SocketAddr> = found.map_err(|error| error.to_string())?.collect();
+    addresses.sort_unstable();
+    let results = join_all(addresses.iter().take(MAX_ADDRESSES).map(|address| call(keys, *address, knock))).await;
+    let (mut answers, mut failure) = (Vec::new(), None);
+    for result in results {
+        match result {
+            Ok(answer) => answers.push(answer),
+            // A name often has an IPv6 address at which nothing listens, so any other failure says more.
+            Err(error @ Failure::Io(_)) => failure = failure.or(Some(error)),
+            Err(error) => failure = Some(error),
+        }
+    }
+    if let Some(Failure::Exchange(why)) = &failure {
+        tracing::warn!(%to, %why, "a knock at another broker has failed");
+    }
+    if answers.is_empty() {
+        return Err(failure.map_or_else(|| "the name has no address".to_owned(), |error| error.to_string()));
+    }
+    Ok(answers)
+}
+
+async fn call(keys: &Keys, address: SocketAddr, knock: &Knock) -> Result<Answer, Failure> {
+    let mut stream = timeout(PATIENCE, TcpStream::connect(address)).await??;
+    if is_itself(&stream) {
+        return Err(io::Error::from(io::ErrorKind::ConnectionRefused).into());
+    }
+    if is_loopback(&knock.address.host) && is_other_machine(stream.local_addr()?.ip(), address.ip()) {
+        return Err(Failure::Loopback(knock.address.clone()));
+    }
+    stream.set_nodelay(true)?;
+    let keys = keys.current();
+    let (mut exchange, first) = Exchange::call(keys.as_deref(), nonce());
+    write(&mut stream, &first).await?;
+    let challenge = read(&mut stream, PATIENCE).await?;
+    let third = refusing(exchange.knock(challenge, knock), &mut stream).await?;
+    write(&mut stream, &third).await?;
+    let answer = read(&mut stream, ADMISSION + PATIENCE).await.map_err(|error| match error {
+        Failure::Closed => io::Error::other("it has closed the connection before its answer").into(),
+        error => error,
+    })?;
+    Ok(exchange.read_answer(answer)?)
+}
+
+/// Answers the knock on an accepted connection. `first` is its first frame, if that was read already. Connections that
+/// begin with another frame are closed.
+pub(crate) async fn serve(
+    keys: &Keys,
+    mut stream: TcpStream,
+    first: Option<Bytes>,
+    answer: impl AsyncFnOnce(Knock) -> Option<Answer>,
+) {
+    let from = stream.peer_addr().map(|address| address.ip().to_canonical().to_string()).unwrap_or_default();
+    let served = async {
+        let first = match first {
+            Some(first) => first,
+            None => read(&mut stream, PATIENCE).await?,
+        };
+        if !is_knock(&first) {
+            return Ok(());
+        }
+        let keys = keys.current();
+        let (exchange, challenge) = Exchange::accept(keys.as_deref(), nonce(), first)?;
+        write(&mut stream, &challenge).await?;
+        let third = read(&mut stream, PATIENCE).await?;
+        match answer(refusing(exchange.read_knock(third), &mut stream).await?).await {
+            Some(answer) => write(&mut stream, &exchange.answer(&answer)).await,
+            None => Ok(()),
+        }
+    };
+    match served.await {
+        Ok(()) => {}
+        Err(Failure::Exchange(why)) => tracing::warn!(from, %why, "refused the knock of another broker"),
+        Err(error) => tracing::debug!(from, %error, "a knock has ended early"),
+    }
+}
+
+/// Tells the other broker if its key is the cause of an error.
+async fn refusing<T>(result: Result<T, KnockError>, stream: &mut TcpStream) -> Result<T, KnockError> {
+    if let Some(refusal) = result.as_ref().err().and_then(Exchange::refusal) {
+        let _closed = write(stream, &refusal).await;
+    }
+    result
+}
+
+async fn write(stream: &mut TcpStream, frame: &[u8]) -> Result<(), Failure> {
+    Ok(timeout(PATIENCE, stream.write_all(frame)).await??)
+}
+
+/// Reads one frame, and returns it without its length prefix.
+async fn read(stream: &mut TcpStream, patience: Duration) -> Result<Bytes, Failure> {
+    let frame = async {
+        let mut prefix = [0; 4];
+        stream.read_exact(&mut prefix).await.map_err(|_ended| Failure::Closed)?;
+        let length = u32::from_be_bytes(prefix);
+        if &prefix == b"HTTP" {
+            return Err(Failure::Http);
+        }
+        if !usize::try_from(length).is_ok_and(|length| length <= MAX_KNOCK_FRAME) {
+            return Err(KnockError::Malformed(format!("a length of {length} bytes")).into());
+        }
+        let mut frame = Vec::new();
+        stream.take(length.into()).read_to_end(&mut frame).await?;
+        Ok(frame.into())
+    };
+    timeout(patience, frame).await?
+}
+
+fn nonce() -> Nonce {
+    random::uuid().into_bytes()
+}
+
+/// Whether only this machine reaches `host`.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
+}
+
+/// A connection to one of the machine's own addresses has that address at both ends.
+fn is_other_machine(local: IpAddr, remote: IpAddr) -> bool {
+    local != remote && !remote.to_canonical().is_loopback()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_foreign_address_is_another_machine() {
+        let other = |local: &str, remote: &str| {
+            is_other_machine(local.parse().expect("an address"), remote.parse().expect("an address"))
+        };
+        assert!(other("192.0.2.1", "192.0.2.2"));
+        assert!(!other("192.0.2.1", "192.0.2.1") && !other("127.0.0.1", "127.0.0.2"));
+        assert!(["localhost", "127.0.0.2", "::1"].into_iter().all(is_loopback) && !is_loopback("192.0.2.1"));
+    }
+}

@@ -1,0 +1,177 @@
+//! Starts broker processes that find each other by `--join`, without a cluster file.
+
+use std::path::PathBuf;
+use std::process::{Command, ExitStatus};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{Broker, DEADLINE, Starting, command_at, lasting_address, until, wait};
+
+/// The addresses and the process of one place.
+struct Place {
+    client: String,
+    peer: String,
+    broker: Option<Broker>,
+}
+
+/// Places for brokers, numbered from 1. Each has a data directory and addresses that outlast a restart. Brokers that
+/// join one after the other get their place as their id.
+pub struct Joined {
+    root: TempDir,
+    settings: Vec<String>,
+    places: Vec<Place>,
+}
+
+impl Joined {
+    /// Prepares `count` places, and starts no broker.
+    pub fn places(count: usize, settings: &[&str]) -> Self {
+        let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
+        let mut joined = Self { root: tempfile::tempdir().expect("a directory"), settings, places: Vec::new() };
+        (0..count).for_each(|_| joined.add_place());
+        joined
+    }
+
+    /// Starts one broker, lets the others join it in turn, and waits until all reach each other.
+    pub fn start(count: usize, settings: &[&str]) -> Self {
+        let mut joined = Self::places(1, settings);
+        joined.run(1, &[], &[]);
+        for _ in 1..count {
+            joined.grow(&[]);
+        }
+        joined.await_sessions();
+        joined
+    }
+
+    /// Prepares one more place.
+    pub fn add_place(&mut self) {
+        self.places.push(Place { client: lasting_address(), peer: lasting_address(), broker: None });
+    }
+
+    /// Starts a broker at a new place, with the running brokers as its seeds. Returns the place.
+    pub fn grow(&mut self, arguments: &[&str]) -> usize {
+        self.add_place();
+        self.run(self.places.len(), &self.running(), arguments);
+        self.places.len()
+    }
+
+    /// Returns the command that runs the broker of `place`, with the brokers of the places `seeds` as its seeds.
+    pub fn command(&self, place: usize, seeds: &[usize], arguments: &[&str]) -> Command {
+        let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
+        let mut command = command_at(&self.places[place - 1].client, &self.directory(place), &settings);
+        command.args(["--peer", self.peer(place)]).args(arguments);
+        for seed in seeds {
+            command.args(["--join", self.peer(*seed)]);
+        }
+        command
+    }
+
+    /// Starts a broker, and does not wait for it. [`Joined::ready`] takes it over.
+    pub fn begin(&self, place: usize, seeds: &[usize], arguments: &[&str]) -> Starting {
+        Starting::run(self.command(place, seeds, arguments))
+    }
+
+    /// Waits until the broker of `place` serves clients.
+    pub fn ready(&mut self, place: usize, starting: Starting) {
+        self.places[place - 1].broker = Some(starting.within(DEADLINE).unwrap_or_else(|late| late.give_up()));
+    }
+
+    /// Starts a broker, or starts it again, and waits until it serves clients.
+    pub fn run(&mut self, place: usize, seeds: &[usize], arguments: &[&str]) {
+        self.ready(place, self.begin(place, seeds, arguments));
+    }
+
+    /// Takes the running broker of `place`, to kill it, to stop it or to wait for its end.
+    pub fn take(&mut self, place: usize) -> Broker {
+        self.places[place - 1].broker.take().expect("it runs")
+    }
+
+    /// Gives a place another peer address, for its next start.
+    pub fn move_peer(&mut self, place: usize) {
+        self.places[place - 1].peer = lasting_address();
+    }
+
+    /// Returns a running broker.
+    pub fn broker(&self, place: usize) -> &Broker {
+        self.places[place - 1].broker.as_ref().expect("it runs")
+    }
+
+    /// Returns the places whose brokers run.
+    pub fn running(&self) -> Vec<usize> {
+        (1..=self.places.len()).filter(|place| self.places[place - 1].broker.is_some()).collect()
+    }
+
+    /// Returns the data directory of a place.
+    pub fn directory(&self, place: usize) -> PathBuf {
+        self.root.path().join(place.to_string())
+    }
+
+    /// Returns the peer address of a place.
+    pub fn peer(&self, place: usize) -> &str {
+        &self.places[place - 1].peer
+    }
+
+    /// Returns the client addresses of the running brokers.
+    pub fn bootstrap(&self) -> String {
+        self.running().iter().map(|place| self.places[place - 1].client.as_str()).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the state of the cluster according to the broker of `place`.
+    pub fn status(&self, place: usize) -> Value {
+        status(self.broker(place))
+    }
+
+    /// Returns the id of a running broker.
+    pub fn id(&self, place: usize) -> u64 {
+        self.status(place)["broker_id"].as_u64().expect("an id")
+    }
+
+    /// Waits until each running broker reaches all others, and knows their registrations.
+    pub fn await_sessions(&self) {
+        await_sessions(&self.running().into_iter().map(|place| self.broker(place)).collect::<Vec<_>>());
+    }
+
+    /// Waits until each running broker knows `count` acceptors.
+    pub fn await_acceptors(&self, count: usize) {
+        let has_them = |place: usize| self.status(place)["acceptors"].as_array().map(Vec::len) == Some(count);
+        until("the acceptors follow the brokers", || self.running().into_iter().all(has_them).then_some(()));
+    }
+}
+
+/// Returns the state of the cluster according to `broker`.
+pub fn status(broker: &Broker) -> Value {
+    let (code, status) = broker.json("GET", "/api/v1/cluster/status", "");
+    assert_eq!(code, 200, "{status}");
+    status
+}
+
+/// Waits until each of `brokers` reaches all others, and knows their registrations.
+pub fn await_sessions(brokers: &[&Broker]) {
+    let reaches_all = |broker: &&Broker| {
+        let status = status(broker);
+        let known = status["brokers"].as_array().expect("a list");
+        let reaches = |other: &&Broker| {
+            known.iter().any(|one| one["address"] == other.address.to_string().as_str() && one["reachable"] == true)
+        };
+        brokers.iter().all(reaches)
+    };
+    until("all brokers reach each other", || brokers.iter().all(reaches_all).then_some(()));
+}
+
+impl Starting {
+    /// Waits for a log line that contains `text`, and returns it.
+    pub fn logged(&self, text: &str) -> String {
+        until(text, || self.log.lock().expect("no panic").iter().find(|line| line.contains(text)).cloned())
+    }
+
+    /// Sends SIGTERM, and waits for the end of the process.
+    pub fn stop(self) -> ExitStatus {
+        super::signal(self.process.0.id(), rustix::process::Signal::TERM);
+        self.end()
+    }
+
+    /// Waits for the end of the process.
+    pub fn end(mut self) -> ExitStatus {
+        wait(&mut self.process.0)
+    }
+}

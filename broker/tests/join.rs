@@ -1,0 +1,279 @@
+//! Broker processes that join a cluster, found one together, move, and are refused (`docs/internals/joining.md`).
+#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
+
+mod common;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use common::cluster::Cluster;
+use common::joined::{Joined, await_sessions, status};
+use common::{Broker, Starting, until};
+use millrace_types::Random;
+
+const FIVE: [usize; 5] = [1, 2, 3, 4, 5];
+
+/// Runs a start that must fail, and waits for `reason` in its output.
+fn refused(command: Command, reason: &str) {
+    let starting = Starting::run(command);
+    starting.logged(reason);
+    assert_eq!(starting.end().code(), Some(1), "{reason}");
+}
+
+fn create(broker: &Broker, topic: &str, replicas: i16) {
+    assert_eq!(broker.connect().create_replicated(topic, 1, replicas, &[]), 0, "{topic}");
+}
+
+fn has_topic(broker: &Broker, topic: &str) -> bool {
+    broker.http("GET", &format!("/api/v1/topics/{topic}"), "").0 == 200
+}
+
+/// Checks that the running brokers are one open cluster, in which each has an id of its own and no id is left over.
+fn assert_one_cluster(joined: &Joined) {
+    joined.await_sessions();
+    let all: Vec<_> = joined.running().into_iter().map(|place| joined.status(place)).collect();
+    let distinct = |field: &str| all.iter().map(|status| status[field].to_string()).collect::<BTreeSet<_>>().len();
+    assert_eq!((distinct("cluster_id"), distinct("broker_id")), (1, all.len()), "{all:#?}");
+    for status in &all {
+        assert_eq!(status["open"], true);
+        assert_eq!(status["brokers"].as_array().map(Vec::len), Some(all.len()), "{status:#}");
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().expect("cp runs").success());
+}
+
+#[test]
+fn one_broker_grows_to_three_and_then_survives_the_loss_of_the_first() {
+    let mut joined = Joined::start(1, &[]);
+    create(joined.broker(1), "early", 1);
+    assert!(joined.broker(1).banner.contains(&format!("peers on {}", joined.peer(1))));
+    joined.grow(&[]);
+    joined.add_place();
+    joined.run(3, &[2], &[]);
+    assert_one_cluster(&joined);
+    assert_eq!([1, 2, 3].map(|place| joined.id(place)), [1, 2, 3]);
+    assert!(has_topic(joined.broker(3), "early"));
+    create(joined.broker(3), "shared", 3);
+    joined.await_acceptors(3);
+    joined.take(1).kill();
+    create(joined.broker(2), "late", 2);
+
+    assert!(joined.take(3).stop().success());
+    refused(joined.command(3, &[], &["--broker-id", "9"]), "it belongs to broker 3, but `node.id` is 9");
+    joined.run(3, &[], &[]);
+    joined.run(1, &[], &[]);
+    assert_one_cluster(&joined);
+    assert_eq!(joined.id(3), 3, "the stored id needs no flag");
+}
+
+#[test]
+fn five_brokers_that_start_at_once_found_one_cluster() {
+    let mut joined = Joined::places(5, &[]);
+    let starting = FIVE.map(|place| joined.begin(place, &FIVE, &[]));
+    FIVE.into_iter().zip(starting).for_each(|(place, starting)| joined.ready(place, starting));
+    assert_one_cluster(&joined);
+    joined.await_acceptors(3);
+    create(joined.broker(5), "everywhere", 5);
+}
+
+#[test]
+fn brokers_find_each_other_at_new_addresses() {
+    let mut joined = Joined::start(3, &[]);
+    // Nobody dials broker 3 at its new address unless it tells that address.
+    joined.take(3).kill();
+    joined.move_peer(3);
+    joined.run(3, &[], &[]);
+    joined.await_sessions();
+
+    for place in [1, 2, 3] {
+        joined.take(place).kill();
+        joined.move_peer(place);
+    }
+    let starting = [1, 2, 3].map(|place| joined.begin(place, &[2], &[]));
+    (1..).zip(starting).for_each(|(place, starting)| joined.ready(place, starting));
+    assert_one_cluster(&joined);
+    create(joined.broker(3), "moved", 3);
+}
+
+#[test]
+fn a_wiped_broker_gets_its_id_again_only_by_node_id() {
+    let mut joined = Joined::start(3, &[]);
+    joined.add_place();
+    let rival = joined.begin(4, &[1], &["--broker-id", "3"]);
+    joined.broker(1).logged("A running broker has the id 3");
+    drop(rival);
+
+    let wipe = |joined: &mut Joined, arguments: &[&str]| {
+        joined.take(3).kill();
+        std::fs::remove_dir_all(joined.directory(3)).expect("wiped");
+        joined.run(3, &[1], arguments);
+        joined.id(3)
+    };
+    create(joined.broker(1), "all", 3);
+    assert_eq!(wipe(&mut joined, &["--broker-id", "3"]), 3);
+    until("the replica is refilled", || {
+        let (_, partitions) = joined.broker(3).json("GET", "/api/v1/topics/all/partitions", "");
+        (partitions[0]["in_sync_replicas"].as_array()?.len() == 3).then_some(())
+    });
+    assert_eq!(wipe(&mut joined, &[]), 4);
+}
+
+#[test]
+fn a_copy_of_a_directory_does_not_displace_its_original() {
+    let mut joined = Joined::start(2, &[]);
+    joined.add_place();
+    joined.take(2).kill();
+    copy(&joined.directory(2), &joined.directory(3));
+    joined.run(2, &[], &[]);
+    joined.await_sessions();
+    let copy = joined.begin(3, &[1], &[]);
+    copy.logged("one of the two is a copy");
+    joined.broker(1).logged("one of the two is a copy");
+    assert_eq!(joined.status(1)["brokers"][1]["peer_address"], joined.peer(2));
+    create(joined.broker(2), "undisturbed", 2);
+}
+
+#[test]
+fn an_empty_cluster_is_given_up_and_one_with_topics_is_not() {
+    let mut joined = Joined::places(4, &[]);
+    for place in 1..=4 {
+        joined.run(place, &[], &[]);
+    }
+    create(joined.broker(4), "own", 1);
+    for place in 1..=4 {
+        joined.take(place).kill();
+    }
+    let starting = [1, 2, 3].map(|place| joined.begin(place, &[1, 2, 3], &[]));
+    (1..).zip(starting).for_each(|(place, starting)| joined.ready(place, starting));
+    assert_one_cluster(&joined);
+
+    refused(joined.command(4, &[1], &[]), "Two clusters cannot be merged");
+    joined.run(4, &[], &[]);
+    assert!(has_topic(joined.broker(4), "own"));
+}
+
+#[test]
+fn a_waiting_broker_says_why_and_ends_on_a_signal() {
+    let mut joined = Joined::places(5, &[]);
+    joined.run(1, &[], &[]);
+    joined.run(2, &[], &[]);
+    let torn = joined.begin(3, &[1, 2], &[]);
+    let wrong = format!("{},{}", joined.broker(1).address, joined.broker(1).admin);
+    let misled = joined.begin(4, &[], &["--join", &wrong]);
+    let lonely = joined.begin(5, &[5], &[]);
+    let line = torn.logged("the seeds belong to different clusters");
+    for place in [1, 2] {
+        assert!(line.contains(joined.status(place)["cluster_id"].as_str().expect("an id")), "{line}");
+    }
+    let line = misled.logged("--join needs the peer port");
+    assert!(line.contains("a Kafka client port") && line.contains("an HTTP port"), "{line}");
+    lonely.logged("all seeds lead to this broker itself");
+    for starting in [torn, misled, lonely] {
+        assert!(starting.stop().success());
+    }
+    joined.run(3, &[2], &[]);
+    assert_eq!(joined.id(3), 2);
+}
+
+#[test]
+fn only_a_broker_with_the_cluster_key_joins() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let [right, wrong] = ["01", "02"].map(|byte| {
+        let file = folder.path().join(byte);
+        std::fs::write(&file, byte.repeat(32)).expect("written");
+        format!("cluster.key.file={}", file.display())
+    });
+    let mut joined = Joined::places(2, &[]);
+    joined.run(1, &[], &["--set", &right]);
+    joined.begin(2, &[1], &["--set", &wrong]).logged("its cluster key is not among the keys of this broker");
+    joined.broker(1).logged("it has refused the cluster key of this broker");
+    joined.begin(2, &[1], &[]).logged("it has a cluster key, and this broker has none");
+    joined.run(2, &[1], &["--set", &right]);
+    assert_one_cluster(&joined);
+}
+
+#[test]
+fn a_cluster_from_a_file_grows_and_its_brokers_start_without_the_file() {
+    let mut cluster = Cluster::start(2, &[], &[]);
+    let mut joined = Joined::places(1, &[]);
+    joined.run(1, &[], &["--join", cluster.peer(2), "--set", "broker.role=witness"]);
+    await_sessions(&[cluster.broker(1), cluster.broker(2), joined.broker(1)]);
+    let third = status(cluster.broker(1))["brokers"][2].clone();
+    assert!(third["id"] == 3 && third["role"] == "witness", "{third}");
+
+    cluster.kill(2);
+    let second = Broker::start(&cluster.directory(2), &[]);
+    assert!(second.banner.contains(&format!("peers on {}", cluster.peer(2))), "{:?}", second.banner);
+    await_sessions(&[cluster.broker(1), &second, joined.broker(1)]);
+    assert_eq!(status(&second)["broker_id"], 2);
+}
+
+#[test]
+fn a_removed_broker_stops_and_is_refused_later() {
+    let mut joined = Joined::start(2, &[]);
+    let forget = |joined: &Joined, id: usize| {
+        assert_eq!(joined.broker(1).http("DELETE", &format!("/api/v1/brokers/{id}"), "").0, 204);
+    };
+    forget(&joined, 2);
+    let running = joined.take(2);
+    running.logged("this broker was removed from the cluster");
+    assert!(running.end().success());
+
+    let away = joined.grow(&[]);
+    joined.take(away).kill();
+    forget(&joined, 3);
+    let returning = joined.begin(away, &[], &[]);
+    returning.logged("this broker was removed from the cluster");
+    assert!(returning.end().success());
+    for place in [2, away] {
+        refused(joined.command(place, &[1], &[]), "its broker was removed from the cluster");
+        assert!(joined.directory(place).join("metadata").exists());
+    }
+}
+
+#[test]
+fn a_broker_without_a_peer_port_stays_alone() {
+    let mut joined = Joined::start(2, &[]);
+    let folder = tempfile::tempdir().expect("a directory");
+    let alone = Broker::start(folder.path(), &["peer.listener=off"]);
+    assert!(!alone.banner.iter().any(|line| line.starts_with("peers on")));
+    create(&alone, "served", 1);
+    joined.take(2).kill();
+    refused(common::command(&joined.directory(2), &["peer.listener=off"]), "a cluster with other brokers");
+}
+
+/// `MILLRACE_FOUNDINGS=200 cargo test -p millrace-broker --test join -- --ignored`; `MILLRACE_SEED` repeats a run.
+#[test]
+#[ignore = "takes a few seconds for each founding"]
+fn five_brokers_found_one_cluster_through_delays_and_kills() {
+    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    let now = || SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970").as_secs();
+    let first = number("MILLRACE_SEED").unwrap_or_else(now);
+    for seed in (first..).take(usize::try_from(number("MILLRACE_FOUNDINGS").unwrap_or(10)).expect("small")) {
+        println!("seed {seed}");
+        let mut random = Random::new(seed);
+        let mut joined = Joined::places(5, &["log.level=error"]);
+        let mut starting: [Option<Starting>; 5] = Default::default();
+        let mut kills = 1 + random.below(6);
+        while kills > 0 || starting.iter().any(Option::is_none) {
+            let at = random.below(5);
+            // Kills before the last start find only waiting brokers, so only later ones count.
+            if starting.iter().all(Option::is_some) {
+                kills -= 1;
+            } else if starting[at].is_some() && random.below(4) > 0 {
+                continue;
+            }
+            std::thread::sleep(random.delay_below(Duration::from_millis(150)));
+            // Dropping a process kills it.
+            starting[at] = None;
+            starting[at] = Some(joined.begin(at + 1, &FIVE, &[]));
+        }
+        (1..).zip(starting.into_iter().flatten()).for_each(|(place, starting)| joined.ready(place, starting));
+        assert_one_cluster(&joined);
+        create(joined.broker(1 + random.below(5)), "everywhere", 5);
+    }
+}
