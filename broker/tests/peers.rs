@@ -1,11 +1,11 @@
-//! Tests of the sessions between broker processes: reachability, rejected hellos, and lost connections.
+//! Tests of the sessions between broker processes: reachability, rejected hellos, lost connections, and gossip.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
 mod common;
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use common::cluster::{CLUSTER, Cluster, SharedTopic, cluster_file};
 use common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
 use common::proxy::Proxy;
 use common::{DEADLINE, Starting, command, lasting_address, until};
+use millrace_cluster::keys::{ClusterTag, KeyRing};
 use tempfile::tempdir;
 
 fn await_all_sessions(cluster: &Cluster, count: usize) {
@@ -191,4 +192,39 @@ fn no_record_is_lost_when_connections_are_cut() {
     let (acknowledged, sent) = finish(&progress, producer);
     check(&consume(&cluster.bootstrap()), &acknowledged, sent);
     assert!(cluster.metric(1, "millrace_peer_sessions_total") > 1.0, "there was something to lose");
+}
+
+/// Waits until broker `id` lists the brokers 1, 2 and 3 in these states of gossip, each with its load.
+fn await_gossip(cluster: &Cluster, id: usize, states: [&str; 3]) {
+    until("the states of gossip", || {
+        let (_, status) = cluster.broker(id).json("GET", "/api/v1/cluster/status", "");
+        let brokers = status["brokers"].as_array()?.iter().filter(|broker| broker["load"].is_object());
+        brokers.map(|broker| broker["gossip"].as_str()).eq(states.map(Some)).then_some(())
+    });
+}
+
+#[test]
+fn gossip_goes_on_while_the_key_rotates_and_finds_a_killed_broker() {
+    const REFUSED: &str = "millrace_gossip_refused_datagrams_total";
+    let folder = tempdir().expect("a directory");
+    let (file, old, new) = (folder.path().join("keys"), "01".repeat(32), "02".repeat(32));
+    std::fs::write(&file, &old).expect("written");
+    let setting = format!("cluster.key.file={}", file.display());
+    // Host names make the brokers look up the addresses for their datagrams.
+    let by_name = |_, _, address: &str| address.replace("127.0.0.1:", "localhost:");
+    let mut cluster = Cluster::start_by(3, &[], &[&setting, "log.level=info"], by_name);
+    (1..=3).for_each(|id| await_gossip(&cluster, id, ["alive"; 3]));
+    for text in [format!("{old}\n{new}"), format!("{new}\n{old}"), new] {
+        std::fs::write(&file, &text).expect("written");
+        let ring = KeyRing::parse(&text).expect("valid keys");
+        (1..=3).for_each(|id| drop(cluster.broker(id).logged(&ring.to_string())));
+    }
+    cluster.kill(3);
+    (1..=2).for_each(|id| await_gossip(&cluster, id, ["alive", "alive", "down"]));
+    assert_eq!((cluster.metric(1, REFUSED), cluster.metric(2, REFUSED)), (0.0, 0.0));
+    let retired = KeyRing::parse(&old).expect("a valid key").seal(ClusterTag::of(CLUSTER), [0; 24], b"ping");
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
+    socket.send_to(&retired.expect("short"), cluster.peer(1)).expect("sent");
+    cluster.broker(1).logged("refused gossip with an unknown key");
+    until("the datagram is counted", || (cluster.metric(1, REFUSED) == 1.0).then_some(()));
 }

@@ -1,5 +1,6 @@
 //! Tests of the decisions that the hosts of the cores share.
 
+mod gossip;
 mod recorder;
 mod supervisor;
 
