@@ -1,10 +1,11 @@
 //! Loads `cluster.key.file`, and follows its changes so that a key can be rotated without a restart (membership G4).
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Once, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use millrace_cluster::keys::KeyRing;
 use millrace_metadata::config::BrokerConfig;
 
@@ -21,7 +22,8 @@ pub struct Keys(Option<Arc<KeyFile>>);
 struct KeyFile {
     path: PathBuf,
     ring: ArcSwap<KeyRing>,
-    followed: Once,
+    /// Set when the thread that rereads the file starts. Dropping it ends that thread.
+    follower: OnceLock<Sender<()>>,
 }
 
 impl Keys {
@@ -31,7 +33,7 @@ impl Keys {
         let refused =
             |reason| StartError::ConfigSyntax { place: format!("`cluster.key.file` {}", path.display()), reason };
         let ring = ArcSwap::from_pointee(read(&path).map_err(refused)?);
-        Ok(Self(Some(Arc::new(KeyFile { path, ring, followed: Once::new() }))))
+        Ok(Self(Some(Arc::new(KeyFile { path, ring, follower: OnceLock::new() }))))
     }
 
     /// The current ring; `None` without a key file. This never blocks, so callers ask again for each use.
@@ -43,12 +45,13 @@ impl Keys {
     /// Starts the thread that rereads the file, unless it runs already. It ends with the last clone of these keys.
     pub fn follow(&self) {
         let Some(file) = &self.0 else { return };
-        file.followed.call_once(|| {
+        file.follower.get_or_init(|| {
             tracing::info!(keys = %file.ring.load(), "loaded the cluster keys");
-            let file = Arc::downgrade(file);
-            if let Err(error) = std::thread::Builder::new().name("keys".to_owned()).spawn(move || follow(&file)) {
+            let (file, (follower, end)) = (Arc::downgrade(file), crossbeam_channel::bounded(0));
+            if let Err(error) = std::thread::Builder::new().name("keys".to_owned()).spawn(move || follow(&file, &end)) {
                 tracing::warn!(%error, "cannot start a thread: a change of `cluster.key.file` needs a restart");
             }
+            follower
         });
     }
 }
@@ -58,10 +61,9 @@ fn read(path: &Path) -> Result<KeyRing, String> {
     KeyRing::parse(&text).map_err(|error| error.to_string())
 }
 
-fn follow(file: &Weak<KeyFile>) {
+fn follow(file: &Weak<KeyFile>, end: &Receiver<()>) {
     let mut reported = None;
-    loop {
-        std::thread::sleep(REREAD);
+    while end.recv_timeout(REREAD) == Err(RecvTimeoutError::Timeout) {
         let Some(file) = file.upgrade() else { return };
         let failure = file.reread().err();
         if let Some(reason) = failure.as_ref().filter(|_| failure != reported) {
