@@ -134,6 +134,27 @@ fn all_replicas_move_while_records_are_written() {
 }
 
 #[test]
+fn no_produce_fails_while_the_number_of_replicas_changes() {
+    for (seed, min_in_sync) in [(1, 2), (2, 2), (3, 3), (4, 3)] {
+        let mut cluster = Cluster::with_spares(seed, (1, 2), None, config(), min_in_sync);
+        lead(&mut cluster);
+        let mut tokens = Vec::new();
+        for (epoch, target) in [(1, &[0, 1, 2][..]), (2, &[0][..])] {
+            cluster.move_to(target, epoch);
+            while cluster.reached.last() != Some(&epoch) {
+                assert!(tokens.len() < 5_000, "seed {seed}: the target is not reached");
+                tokens.push(cluster.produce(0, batch(&["record"]), Acks::All, Instant::NEVER));
+                cluster.run(1);
+            }
+            cluster.finish_move();
+        }
+        cluster.run_until("all answers", |cluster| tokens.iter().all(|token| cluster.answers.contains_key(token)));
+        let failed = cluster.answers.values().find(|answer| !matches!(answer, PartitionAnswer::Produced { .. }));
+        assert!(failed.is_none(), "seed {seed}: {failed:?}");
+    }
+}
+
+#[test]
 fn a_leader_that_dies_in_the_middle_costs_nothing() {
     for seed in 1..=8 {
         let mut cluster = scene(seed, 3);

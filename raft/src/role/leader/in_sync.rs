@@ -3,7 +3,7 @@
 //! Invariant: with `ack.policy=isr`, the high watermark passes a record in this epoch only when all current in-sync
 //! replicas hold it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_mutation::mutation;
 use millrace_types::{Instant, Offset};
@@ -19,6 +19,9 @@ pub(crate) struct InSync {
     full: BTreeSet<ReplicaKey>,
     provisional: BTreeSet<ReplicaKey>,
     provisional_until: Instant,
+    /// Voters that were just promoted and have not been in sync yet, each with the end of its grace period once that
+    /// has begun. They are no members.
+    expected: BTreeMap<ReplicaKey, Option<Instant>>,
 }
 
 impl InSync {
@@ -26,7 +29,7 @@ impl InSync {
         let mut provisional = live_voters(state);
         provisional.remove(&state.key());
         let provisional_until = now.after(state.settings().provisional);
-        Self { full: BTreeSet::from([state.key()]), provisional, provisional_until }
+        Self { full: BTreeSet::from([state.key()]), provisional, provisional_until, expected: BTreeMap::new() }
     }
 
     /// All in-sync replicas, including provisional ones that have not acknowledged the leader's epoch yet.
@@ -39,8 +42,26 @@ impl InSync {
         self.full.iter().copied()
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.full.len() + self.provisional.len()
+    /// The number of members, and of promoted voters that are about to become members.
+    pub(super) fn len_with_expected(&self) -> usize {
+        self.full.len() + self.provisional.len() + self.expected.keys().filter(|key| !self.contains(**key)).count()
+    }
+
+    /// Notes that a learner has become a voter. The promotion can raise the number of copies that a record needs, one
+    /// fetch before the voter joins. A produce waits for that fetch instead of failing.
+    pub(super) fn expect(&mut self, key: ReplicaKey) {
+        self.expected.insert(key, None);
+    }
+
+    /// Stops expecting the voters that have joined, are gone, or have taken longer than a member may lag.
+    fn settle_expected(&mut self, now: Instant, state: &State) {
+        self.expected.retain(|key, until| {
+            let is_late = *until.get_or_insert_with(|| now.after(state.settings().lag_max)) <= now;
+            state.configuration().is_data_voter(*key)
+                && state.sessions.is_up(*key)
+                && !self.full.contains(key)
+                && !is_late
+        });
     }
 
     pub(crate) fn contains(&self, key: ReplicaKey) -> bool {
@@ -107,6 +128,7 @@ impl Leader {
                 progress.restart_lag(now, end);
             }
         }
+        self.in_sync.settle_expected(now, state);
     }
 
     fn leaves(&self, key: ReplicaKey, now: Instant, state: &State) -> bool {

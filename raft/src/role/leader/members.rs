@@ -97,6 +97,7 @@ impl Leader {
     /// Handles the switch from configuration `before` to `next`. Forgets the matched offsets of added members, since a
     /// returning replica may have discarded its log even without a restart.
     pub(crate) fn members_changed(&mut self, before: &Configuration, next: &Configuration) {
+        next.data_voters().filter(|key| !before.is_data_voter(*key)).for_each(|key| self.in_sync.expect(key));
         for joined in self.newcomers.changed(before, next) {
             if let Some(progress) = self.progress.get_mut(&joined) {
                 progress.forget_match();

@@ -75,10 +75,10 @@ impl Leader {
         self.in_sync.members().map(|key| self.match_of(key, state)).min().flatten()
     }
 
-    /// Whether enough replicas are in sync for a record to be acknowledged.
+    /// Whether enough replicas are in sync, or about to be, for a record to be acknowledged.
     #[mutation(AdmitBelowMinimum => true)]
     pub(crate) fn has_enough_in_sync(&self, state: &State) -> bool {
-        self.in_sync.len() >= copies_needed(state)
+        self.in_sync.len_with_expected() >= copies_needed(state)
     }
 
     /// Whether the high watermark has reached the start of the epoch. Until then, it may be lower than an offset that
