@@ -9,7 +9,7 @@ use millrace_types::BrokerId;
 
 use super::scene::Scene;
 
-/// The least limit. A session charges a whole frame in advance, so a lower one would close it to records for minutes.
+/// The least limit. A session charges a whole frame in advance, so a lower one would stop all catching up for minutes.
 const MIN_RATE: u64 = 65_536;
 
 /// Returns the bytes per second that this broker may send to each broker which receives a replica from it.

@@ -202,6 +202,15 @@ impl Sessions {
         }
     }
 
+    fn limit_catch_up(&mut self, now: Instant, limits: &BTreeMap<BrokerId, u64>, out: &mut Vec<SessionsEffect>) {
+        let most = self.settings.catch_up_rate;
+        for (broker, peer) in self.peers.iter_mut().chain(&mut self.former) {
+            peer.limit_catch_up(now, limits.get(broker).map_or(most, |limit| most.min(*limit)));
+        }
+        // The timers of the peers follow the new rates.
+        self.with_each_peer(now, out, |_, _| {});
+    }
+
     fn timer_fired(&mut self, now: Instant, delivered_until: Instant, out: &mut Vec<SessionsEffect>) {
         self.timer = Instant::NEVER;
         for peer in self.peers.values_mut().filter(|peer| peer.timer() <= now) {
@@ -253,13 +262,7 @@ impl Core for Sessions {
                 self.with_peer(now, to, out, |peer, out| peer.send_plane(now, &message, out));
             }
             SessionsEvent::TurnEnded => self.with_each_peer(now, out, |peer, out| peer.end_turn(now, out)),
-            SessionsEvent::LimitCatchUp(limits) => {
-                for (broker, peer) in self.peers.iter_mut().chain(&mut self.former) {
-                    peer.limit_catch_up(
-                        limits.get(broker).copied().unwrap_or(u64::MAX).min(self.settings.catch_up_rate),
-                    );
-                }
-            }
+            SessionsEvent::LimitCatchUp(limits) => self.limit_catch_up(now, &limits, out),
             SessionsEvent::Hosted(partition) => {
                 self.replicas.add(partition, self.peers.values().filter_map(Peer::session), out);
             }

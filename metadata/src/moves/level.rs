@@ -1,7 +1,7 @@
 //! The second part of a rebalance: moves replicas from full brokers to empty ones (membership P7).
 //!
-//! Each move leaves both brokers less full than the giver was, so the search ends. It runs in passes. Within a pass, a
-//! pair of brokers looks at each replica once. The last pass finds no move, so a second plan finds none either.
+//! Each move lowers the sum of the squared shares of all brokers, so the search ends. It runs in passes. Within a pass,
+//! a pair of brokers looks at each replica once. The last pass finds no move, so a second plan finds none either.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -12,6 +12,9 @@ use super::layout::{Layout, Load};
 
 /// Two brokers count as equally full if they differ by this share of the mean.
 const TOLERANCE: f64 = 0.05;
+
+/// A smaller gain could be a rounding error, and two such moves could undo each other for ever.
+const LEAST_GAIN: f64 = 1e-14;
 
 /// Orders the replicas of a broker: a figure, a hash that mixes the topics among equal figures, and the item.
 type Key = (u64, u64, usize);
@@ -67,9 +70,11 @@ impl Level {
             self.spent.clear();
             return std::mem::take(&mut self.has_moved).then_some(work);
         };
-        let emptier = layout.open().filter(|host| fullness(&giver) - fullness(host) > TOLERANCE);
+        // A broker that is full by its rate may still take idle replicas from one that is full by its bytes.
+        let share = |host: &usize| share_that_fills(layout, giver, layout.hosts[*host].load);
+        let emptier = layout.open().filter(|host| fullness(&giver) - share(host) > TOLERANCE);
         let untried = emptier.filter(|host| !self.spent_pairs.contains(&(giver, *host)));
-        let Some(receiver) = untried.min_by_key(|host| fullness(host).to_bits()) else {
+        let Some(receiver) = untried.min_by_key(|host| share(host).to_bits()) else {
             self.spent.insert(giver);
             return Some(work);
         };
@@ -119,16 +124,26 @@ impl Level {
     }
 }
 
-/// Whether the move keeps the partition's racks, and leaves the receiver clearly less full than the giver is now.
+/// The share of `load` in the figure by which `giver` is fuller: bytes or rate.
+fn share_that_fills(layout: &Layout, giver: usize, load: Load) -> f64 {
+    let ((bytes, rate), shares) = (layout.shares(layout.hosts[giver].load), layout.shares(load));
+    if rate > bytes { shares.1 } else { shares.0 }
+}
+
+/// Whether the move keeps the partition's racks, clearly narrows the gap between the brokers in the figure that fills
+/// the giver, and gains more there than it loses in the other figure.
 fn may_move(layout: &Layout, item: usize, giver: usize, receiver: usize) -> bool {
     let (hosts, load) = (&layout.items[item].hosts, layout.items[item].load);
     let others = || hosts.iter().copied().filter(|host| *host != giver);
     if hosts.contains(&receiver) || (layout.shares_rack(receiver, others()) && !layout.shares_rack(giver, others())) {
         return false;
     }
-    let ((bytes, rate), share) = (layout.shares(layout.hosts[giver].load), layout.shares(load));
-    let relief = if rate > bytes { share.1 } else { share.0 };
-    layout.fullness(receiver, load) < bytes.max(rate) - relief / 3.0
+    let loads = [layout.hosts[giver].load, layout.hosts[receiver].load, load];
+    let [from, to, moved] = loads.map(|load| share_that_fills(layout, giver, load));
+    let is_narrower = moved < 0.75 * (from - to);
+    let [from, to, moved] = loads.map(|load| layout.shares(load));
+    let gain = moved.0 * (from.0 - to.0 - moved.0) + moved.1 * (from.1 - to.1 - moved.1);
+    is_narrower && gain > LEAST_GAIN
 }
 
 /// The keys of a replica in [`Stock::by_bytes`] and [`Stock::by_heat`].

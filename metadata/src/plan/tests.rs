@@ -5,6 +5,7 @@ mod configs;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
+mod operations;
 mod reassignments;
 mod registration;
 

@@ -35,8 +35,9 @@ impl Peer {
         }
     }
 
-    /// Sets the bytes per second of the catch-up shard, from its next frame on.
-    pub(crate) const fn limit_catch_up(&mut self, rate: u64) {
+    /// Sets the bytes per second of the catch-up shard.
+    pub(crate) fn limit_catch_up(&mut self, now: Instant, rate: u64) {
+        self.quota.reprice(now, self.settings.catch_up_rate, rate);
         self.settings.catch_up_rate = rate;
     }
 

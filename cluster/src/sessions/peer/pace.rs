@@ -52,6 +52,14 @@ impl Quota {
         Instant::from_micros(self.paid.as_micros().saturating_sub(micros(BURST)))
     }
 
+    /// Changes the rate for the bytes that were sent ahead of it. A raised rate thus applies at once.
+    pub(crate) fn reprice(&mut self, now: Instant, before: u64, rate: u64) {
+        if self.paid > now && before != rate {
+            let ahead = u128::from(micros(self.paid.since(now))) * u128::from(before) / u128::from(rate.max(1));
+            self.paid = now.after(Duration::from_micros(u64::try_from(ahead).unwrap_or(u64::MAX)));
+        }
+    }
+
     pub(crate) fn spend(&mut self, now: Instant, bytes: usize, rate: u64) {
         let cost = u128::from(bytes as u64) * 1_000_000 / u128::from(rate.max(1));
         let cost = Duration::from_micros(u64::try_from(cost).unwrap_or(u64::MAX));
@@ -116,6 +124,14 @@ mod tests {
             }
         }
         assert!((3_000_000..3_300_000).contains(&sent), "{sent} in three seconds");
+    }
+
+    #[test]
+    fn a_raised_rate_applies_to_the_bytes_sent_ahead() {
+        let (mut quota, now) = (Quota::default(), Instant::from_micros(1_000_000));
+        quota.spend(now, 1_000_000, 10_000);
+        quota.reprice(now, 10_000, 1_000_000);
+        assert_eq!(quota.ready(), now.after(Duration::from_secs(1) - BURST));
     }
 
     #[test]
