@@ -19,4 +19,4 @@ pub mod trace;
 pub mod workload;
 pub mod world;
 
-pub use world::{Counts, Report, run};
+pub use world::{Changes, Counts, Report, run};

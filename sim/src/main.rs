@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use millrace_sim::Counts;
 use millrace_sim::mutation::{self, Catcher};
 use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::sweep::{self, Sweep, Totals};
+use millrace_sim::{Changes, Counts};
 
 /// Allocation is the largest cost of a run. Runs take 10% less time with mimalloc than with the system allocator.
 #[global_allocator]
@@ -32,6 +32,9 @@ struct Arguments {
     /// Reassign partitions in every run.
     #[arg(long, requires = "cluster")]
     moves: bool,
+    /// Simulate clusters whose brokers join and leave.
+    #[arg(long, conflicts_with = "cluster")]
+    membership: bool,
     /// How many threads run seeds.
     #[arg(long, default_value_t = 1)]
     threads: usize,
@@ -47,7 +50,8 @@ struct Arguments {
     /// Break this rule, to see whether the checkers notice; needs the feature `mutations`.
     #[arg(long)]
     mutation: Option<String>,
-    /// Break each rule in turn, and fail if the simulator misses one that it is expected to detect.
+    /// Break each rule in turn, and fail if the simulator misses one that it is expected to detect. With
+    /// `--membership` these are the rules of membership, and without it all others.
     #[arg(long)]
     all_mutations: bool,
     /// List the rules that can be broken.
@@ -85,6 +89,7 @@ impl From<Faults> for Kinds {
 impl Arguments {
     const fn profile(&self) -> Profile {
         match self.cluster {
+            None if self.membership => Profile::Membership,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),
             Some(0) => Profile::Drawn,
@@ -129,7 +134,7 @@ fn break_all(arguments: &Arguments) -> Result<ExitCode, String> {
         return Err("to break rules, build with --features mutations".to_owned());
     }
     let mut missed = 0_u32;
-    for rule in all {
+    for rule in all.into_iter().filter(|rule| rule.is_of_membership == arguments.membership) {
         let (name, catcher) = (&rule.name, rule.catcher(arguments.profile()));
         let sweep = Sweep { mutation: Some(name.clone()), go_on: false, ..arguments.sweep() };
         let first = sweep.run(|_| {})?.failed.into_iter().next();
@@ -151,12 +156,7 @@ fn repro(seed: u64, sweep: &Sweep) -> String {
         None => ("", String::new()),
         Some(name) => (" --features mutations", format!(" --mutation {name}")),
     };
-    let brokers = match sweep.profile {
-        Profile::Single => String::new(),
-        Profile::Drawn => " --cluster".to_owned(),
-        Profile::Brokers(brokers) => format!(" --cluster {brokers}"),
-        Profile::Moving(brokers) => format!(" --cluster {brokers} --moves"),
-    };
+    let brokers = sweep.profile.arguments();
     let faults = match sweep.kinds {
         Kinds::All => "",
         Kinds::Crash => " --faults crash",
@@ -196,11 +196,14 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 fn print(totals: &Totals, begin: Instant) {
     let seconds = begin.elapsed().as_secs_f64().max(1e-9);
     let Totals { seeds, counts, trace, .. } = totals;
-    let Counts { events, acks, reads, starts, power_losses, elections, commits, moves } = counts;
+    let Counts { events, acks, reads, starts, power_losses, elections, commits, moves, changes } = counts;
     println!(
         "{seeds} seeds, {:.1} seeds/s, {events} events ({:.0}/s), {acks} acknowledged, {reads} read, {starts} starts, \
          {power_losses} power losses, {elections} epochs led, {commits} batches committed, {moves} replicas moved, trace {trace:016x}",
         *seeds as f64 / seconds,
         *events as f64 / seconds,
     );
+    if *changes != Changes::default() {
+        println!("{changes}");
+    }
 }

@@ -1,5 +1,8 @@
 //! Lists the mutations (deliberately injected bugs) and the test that must detect each one.
 
+#[cfg(feature = "mutations")]
+mod membership;
+
 use std::fmt;
 
 use crate::options::Profile;
@@ -31,14 +34,22 @@ pub struct Rule {
     pub single: Option<Catcher>,
     /// The test that detects the mutation in a cluster. `None` if a single broker is enough to detect it.
     pub cluster: Option<Catcher>,
+    /// Whether only runs whose brokers join and leave reach the rule.
+    pub is_of_membership: bool,
 }
 
 impl Rule {
     /// Returns the test that must detect the mutation in `profile`.
     #[must_use]
     pub fn catcher(&self, profile: Profile) -> Catcher {
-        let (this, other) =
-            if profile == Profile::Single { (self.single, self.cluster) } else { (self.cluster, self.single) };
+        let is_other = (profile == Profile::Membership) != self.is_of_membership;
+        let (this, other) = if is_other {
+            (None, self.cluster.or(self.single))
+        } else if profile == Profile::Single {
+            (self.single, self.cluster)
+        } else {
+            (self.cluster, self.single)
+        };
         let elsewhere = match other {
             Some(Catcher::Simulator) => Catcher::Test("the other profile"),
             Some(test) => test,
@@ -70,9 +81,17 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let storage = table::STORAGE.iter().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
         let node = table::node().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
         let replica = table::replica().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
-        let peer = table::PEER.iter().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
+        let peer = table::PEER
+            .iter()
+            .chain(membership::CLUSTER)
+            .map(|entry| entry.0)
+            .find(|mutation| format!("{mutation:?}") == name);
         let raft = table::raft().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
-        let metadata = table::METADATA.iter().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
+        let metadata = table::METADATA
+            .iter()
+            .chain(membership::METADATA)
+            .map(|entry| entry.0)
+            .find(|mutation| format!("{mutation:?}") == name);
         if storage.is_none()
             && replica.is_none()
             && node.is_none()
@@ -103,7 +122,7 @@ mod table {
     use millrace_storage::mutation::Mutation as Storage;
 
     use super::Catcher::{self, Simulator, Test};
-    use super::Rule;
+    use super::{Rule, membership};
 
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
@@ -121,15 +140,21 @@ mod table {
             .chain(metadata)
             .chain(peer)
             .chain(raft().map(|(mutation, catcher)| cluster(&mutation, catcher)))
+            .chain(membership::CLUSTER.iter().map(|(mutation, catcher)| changing(mutation, *catcher)))
+            .chain(membership::METADATA.iter().map(|(mutation, catcher)| changing(mutation, *catcher)))
             .collect()
     }
 
+    fn changing(mutation: &impl std::fmt::Debug, catcher: Catcher) -> Rule {
+        Rule { is_of_membership: true, ..cluster(mutation, catcher) }
+    }
+
     fn single(mutation: &impl std::fmt::Debug, catcher: Catcher) -> Rule {
-        Rule { name: format!("{mutation:?}"), single: Some(catcher), cluster: None }
+        Rule { name: format!("{mutation:?}"), single: Some(catcher), cluster: None, is_of_membership: false }
     }
 
     fn cluster(mutation: &impl std::fmt::Debug, catcher: Catcher) -> Rule {
-        Rule { name: format!("{mutation:?}"), single: None, cluster: Some(catcher) }
+        Rule { name: format!("{mutation:?}"), single: None, cluster: Some(catcher), is_of_membership: false }
     }
 
     /// Returns the Raft mutations, each with the test that detects it. The `raft` crate also has a seed or script for
@@ -346,8 +371,10 @@ mod tests {
     fn every_rule_has_one_row() {
         let mut listed: Vec<&str> = LISTS.iter().flat_map(|text| listed(text)).collect();
         let all = all();
-        let metadata = |rule: &&Rule| rule.name != "BelieveLateTarget";
-        let mut rows: Vec<&str> = all.iter().filter(metadata).map(|rule| rule.name.as_str()).collect();
+        let metadata = table::METADATA.iter().chain(membership::METADATA);
+        let metadata: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
+        let mut rows: Vec<&str> =
+            all.iter().filter(|rule| !metadata.contains(&rule.name)).map(|rule| rule.name.as_str()).collect();
         listed.sort_unstable();
         rows.sort_unstable();
         assert!(listed.len() > 100, "the lists are read");

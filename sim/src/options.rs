@@ -1,9 +1,11 @@
 //! The settings and fault rates of a run. They are drawn from the seed once, and printed in the trace.
 
 mod cluster;
+mod membership;
 
 pub(crate) use cluster::rack_name;
 pub use cluster::{ClusterOptions, Drift, Replaced};
+pub use membership::{Action, Ending, MembershipOptions, Origin};
 
 use std::fmt;
 
@@ -21,6 +23,22 @@ pub enum Profile {
     Brokers(usize),
     /// A cluster of this many brokers, with partition reassignments in every run.
     Moving(usize),
+    /// A cluster whose brokers join and leave.
+    Membership,
+}
+
+impl Profile {
+    /// The arguments that select this profile on the command line, each after a space.
+    #[must_use]
+    pub fn arguments(self) -> String {
+        match self {
+            Self::Single => String::new(),
+            Self::Drawn => " --cluster".to_owned(),
+            Self::Brokers(brokers) => format!(" --cluster {brokers}"),
+            Self::Moving(brokers) => format!(" --cluster {brokers} --moves"),
+            Self::Membership => " --membership".to_owned(),
+        }
+    }
 }
 
 /// Which kinds of faults a run may have.
@@ -162,6 +180,8 @@ pub struct Options {
     pub faults: FaultOptions,
     /// The settings that apply only to clusters.
     pub cluster: ClusterOptions,
+    /// How brokers join and leave; `None` if the set of brokers is fixed.
+    pub membership: Option<MembershipOptions>,
 }
 
 impl Options {
@@ -184,6 +204,9 @@ impl Options {
         if options.cluster.founded {
             options.queue_elections(dice);
             options.lower_bounds(dice);
+        }
+        if profile == Profile::Membership {
+            options.draw_membership(dice, kinds);
         }
         options
     }
@@ -242,6 +265,7 @@ impl Options {
             fetch_sessions: dice.pick(&[0, 1, 1_000]),
             faults: FaultOptions::draw(dice),
             cluster: ClusterOptions::default(),
+            membership: None,
         }
     }
 
@@ -302,10 +326,13 @@ impl Options {
         self.cluster.offsets_replicas = usize::try_from(dice.between(2, 3).max(fewest)).unwrap_or(2).min(data);
     }
 
-    /// Number of brokers that hold replicas.
+    /// Number of brokers that hold replicas at the beginning.
     #[must_use]
     pub const fn data_brokers(&self) -> usize {
-        self.cluster.brokers - self.cluster.witnesses.len()
+        match &self.membership {
+            Some(membership) => membership.first,
+            None => self.cluster.brokers - self.cluster.witnesses.len(),
+        }
     }
 
     /// Whether the run uses cluster mode rather than a standalone broker. A cluster can consist of one broker.
@@ -314,7 +341,7 @@ impl Options {
         self.cluster.founded
     }
 
-    /// Number of brokers.
+    /// Number of machines, spare ones included.
     #[must_use]
     pub const fn copies(&self) -> usize {
         self.cluster.brokers

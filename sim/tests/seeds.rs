@@ -5,37 +5,42 @@
 use std::path::Path;
 
 use millrace_sim::options::{Kinds, Profile};
+use millrace_sim::{Changes, Report};
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT: u64 = 30;
 const SWEPT_CLUSTERS: u64 = 8;
+const SWEPT_MEMBERSHIPS: u64 = 24;
 
-fn run(seed: u64, profile: Profile) -> millrace_sim::Report {
+fn run(seed: u64, profile: Profile) -> Report {
     millrace_sim::run(seed, profile, Kinds::All, false)
 }
 
 fn passes(seed: u64, profile: Profile) {
+    checked(seed, profile);
+}
+
+fn checked(seed: u64, profile: Profile) -> Report {
     let report = run(seed, profile);
-    let brokers = match profile {
-        Profile::Single => String::new(),
-        Profile::Drawn => " --cluster".to_owned(),
-        Profile::Brokers(brokers) => format!(" --cluster {brokers}"),
-        Profile::Moving(brokers) => format!(" --cluster {brokers} --moves"),
-    };
+    let brokers = profile.arguments();
     assert!(
         report.violation.is_none(),
         "{:?}\nrepro: cargo run --profile sim -p millrace-sim -- --seed {seed}{brokers} --trace",
         report.violation
     );
     assert!(report.counts.acks > 0 && report.counts.reads > 0, "seed {seed} did nothing: {report:?}");
+    report
 }
 
 /// Parses a seed file. Each line is `[moves] [BROKERS] SEED`, where `moves` forces reassignments and `BROKERS` selects
-/// a cluster. `#` begins a comment.
+/// a cluster, or it is `membership SEED`. `#` begins a comment.
 fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let text = std::fs::read_to_string(file).unwrap();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());
     let seed = |line: &str| {
+        if let Some(seed) = line.strip_prefix("membership ") {
+            return (seed.parse().unwrap(), Profile::Membership);
+        }
         let (moves, line) = line.strip_prefix("moves ").map_or((false, line), |rest| (true, rest));
         let numbers: Option<Vec<u64>> = line.split(' ').map(|number| number.parse().ok()).collect();
         match numbers.as_deref() {
@@ -73,8 +78,21 @@ fn the_first_clusters_pass() {
 }
 
 #[test]
+fn brokers_join_and_leave_in_the_first_seeds() {
+    let mut changes = Changes::default();
+    for seed in 0..SWEPT_MEMBERSHIPS {
+        changes += checked(seed, Profile::Membership).counts.changes;
+    }
+    let Changes { joins, removals, acceptors, operations, cancelled, destroyed, .. } = changes;
+    assert!(
+        ![joins, removals, acceptors, operations, cancelled, destroyed].contains(&0),
+        "a case is missing: {changes}"
+    );
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
-    for profile in [Profile::Single, Profile::Drawn, Profile::Brokers(5), Profile::Moving(5)] {
+    for profile in [Profile::Single, Profile::Drawn, Profile::Brokers(5), Profile::Moving(5), Profile::Membership] {
         for seed in [3, 4] {
             assert_eq!(run(seed, profile), run(seed, profile));
         }

@@ -56,6 +56,9 @@ enum Command {
         /// Number of brokers; with 0, the seed decides.
         #[arg(long, default_value_t = 5)]
         brokers: usize,
+        /// Let brokers join and leave; the seed decides their number.
+        #[arg(long, conflicts_with = "brokers")]
+        membership: bool,
         /// Number of threads.
         #[arg(long, default_value_t = 2)]
         threads: usize,
@@ -84,8 +87,8 @@ fn main() -> ExitCode {
         Command::Licences => licences::run(&root),
         Command::Api => api::run(&root),
         Command::Docs { check } => docs::run(&root, check),
-        Command::Sim { seeds, from, brokers, threads, go_on, trained } => {
-            sim::Sweep { from, seeds, brokers, threads, go_on, trained }.run(&root)
+        Command::Sim { seeds, from, brokers, membership, threads, go_on, trained } => {
+            sim::Sweep { from, seeds, brokers, membership, threads, go_on, trained }.run(&root)
         }
         Command::Mutations => mutations::run(&root),
         Command::Package => package::run(&root),

@@ -17,6 +17,8 @@ pub(crate) struct Sweep {
     pub(crate) seeds: u64,
     /// Number of brokers; with 0, the seed decides.
     pub(crate) brokers: usize,
+    /// Whether brokers join and leave. Then the seed decides their number.
+    pub(crate) membership: bool,
     /// Number of threads.
     pub(crate) threads: usize,
     /// Whether violations are listed instead of ending the sweep.
@@ -57,7 +59,7 @@ impl Sweep {
 
     fn simulate(&self, root: &Path, environment: &[(&str, String)]) -> Result<(), String> {
         let [from, seeds, threads] = [self.from, self.seeds, self.threads as u64].map(|number| number.to_string());
-        let cluster = format!("--cluster={}", self.brokers);
+        let cluster = if self.membership { "--membership".to_owned() } else { format!("--cluster={}", self.brokers) };
         let run = ["run", "--profile", "sim", "--locked", "--quiet", "-p", "millrace-sim", "--"];
         let options = [&cluster, "--from", &from, "--seeds", &seeds, "--threads", &threads];
         let go_on: &[&str] = if self.go_on { &["--go-on"] } else { &[] };

@@ -6,17 +6,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_cluster::Directory;
 use millrace_cluster::leaders::Leaders;
 use millrace_cluster::sessions::{LocalBroker, PeerSettings, Remembered as SeenPeer, Sessions, Start as PeerStart};
+use millrace_cluster::{Contact, Directory};
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::log::{Member, Members};
-use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, Local};
+use millrace_metadata::membership::{FEATURE_LEVEL, Founder};
+use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, Local, PeerAddress};
 use millrace_node::host::{Context, HostedMetadata, HostedSessions, Remembered};
 use millrace_node::metadata_store::{MetadataStore, Orphans, StoreOptions};
 use millrace_node::{FrontState, Settings};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::Room;
+use millrace_storage::joining::{CoFounder, Joined};
 use millrace_storage::wal::{NewStart, ProcessStart, ReportedStart, SeenStart, Wal};
 use millrace_storage::{
     DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SimDisk, TOPICS_DIR, WAL_DIR,
@@ -33,6 +35,33 @@ use crate::dice::Dice;
 /// The name of the listener that clients connect to.
 pub(super) const LISTENER: &str = "PLAINTEXT";
 
+/// The flags by which a broker finds its cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Entry {
+    /// The broker has the cluster file, or is the standalone broker of the run.
+    File,
+    /// The broker has no flags, and founds a cluster that others can join.
+    Alone,
+    /// The broker has `--join`.
+    Join {
+        /// The addresses to knock at.
+        seeds: Vec<PeerAddress>,
+        /// Its `node.id`, if that is set.
+        id: Option<BrokerId>,
+    },
+}
+
+impl Entry {
+    /// The `node.id` of a broker that joins.
+    #[must_use]
+    pub const fn node_id(&self) -> Option<BrokerId> {
+        match self {
+            Self::Join { id, .. } => *id,
+            Self::File | Self::Alone => None,
+        }
+    }
+}
+
 /// The parameters for starting a broker process.
 #[derive(Debug)]
 pub struct Start<'a> {
@@ -42,6 +71,14 @@ pub struct Start<'a> {
     pub cluster: &'a Cluster,
     /// The broker id.
     pub broker: BrokerId,
+    /// The flags by which the broker finds its cluster.
+    pub entry: &'a Entry,
+    /// The address for other brokers. Clients use the same host.
+    pub peer: &'a PeerAddress,
+    /// Whether the broker reports this release's feature level and its peer address.
+    pub is_upgraded: bool,
+    /// The members that the admitting broker knows, if this process has just joined.
+    pub contacts: Vec<Contact>,
     /// The disk.
     pub disk: &'a SimDisk,
     /// Identifies the current boot of the machine.
@@ -61,7 +98,7 @@ pub struct Start<'a> {
 /// The members and shared settings of a simulated cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The ids of all brokers; empty for a standalone broker.
+    /// The brokers of the cluster file; empty if there is none.
     pub brokers: Vec<BrokerId>,
     /// The brokers that hold only witnesses.
     pub witnesses: BTreeSet<BrokerId>,
@@ -85,10 +122,18 @@ pub fn host(broker: BrokerId) -> String {
 }
 
 /// Builds the data with which a broker registers in the metadata log.
-#[must_use]
-pub fn registration(key: ReplicaKey, rack: Option<String>, incarnation: Incarnation, role: BrokerRole) -> Broker {
-    let endpoint = Endpoint { listener: LISTENER.to_owned(), host: host(key.broker), port: 9092 };
-    Broker { id: key.broker, rack, endpoints: vec![endpoint], directory: key.directory, incarnation, role, peer: None, feature_level: 0 }
+fn registration(start: &Start<'_>, key: ReplicaKey, incarnation: Incarnation) -> Broker {
+    let is_witness = start.cluster.witnesses.contains(&key.broker);
+    Broker {
+        id: key.broker,
+        rack: start.config.value("broker.rack"),
+        endpoints: vec![Endpoint { listener: LISTENER.to_owned(), host: start.peer.host.clone(), port: 9092 }],
+        directory: key.directory,
+        incarnation,
+        role: if is_witness { BrokerRole::Witness } else { BrokerRole::Data },
+        peer: start.is_upgraded.then(|| start.peer.clone()),
+        feature_level: if start.is_upgraded { FEATURE_LEVEL } else { 0 },
+    }
 }
 
 /// Starts a broker.
@@ -124,7 +169,11 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let settings = Arc::new(Settings::new(start.config, me.incarnation, "/data".to_owned()));
     let local = Local { broker: Some(settings.broker_id), config: start.config.clone() };
     let directory = Arc::new(Directory::new(Image::new(local)));
-    let peers = sessions(&mut start, me, &wal, &directory);
+    directory.contacts().follow(&directory.image(), store.image());
+    for contact in std::mem::take(&mut start.contacts) {
+        directory.contacts().hear_of(contact);
+    }
+    let peers = sessions(&mut start, (&data_dir.identity().cluster_id, me), &wal, &directory);
     let leaders = Leaders::new(start.broker, Arc::clone(&directory), Some(start.cluster.patience));
     let context = Context {
         front: Arc::new(FrontState::new(directory, settings, start.dice.number())),
@@ -132,7 +181,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
         disk: Arc::clone(data_dir.disk()),
         room: Arc::new(Room::new(start.cluster.room)),
         timing: start.cluster.timing,
-        has_peers: !peers.is_alone(),
+        has_peers: !peers.is_alone() || start.is_upgraded,
     };
     let sessions = context.has_peers.then(|| HostedSessions::new(peers, leaders));
     let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, journal, start.sync_all_above);
@@ -144,14 +193,19 @@ fn reported_start(reported: ReportedStart) -> PeerStart {
     PeerStart { incarnation: reported.incarnation, nonce: reported.nonce }
 }
 
-fn sessions(start: &mut Start<'_>, me: ReplicaInstance, wal: &Wal, directory: &Arc<Directory>) -> Sessions {
-    let brokers = start.cluster.brokers.clone();
-    let seed = if brokers.is_empty() { 0 } else { start.dice.number() };
+fn sessions(
+    start: &mut Start<'_>,
+    (cluster_id, me): (&str, ReplicaInstance),
+    wal: &Wal,
+    directory: &Arc<Directory>,
+) -> Sessions {
+    let brokers = if *start.entry == Entry::File { start.cluster.brokers.clone() } else { Vec::new() };
+    let seed = if brokers.is_empty() && !start.is_upgraded { 0 } else { start.dice.number() };
     let boot = wal.starts();
     let starts = boot.earlier.iter().chain([&boot.current]);
     let start_of = |boot: &ProcessStart| PeerStart { incarnation: boot.incarnation, nonce: boot.nonce };
     let local = LocalBroker {
-        cluster_id: "simulated".to_owned(),
+        cluster_id: cluster_id.to_owned(),
         broker: me.key.broker,
         directory: me.key.directory,
         starts: starts.filter(|boot| boot.directory == me.key.directory).map(start_of).collect(),
@@ -217,13 +271,11 @@ fn metadata(
     let opened = Journal::open(disk, Path::new(METADATA_DIR), "metadata", options);
     let (journal, records, _report) = opened.map_err(|error| error.to_string())?;
     let key = ReplicaKey { broker: start.broker, directory: data_dir.identity().directory_id };
-    let is_witness = start.cluster.witnesses.contains(&start.broker);
-    let role = if is_witness { BrokerRole::Witness } else { BrokerRole::Data };
-    let broker = registration(key, start.config.value("broker.rack"), wal.starts().current.incarnation, role);
+    let broker = registration(start, key, wal.starts().current.incarnation);
     let mut dice = start.dice.clone();
     let options = StoreOptions {
         cluster_id: data_dir.identity().cluster_id.clone(),
-        members: members(start),
+        members: members(start, data_dir.identity().joined.as_ref()),
         broker,
         config: start.config.clone(),
         log: start.cluster.log.clone(),
@@ -233,10 +285,17 @@ fn metadata(
     Ok((store, journal))
 }
 
-fn members(start: &Start<'_>) -> Members {
+fn members(start: &Start<'_>, joined: Option<&Joined>) -> Members {
     let member = |broker: &BrokerId| (*broker, Member { host: host(*broker), port: 9092 });
-    match &start.cluster.brokers[..] {
-        [] => Members::alone(start.broker),
-        brokers => Members::new(brokers.iter().map(member).collect()),
+    let founder = |one: &CoFounder| Founder {
+        directory: one.directory_id,
+        peer: PeerAddress { host: one.host.clone(), port: one.port },
+    };
+    let founders: Vec<Founder> = joined.iter().flat_map(|joined| &joined.founders).map(founder).collect();
+    match (start.entry, &start.cluster.brokers[..]) {
+        (Entry::Join { .. }, _) if founders.is_empty() => Members::joined(),
+        (Entry::Join { .. }, _) => Members::named_by(start.broker, founders),
+        (Entry::Alone, _) | (Entry::File, []) => Members::alone(start.broker),
+        (Entry::File, brokers) => Members::new(brokers.iter().map(member).collect()),
     }
 }

@@ -7,7 +7,7 @@ use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::group::GroupEvent;
-use millrace_node::host::{Address, Message, MetadataInput, Threads, Undeliverable};
+use millrace_node::host::{Address, GossipInput, Message, MetadataInput, Threads, Undeliverable};
 use millrace_node::metadata_store::MetadataEvent;
 use millrace_protocol::BatchHeader;
 use millrace_replica::{PartitionOp, ReplicaEvent};
@@ -65,6 +65,7 @@ impl Process {
             Address::Connection(id) => Message::Connection(id, ConnectionEvent::Timer),
             Address::Sessions => Message::Sessions(SessionsEvent::Timer(at)),
             Address::Leaders => Message::Leaders(LeadersEvent::Timer),
+            Address::Gossip => Message::Gossip(GossipInput::Timer),
         };
         self.deliver(port, message);
     }
@@ -75,6 +76,9 @@ impl Process {
             Message::Metadata(input) => {
                 if let MetadataInput::Store(event) = &input {
                     port.note(format_args!("metadata {}", name(event)));
+                }
+                if let MetadataInput::Store(MetadataEvent::Command { from, .. }) = &input {
+                    port.notices.push(Notice::Asked { call: *from });
                 }
                 self.services.turn(port, core, |host| {
                     self.metadata.step(now, input, host);
@@ -102,6 +106,9 @@ impl Process {
             }
             Message::Connection(id, event) => self.connection(port, id, event),
             Message::Sessions(event) => self.step_sessions(port, [event]),
+            Message::Gossip(input) if let Some(hosted) = &mut self.sessions => {
+                self.services.turn(port, Address::Sessions, |host| hosted.step_gossip(now, input, host));
+            }
             Message::Leaders(event) if let Some(hosted) = &mut self.sessions => {
                 self.services.turn(port, Address::Sessions, |host| hosted.step_leaders(now, event, host));
             }

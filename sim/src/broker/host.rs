@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SessionsEvent, SocketEffect};
 use millrace_node::Answer;
 use millrace_node::connection::ConnectionEvent;
@@ -13,7 +14,7 @@ use millrace_node::host::{
     Observer, Pool, Supervisor, Threads, Timers, WalWrite,
 };
 use millrace_raft::ReplicaInstance;
-use millrace_replica::{ConnectionId, Part, PartitionAnswer, ReplicaEvent};
+use millrace_replica::{Caller, ConnectionId, Part, PartitionAnswer, ReplicaEvent, ReplyTo};
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, StorageJob, Upkeep};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
@@ -39,8 +40,10 @@ pub(super) struct Services {
     pub(super) has_offline_log: bool,
     /// Whether a log was closed with records that may not be durable.
     pub(super) has_unflushed_log: bool,
+    /// Whether another broker has refused this process because a clone has the same incarnation.
+    pub(super) is_cloned: bool,
     /// The current process of each peer broker with which this broker has a session.
-    reachable: BTreeMap<BrokerId, ReplicaInstance>,
+    pub(super) reachable: BTreeMap<BrokerId, ReplicaInstance>,
     open_segments: OpenSegments,
     upkeep: Upkeep,
     /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
@@ -61,6 +64,7 @@ impl Services {
             is_registered: false,
             has_offline_log: false,
             has_unflushed_log: false,
+            is_cloned: false,
             reachable: BTreeMap::new(),
             open_segments: OpenSegments::default(),
             segment_divisor: segment_divisor.max(1),
@@ -122,6 +126,10 @@ impl SimHost<'_, '_> {
                     self.port.notices.push(Notice::Acknowledged { partition, offset, high_watermark });
                 }
             }
+            Message::Connection(id, ConnectionEvent::Answer { token, answer: Answer::Metadata(result) }) => {
+                let call = ReplyTo { caller: Caller::Connection(*id), token: *token };
+                self.port.notices.push(Notice::Answered { call, result: Box::new(result.clone()) });
+            }
             _ => {}
         }
     }
@@ -179,6 +187,10 @@ impl Network for SimHost<'_, '_> {
             self.port.note(format_args!("closes {connection}: {why}"));
         }
         self.services.sent.push(Sent::Peer(effect));
+    }
+
+    fn send_datagram(&mut self, to: BrokerId, payload: Bytes) {
+        self.services.sent.push(Sent::Datagram(to, payload));
     }
 }
 
@@ -269,5 +281,6 @@ impl Observer for SimHost<'_, '_> {
 
     fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal) {
         self.port.note(format_args!("{broker}: refused, {reason:?} by_remote={by_remote}"));
+        self.services.is_cloned |= by_remote && reason == Refusal::Cloned;
     }
 }

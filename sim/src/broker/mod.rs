@@ -12,14 +12,15 @@ mod process;
 
 use std::sync::Arc;
 
-pub use boot::{Cluster, Start, host, registration, start};
+pub use boot::{Cluster, Entry, Start, host, start};
 use bytes::Bytes;
 pub use clock::Clock;
 use millrace_cluster::sessions::SocketEffect;
+use millrace_metadata::CommandResult;
 use millrace_raft::{Configuration, Status};
-use millrace_replica::{Part, PartitionView};
+use millrace_replica::{Part, PartitionView, ReplyTo};
 use millrace_types::{BrokerId, TopicPartition};
-pub use port::{Event, Happening, Net, Port, Wire};
+pub use port::{Event, Happening, Knocker, Knocking, Net, Port, Wire};
 pub use process::Process;
 
 /// The output of a process to the network.
@@ -31,6 +32,8 @@ pub enum Sent {
     Closed(u64),
     /// An operation on the sockets to other brokers.
     Peer(SocketEffect),
+    /// A datagram of gossip for this broker.
+    Datagram(BrokerId, Bytes),
 }
 
 /// An event that a broker process reports to the invariant checkers.
@@ -100,6 +103,18 @@ pub enum Notice {
     Stray {
         /// The description of the violation.
         what: String,
+    },
+    /// The metadata store has received a command.
+    Asked {
+        /// The caller, and its token.
+        call: ReplyTo,
+    },
+    /// The metadata store has answered a command.
+    Answered {
+        /// The caller, and its token.
+        call: ReplyTo,
+        /// The answer.
+        result: Box<CommandResult>,
     },
     /// An orderly stop is complete.
     StoppedCleanly,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_cluster::join::{Answers, Knock};
 use millrace_cluster::sessions::{LinkId, SessionsEvent};
 use millrace_node::host::{Address, Message, WalWrite};
 use millrace_types::{BrokerId, Instant, Now};
@@ -61,6 +62,8 @@ pub enum Wire {
         link: LinkId,
         /// The process number and broker id of the dialer.
         from: (u64, BrokerId),
+        /// The machine of the dialer, and the machine that has the dialed address.
+        machines: (usize, usize),
         /// The broker that is dialed.
         to: BrokerId,
         /// The shard that will use the connection.
@@ -120,6 +123,30 @@ pub enum Wire {
     },
 }
 
+/// The origin of a knock.
+#[derive(Debug, Clone, Copy)]
+pub struct Knocker {
+    /// The index of the machine.
+    pub machine: usize,
+    /// The process.
+    pub process: u64,
+    /// The number of the knock on that machine.
+    pub knock: u64,
+}
+
+/// An event of the knocks of one process.
+#[derive(Debug)]
+pub enum Knocking {
+    /// Another broker knocks.
+    Arrives(Knocker, Knock),
+    /// The own knock with this number has an answer or has failed, unless it has ended before.
+    Ends(u64, Answers),
+    /// The join core's timer fires, unless the core has since set it to a different time.
+    Timer(Instant),
+    /// A bound broker greets the members that it cannot reach, if that is due.
+    Greet,
+}
+
 /// Everything that can happen in a run.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "most events are messages, and a box would allocate for each")]
@@ -130,10 +157,14 @@ pub enum Happening {
     Net(Net),
     /// An event on the network between brokers.
     Wire(Wire),
+    /// An event of the knocks of the process with this number.
+    Knocking(u64, Box<Knocking>),
     /// A client wakes up.
     Client(usize),
     /// The next fault of this kind is due.
     Fault(usize),
+    /// The next action of the operator is due, in a run whose brokers join and leave.
+    Action,
     /// The machine loses power, or the process is killed.
     Crash {
         /// The process.

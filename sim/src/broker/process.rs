@@ -4,13 +4,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use millrace_cluster::join::Member;
 use millrace_cluster::sessions::SessionsEvent;
+use millrace_cluster::{Contact, Directory};
+use millrace_metadata::{Image, PeerAddress};
 use millrace_node::host::{Address, HostedGroup, HostedMetadata, HostedPartition, HostedSessions, Stage};
 use millrace_node::metadata_store::{MetadataEvent, Orphans};
 use millrace_raft::{Raft, ReplicaKey};
 use millrace_replica::{ConnectionId, Part, PartitionView};
 use millrace_storage::{DataDir, StorageJob, remove_partition_dir};
-use millrace_types::{BrokerId, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, TopicPartition};
+use uuid::Uuid;
 
 use super::connections::Client;
 use super::disk_work::Job;
@@ -127,7 +131,8 @@ impl Process {
     }
 
     /// Whether the broker accepts connections.
-    pub(super) fn is_listening(&self) -> bool {
+    #[must_use]
+    pub fn is_listening(&self) -> bool {
         self.services.is_registered && self.services.supervisor.stage() == Stage::Serving
     }
 
@@ -142,8 +147,48 @@ impl Process {
 
     /// Returns the metadata that the broker has published.
     #[must_use]
-    pub fn image(&self) -> Arc<millrace_metadata::Image> {
-        self.services.context.front.directory.image()
+    pub fn image(&self) -> Arc<Image> {
+        self.directory().image()
+    }
+
+    /// Returns the metadata on the broker's disk. A broker publishes it only once it is registered.
+    #[must_use]
+    pub const fn durable_image(&self) -> &Arc<Image> {
+        self.metadata.store().image()
+    }
+
+    /// Returns the state that the broker publishes to its threads.
+    #[must_use]
+    pub fn directory(&self) -> &Arc<Directory> {
+        &self.services.context.front.directory
+    }
+
+    /// Returns the id of the cluster that the data directory is bound to.
+    #[must_use]
+    pub fn cluster_id(&self) -> &str {
+        &self.data_dir.identity().cluster_id
+    }
+
+    /// Returns this process as it presents itself in knocks.
+    #[must_use]
+    pub fn member(&self, address: PeerAddress) -> Member {
+        let (ReplicaKey { broker, directory }, incarnation) = (self.key(), self.incarnation());
+        let founder =
+            self.data_dir.identity().joined.as_ref().map_or(DirectoryId(Uuid::nil()), |joined| joined.founder);
+        let contact = Contact { broker, directory, incarnation, address };
+        Member { cluster_id: self.cluster_id().to_owned(), founder, contact }
+    }
+
+    /// Whether other brokers refuse this process because it has a clone. Only a restart ends that.
+    #[must_use]
+    pub const fn is_cloned(&self) -> bool {
+        self.services.is_cloned
+    }
+
+    /// Whether this process has a session with `broker`.
+    #[must_use]
+    pub fn has_session(&self, broker: BrokerId) -> bool {
+        self.services.reachable.contains_key(&broker)
     }
 
     /// Returns the views of the replicas, in the order of their partitions.

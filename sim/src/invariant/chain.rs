@@ -1,26 +1,30 @@
-//! Invariant I14: all brokers at the same metadata epoch have applied the same entries.
+//! Invariant I14: one entry is chosen for each slot of the metadata log. So all brokers at the same metadata epoch have
+//! applied the same entries.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use millrace_metadata::ChainHash;
+use millrace_metadata::Image;
 use millrace_types::BrokerId;
 
-use super::violation;
+use super::{replayed, violation};
 use crate::observed::Violation;
 
-/// For each metadata epoch, the hash of the applied entries and the first broker seen with that hash.
+/// For each cluster and metadata epoch, the first image seen and the broker that had it.
 #[derive(Debug, Default)]
-pub struct Chains(BTreeMap<u64, (String, BrokerId)>);
+pub struct Chains(BTreeMap<(String, u64), (Arc<Image>, BrokerId)>);
 
 impl Chains {
-    /// Checks `hash`, which covers all entries that `broker` has applied up to `epoch`.
+    /// Checks the image of `broker`. Its hash covers all entries that the broker has applied.
     ///
     /// # Errors
-    /// Another broker has a different hash at this epoch.
-    pub fn check(&mut self, broker: BrokerId, epoch: u64, hash: &ChainHash) -> Result<(), Violation> {
-        let (known, first) = self.0.entry(epoch).or_insert_with(|| (hash.to_string(), broker));
-        if *known == hash.to_string() {
-            return Ok(());
+    /// Another broker has a different hash at this epoch, or a different state (I15).
+    pub fn check(&mut self, broker: BrokerId, image: &Arc<Image>) -> Result<(), Violation> {
+        let epoch = image.epoch();
+        let slot = (image.cluster_id().to_owned(), epoch);
+        let (known, first) = self.0.entry(slot).or_insert_with(|| (Arc::clone(image), broker));
+        if known.hash() == image.hash() {
+            return replayed::check((*first, known), (broker, image));
         }
         violation("chain", format!("brokers {first} and {broker} have applied different metadata at epoch {epoch}"))
     }

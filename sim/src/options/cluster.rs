@@ -29,7 +29,7 @@ impl Drift {
 pub struct ClusterOptions {
     /// Whether the run uses cluster mode rather than a standalone broker. A cluster can consist of one broker.
     pub founded: bool,
-    /// Number of brokers.
+    /// Number of machines. Each has a broker, unless brokers join and leave.
     pub brokers: usize,
     /// The indexes of the witness-only brokers.
     pub witnesses: Vec<usize>,
@@ -118,6 +118,9 @@ impl ClusterOptions {
         let brokers = match profile {
             Profile::Single => return Self::default(),
             Profile::Drawn => usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 4, 5, 5])).unwrap_or(3),
+            Profile::Membership => {
+                usize::try_from(dice.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6])).unwrap_or(3)
+            }
             Profile::Brokers(brokers) | Profile::Moving(brokers) => brokers,
         };
         let size = |dice: &mut Dice, choices: &[u64]| usize::try_from(dice.pick(choices)).unwrap_or(1);
@@ -260,26 +263,34 @@ impl Options {
     /// that two intact copies remain.
     #[must_use]
     pub const fn moved_replicas_min(&self) -> u64 {
-        if self.cluster.replaced.is_some() || self.cluster.corrupt_machine.is_some() { 3 } else { 1 }
+        if self.destroys_disks() || self.cluster.corrupt_machine.is_some() { 3 } else { 1 }
     }
 
     /// Whether leaders have no reason to change: the run has no faults, reassignments or early preferred leader
     /// elections.
     #[must_use]
     pub const fn leaders_stay(&self) -> bool {
-        self.faults.is_calm() && self.cluster.moves_ms == 0 && self.cluster.patience.is_none()
+        self.faults.is_calm() && !self.moves_replicas() && self.cluster.patience.is_none()
     }
 
     /// Whether a permanent topic has a single replica per partition for the whole run.
     #[must_use]
     pub fn is_alone(&self, topic: &str) -> bool {
-        self.replicas_of(topic) == 1 && self.cluster.moves_ms == 0
+        self.replicas_of(topic) == 1 && !self.moves_replicas()
     }
 
     /// The minimum replication factor of a new topic.
     #[must_use]
     pub const fn replicas_min(&self) -> u64 {
-        if self.cluster.replaced.is_some() { 3 } else { 1 }
+        if self.destroys_disks() { 3 } else { 1 }
+    }
+
+    const fn destroys_disks(&self) -> bool {
+        self.cluster.replaced.is_some() || matches!(&self.membership, Some(membership) if membership.destroys)
+    }
+
+    const fn moves_replicas(&self) -> bool {
+        self.cluster.moves_ms > 0 || self.membership.is_some()
     }
 }
 

@@ -135,6 +135,10 @@ pub(super) fn consumer_config(name: &str, options: &Options, dice: &mut Dice) ->
     config.auto_commit = false;
     config.allow_auto_create_topics = false;
     config.fetch_max_wait = Duration::from_millis(dice.pick(&[10, 50, 250, 250]));
+    if options.membership.is_some() {
+        // These runs wait for seconds while no record is written. Empty fetches would be most of their work.
+        config.fetch_max_wait = config.fetch_max_wait.max(Duration::from_millis(250));
+    }
     config.fetch_max_bytes = i32::try_from(options.fetch_bytes).unwrap_or(1_000);
     config.max_partition_fetch_bytes = dice.pick(&[1, 300, 1 << 20]);
     // A fetch whose minimum size exceeds its maximum size would always wait until its timeout.

@@ -51,7 +51,9 @@ pub(super) struct Moves {
 impl Moves {
     pub(super) fn new(options: &Options) -> Self {
         let witnesses = &options.cluster.witnesses;
-        let brokers = (0..options.cluster.brokers).filter(|at| !witnesses.contains(at));
+        // If brokers join and leave, some of these ids are not registered, and the cluster refuses the request.
+        let ids = options.membership.as_ref().map_or(options.cluster.brokers, |membership| membership.first + 1);
+        let brokers = (0..ids).filter(|at| !witnesses.contains(at));
         let topic = |name: &str, partitions, replicas: usize| Topic {
             name: name.to_owned(),
             partitions,

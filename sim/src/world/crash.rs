@@ -1,11 +1,15 @@
 //! Starts and crashes broker processes, and checks which data has survived.
 
+use millrace_cluster::Contact;
 use millrace_storage::CrashKind;
+use millrace_types::BrokerId;
 
+use super::machine::Duty;
 use super::network::home;
 use super::setup::config;
 use super::{Phase, World};
-use crate::broker::{self, Happening, Net, Notice};
+use crate::broker::{self, Entry, Happening, Net, Notice, Process};
+use crate::invariant::linearizable::Asked;
 use crate::invariant::watermark::{self, Watermarks};
 
 impl World {
@@ -15,6 +19,9 @@ impl World {
         let number = machine.number();
         machine.notices.clear();
         machine.process = None;
+        machine.blank = None;
+        machine.door.close();
+        machine.asked = Asked::default();
         machine.paused = None;
         machine.channels.clear();
         machine.disk = machine.disk.crash(if power { CrashKind::Power } else { CrashKind::Process });
@@ -50,13 +57,14 @@ impl World {
         self.after(pause, Happening::Start(at));
     }
 
-    /// Starts the broker on machine `at`, unless it is running.
+    /// Starts the broker on machine `at`, unless it is running or the machine is spare.
     pub(super) fn start(&mut self, at: usize) {
-        if self.brokers[at].process.is_some() {
+        if self.brokers[at].number() > 0 || self.brokers[at].duty == Duty::Spare {
             return;
         }
         self.starts += 1;
         self.copy_disk(at);
+        self.copy_for_clone(at);
         let percent = self.options.faults.start_power_percent;
         if self.phase == Phase::Safety && self.fault_dice.chance(percent) && self.brokers[at].may_restart() {
             let changes = self.fault_dice.below(80);
@@ -64,17 +72,33 @@ impl World {
             let within = self.fault_dice.between(1, 60_000);
             self.after(within, Happening::Crash { process: self.starts, power: true });
         }
+        self.brokers[at].off = false;
+        match self.brokers[at].entry {
+            Entry::Join { .. } => self.start_joining(at, self.starts),
+            Entry::File | Entry::Alone => self.start_bound(at, self.starts, Vec::new()),
+        }
+    }
+
+    /// Starts the broker of a bound directory, or one that founds a cluster without knocking. `contacts` come from
+    /// the member that has just admitted it.
+    pub(super) fn start_bound(&mut self, at: usize, number: u64, contacts: Vec<Contact>) {
+        let own = self.brokers[at].broker;
+        let others: Vec<BrokerId> =
+            self.members().map(|other| other.broker).filter(|id| *id != own && id.0 >= 0).collect();
         let dice = self.dice.split();
         let config = config(&self.options, self.brokers[at].broker);
         let machine = &mut self.brokers[at];
-        machine.off = false;
-        for other in self.cluster.brokers.iter().filter(|other| **other != machine.broker) {
-            *machine.missed_starts.entry(*other).or_default() += 1;
+        for other in others {
+            *machine.missed_starts.entry(other).or_default() += 1;
         }
         let started = broker::start(broker::Start {
-            number: self.starts,
+            number,
             cluster: &self.cluster,
             broker: machine.broker,
+            entry: &machine.entry,
+            peer: &machine.peer,
+            is_upgraded: machine.is_upgraded,
+            contacts,
             disk: &machine.disk,
             boot_id: format!("boot-{}", machine.boot),
             config: &config,
@@ -85,27 +109,39 @@ impl World {
         });
         let off = machine.power_went_off();
         match started {
-            Ok(process) if !off => {
-                let (number, incarnation) = (self.starts, process.incarnation());
-                machine.watermarks = Watermarks::default();
-                machine.key = Some(process.key());
-                machine.process = Some(Box::new(process));
-                let broker = machine.broker;
-                self.trace.line(self.micros(), format_args!("start {number} incarnation {incarnation}"));
-                let result = self.epochs.started(broker, incarnation);
-                self.history.check(result);
-                self.with_process(at, |process, port| process.begin(port));
-            }
+            Ok(process) if !off => self.begin(at, process),
             Ok(_) => self.crash(at, true),
-            Err(error) => {
-                let excused = off || machine.disk_is_limited() || machine.is_disk_at_fault();
-                self.trace.line(self.micros(), format_args!("start {} failed: {error}", self.starts));
-                if !excused {
-                    self.history.violated("start", format!("the broker does not start: {error}"));
-                }
-                self.crash(at, off);
-            }
+            Err(error) => self.start_failed(at, &error),
         }
+    }
+
+    /// Ends a process that cannot start. Only a fault of its disk excuses that.
+    pub(super) fn start_failed(&mut self, at: usize, error: &str) {
+        let machine = &self.brokers[at];
+        let off = machine.power_went_off();
+        // A clone inherits the faults of the original's disk.
+        let excused = off || machine.disk_is_limited() || machine.is_disk_at_fault() || machine.duty == Duty::Intruder;
+        self.trace.line(self.micros(), format_args!("start {} failed: {error}", self.starts));
+        if !excused {
+            self.history.violated("start", format!("the broker does not start: {error}"));
+        }
+        self.crash(at, off);
+    }
+
+    /// Records the start of `process` on machine `at`, and lets its cores begin.
+    fn begin(&mut self, at: usize, process: Process) {
+        let (number, key, incarnation) = (process.number(), process.key(), process.incarnation());
+        self.trace.line(self.micros(), format_args!("start {number} incarnation {incarnation}"));
+        let machine = &mut self.brokers[at];
+        machine.watermarks = Watermarks::default();
+        if machine.duty == Duty::Member {
+            (machine.key, machine.cluster_id) = (Some(key), Some(process.cluster_id().to_owned()));
+            self.history.check(self.epochs.started(key.broker, incarnation));
+            self.watch_binding(at);
+        }
+        self.open_door(at, &process);
+        self.brokers[at].process = Some(Box::new(process));
+        self.with_process(at, Process::begin);
     }
 
     /// Passes a notice from the process to the checkers.
@@ -134,10 +170,13 @@ impl World {
                 }
             }
             Notice::Reachable { peer, by } => {
-                if let Some(other) = self.brokers.iter_mut().find(|machine| machine.broker == *peer) {
-                    other.missed_starts.insert(*by, 0);
+                if let Some(other) = self.place_of(*peer) {
+                    self.brokers[other].missed_starts.insert(*by, 0);
                 }
+                self.watch_session(at, *peer);
             }
+            Notice::Asked { call } => self.command_asked(at, *call),
+            Notice::Answered { call, result } => self.command_answered(at, *call, result),
             Notice::Stray { what } => self.history.violated("fence", what.clone()),
             Notice::Offline { partition } => {
                 let machine = &mut self.brokers[at];

@@ -42,10 +42,13 @@ impl World {
         means.get(kind).copied().unwrap_or(0)
     }
 
-    /// Draws the index of a machine.
+    /// Draws the index of a member's machine.
     pub(super) fn any_machine(&mut self) -> usize {
-        let count = self.brokers.len() as u64;
-        if count == 1 { 0 } else { usize::try_from(self.fault_dice.below(count)).unwrap_or(0) }
+        match self.members_where(|_| true)[..] {
+            [] => 0,
+            [only] => only,
+            ref members => self.fault_dice.pick(members),
+        }
     }
 
     /// Begins the safety phase: starts the clients and schedules the faults.
@@ -75,7 +78,7 @@ impl World {
         let at = self.any_machine();
         let may_restart = self.brokers[at].may_restart();
         match kind {
-            0 if may_restart && self.brokers[at].process.is_some() => self.crash(at, false),
+            0 if may_restart && self.brokers[at].number() > 0 => self.crash(at, false),
             1 if may_restart => self.lose_power(at),
             2 if may_restart => self.stop(at),
             3 => self.fail_a_flush(at),
@@ -99,7 +102,7 @@ impl World {
     }
 
     /// Asks the broker to stop cleanly. A broker that is not ready yet is killed instead.
-    fn stop(&mut self, at: usize) {
+    pub(super) fn stop(&mut self, at: usize) {
         let machine = &self.brokers[at];
         if machine.process.is_none() || machine.paused.is_some() {
             return;
@@ -132,7 +135,7 @@ impl World {
     /// Makes several or all machines lose power at almost the same time.
     fn black_out(&mut self) {
         let all = self.fault_dice.chance(50);
-        for at in 0..self.brokers.len() {
+        for at in self.members_where(|_| true) {
             if self.brokers[at].may_restart() && (all || self.fault_dice.chance(50)) {
                 self.lose_power(at);
             }
@@ -229,7 +232,7 @@ impl World {
         self.resume(number);
         if armed {
             self.crash(at, true);
-        } else if self.brokers[at].process.is_some() && (faulty || restart) {
+        } else if self.brokers[at].number() > 0 && (faulty || restart) {
             self.crash(at, false);
         }
     }

@@ -1,14 +1,18 @@
 //! One machine: its disk, its clocks, and the broker's process while it runs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use millrace_metadata::{Image, PeerAddress};
 use millrace_node::host::Address;
 use millrace_raft::ReplicaKey;
 use millrace_storage::{Disk, SimDisk};
 use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
 
-use crate::broker::{Clock, Happening, Notice, Process};
+use super::membership::{Blank, Door};
+use crate::broker::{self, Clock, Entry, Happening, Notice, Process};
 use crate::ghost::Mirror;
+use crate::invariant::linearizable::Asked;
 use crate::invariant::watermark::Watermarks;
 use crate::queue::Micros;
 
@@ -16,9 +20,40 @@ use crate::queue::Micros;
 /// handshake lists only the broker's last 32 starts, and the peer must recognize one of them.
 const MISSED_STARTS_MAX: u64 = 4;
 
+/// Stands for the broker id of a machine that is spare or blank.
+pub(super) const NO_BROKER: BrokerId = BrokerId(-1);
+
+/// The part that a machine has in the run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Duty {
+    /// The machine is off, and its disk is empty.
+    Spare,
+    /// Its broker belongs to the cluster, or is meant to join it.
+    Member,
+    /// The cluster must refuse its broker. The checkers ignore that broker's own state.
+    Intruder,
+}
+
 /// One machine and the broker on it.
 pub(super) struct Machine {
     pub(super) broker: BrokerId,
+    pub(super) duty: Duty,
+    /// The address for other brokers. Clients use the same host.
+    pub(super) peer: PeerAddress,
+    /// The flags by which the broker finds its cluster.
+    pub(super) entry: Entry,
+    /// Whether the next start runs this release, and not the previous one.
+    pub(super) is_upgraded: bool,
+    /// Whether the operator has ever changed the release.
+    pub(super) was_upgraded: bool,
+    /// The cluster that the disk is bound to. `None` until a process has started on the current disk.
+    pub(super) cluster_id: Option<String>,
+    /// The process while the directory is blank. It runs only the join core.
+    pub(super) blank: Option<Blank>,
+    pub(super) door: Door,
+    /// The durable metadata, as last seen.
+    pub(super) image: Option<Arc<Image>>,
+    pub(super) asked: Asked,
     pub(super) clock: Clock,
     pub(super) disk: SimDisk,
     /// No disk operation completes before this time.
@@ -62,6 +97,16 @@ impl Machine {
     pub(super) fn new(broker: BrokerId, disk: SimDisk) -> Self {
         Self {
             broker,
+            duty: Duty::Member,
+            peer: PeerAddress { host: broker::host(broker), port: 9093 },
+            entry: Entry::File,
+            is_upgraded: false,
+            was_upgraded: false,
+            cluster_id: None,
+            blank: None,
+            door: Door::default(),
+            image: None,
+            asked: Asked::default(),
             clock: Clock::default(),
             disk,
             disk_hangs_until: 0,
@@ -104,7 +149,11 @@ impl Machine {
 
     /// The number of the running process, or 0 if the broker is down.
     pub(super) fn number(&self) -> u64 {
-        self.process.as_deref().map_or(0, Process::number)
+        self.process
+            .as_deref()
+            .map(Process::number)
+            .or_else(|| self.blank.as_ref().map(|blank| blank.number))
+            .unwrap_or(0)
     }
 
     /// Whether the power has failed during a disk operation.

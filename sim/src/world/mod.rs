@@ -4,8 +4,10 @@ mod clients;
 mod corruption;
 mod crash;
 mod faults;
+mod images;
 mod machine;
 mod members;
+mod membership;
 mod network;
 mod recreated;
 mod replace;
@@ -16,10 +18,12 @@ mod verdict;
 mod watch;
 mod wire;
 
-pub use report::{Counts, Report};
+pub use report::{Changes, Counts, Report};
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use millrace_metadata::Image;
 use millrace_raft::ReplicaKey;
 use millrace_storage::FaultPlan;
 use millrace_types::{Now, TopicPartition};
@@ -37,6 +41,7 @@ use crate::trace::Trace;
 
 use clients::Seat;
 use machine::Machine;
+use membership::Operator;
 use network::Link;
 use replace::Replacement;
 use wire::Wires;
@@ -80,7 +85,7 @@ struct World {
     /// The fault plan for new simulated disks.
     plan: FaultPlan,
     replacement: Replacement,
-    /// The replicas whose disks were replaced, and whose hard state is therefore lost.
+    /// The replicas whose disks were replaced or destroyed, and whose hard state is therefore lost.
     gone: BTreeSet<ReplicaKey>,
     /// The connections between brokers, and the blocked routes.
     wires: Wires,
@@ -97,6 +102,9 @@ struct World {
     epochs: Epochs,
     ghosts: Ghosts,
     chains: Chains,
+    /// The image of the open cluster with the highest epoch that any broker has applied.
+    newest: Option<Arc<Image>>,
+    operator: Operator,
     /// The number of replicas that were deleted after a reassignment.
     retired: u64,
     /// The time since which each partition has had no leader. Tracked only after the faults end.

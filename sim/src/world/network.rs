@@ -32,7 +32,7 @@ pub(super) struct Link {
 impl World {
     /// Connects a client to the broker at `host`.
     pub(super) fn connect(&mut self, seat: usize, connection: ConnectionId, host: &str) {
-        let at = self.brokers.iter().position(|machine| crate::broker::host(machine.broker) == host);
+        let at = self.members_where(|machine| machine.peer.host == host).pop();
         let link = self.new_link(at.unwrap_or(0));
         self.links.insert(link, Link { seat, connection, up: 0, down: 0 });
         self.send_up(link, if at.is_some() { Net::Connect(link) } else { Net::Lost(link) });
@@ -107,6 +107,7 @@ impl World {
             match one {
                 Sent::Frame(link, bytes) => self.send_down(link, Net::Down(link, bytes)),
                 Sent::Closed(link) => self.send_down(link, Net::Lost(link)),
+                Sent::Datagram(to, payload) => self.send_datagram(at, to, payload),
                 Sent::Peer(effect) => self.send_wired(at, process, effect),
             }
         }

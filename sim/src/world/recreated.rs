@@ -32,7 +32,7 @@ impl World {
 
     /// Returns partition 0 of each recreated topic that exists now, with its leader's view if it has a leader.
     fn recreated(&self) -> BTreeMap<Part, (TopicPartition, Option<Arc<PartitionView>>)> {
-        let Some(process) = self.brokers[0].process.as_deref().filter(|_| self.options.cluster.churned_clients) else {
+        let Some(process) = self.first_process().filter(|_| self.options.cluster.churned_clients) else {
             return BTreeMap::new();
         };
         let image = process.image();

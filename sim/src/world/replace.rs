@@ -10,6 +10,7 @@
 use millrace_storage::{CrashKind, SimDisk};
 use millrace_types::BrokerId;
 
+use super::machine::Duty;
 use super::{Phase, World};
 use crate::ghost::Mirror;
 
@@ -64,7 +65,7 @@ impl World {
     }
 
     /// Whether every other broker has had contact with the current process of machine `at`.
-    fn is_known_to_all(&self, at: usize) -> bool {
+    pub(super) fn is_known_to_all(&self, at: usize) -> bool {
         self.brokers[at].process.is_some() && self.brokers[at].missed_starts.values().all(|starts| *starts == 0)
     }
 
@@ -80,16 +81,18 @@ impl World {
     }
 
     /// Powers the machine off and replaces its disk.
-    fn swap(&mut self, at: usize, disk: SimDisk) {
+    pub(super) fn swap(&mut self, at: usize, disk: SimDisk) {
         let broker = self.brokers[at].broker;
         self.trace.line(self.micros(), format_args!("the disk of {broker} is replaced"));
         // `crash` also schedules the restart. If the broker is already down, its restart is already scheduled.
-        if self.brokers[at].process.is_some() {
+        if self.brokers[at].number() > 0 {
             self.crash(at, true);
         }
-        self.epochs.forget(broker);
         let machine = &mut self.brokers[at];
-        machine.disk = disk;
+        if machine.duty == Duty::Member {
+            self.epochs.forget(broker);
+        }
+        (machine.disk, machine.cluster_id) = (disk, None);
         if let Some(key) = machine.key.take() {
             self.gone.insert(key);
             self.ghosts.values_mut().for_each(|ghost| drop(ghost.held.remove(&key)));

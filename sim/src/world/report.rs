@@ -1,5 +1,6 @@
 //! The result of a run.
 
+use std::fmt;
 use std::ops::AddAssign;
 
 use super::{BEGIN, World};
@@ -25,6 +26,53 @@ pub struct Counts {
     pub commits: u64,
     /// Replicas deleted after a reassignment.
     pub moves: u64,
+    /// The changes of membership.
+    pub changes: Changes,
+}
+
+/// Counts the changes of membership, to show which cases a sweep has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Changes {
+    /// Brokers that registered for the first time in an open cluster.
+    pub joins: u64,
+    /// Brokers that were removed.
+    pub removals: u64,
+    /// Changes of the acceptors.
+    pub acceptors: u64,
+    /// Operations of the operator that reached their aim.
+    pub operations: u64,
+    /// Operations that were cancelled.
+    pub cancelled: u64,
+    /// Lost brokers that the cluster replaced by itself.
+    pub healed: u64,
+    /// Disks that were wiped or lost.
+    pub destroyed: u64,
+    /// Clones, and blank brokers that asked for the id of a running one.
+    pub intruders: u64,
+}
+
+impl AddAssign for Changes {
+    fn add_assign(&mut self, other: Self) {
+        self.joins += other.joins;
+        self.removals += other.removals;
+        self.acceptors += other.acceptors;
+        self.operations += other.operations;
+        self.cancelled += other.cancelled;
+        self.healed += other.healed;
+        self.destroyed += other.destroyed;
+        self.intruders += other.intruders;
+    }
+}
+
+impl fmt::Display for Changes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { joins, removals, acceptors, operations, cancelled, healed, destroyed, intruders } = self;
+        write!(
+            f,
+            "{joins} brokers joined, {removals} removed, {acceptors} changes of acceptors, {operations} operations done, \
+             {cancelled} cancelled, {healed} brokers healed, {destroyed} disks destroyed, {intruders} intruders"
+        )
+    }
 }
 
 impl AddAssign for Counts {
@@ -37,6 +85,7 @@ impl AddAssign for Counts {
         self.elections += other.elections;
         self.commits += other.commits;
         self.moves += other.moves;
+        self.changes += other.changes;
     }
 }
 
@@ -75,6 +124,7 @@ impl World {
                 power_losses: self.brokers.iter().map(|machine| machine.boot - 1).sum(),
                 elections: self.ghosts.values().map(|ghost| ghost.leaders.len() as u64).sum(),
                 moves: self.retired,
+                changes: self.operator.changes,
                 commits: self.ghosts.values().map(|ghost| ghost.committed.len() as u64).sum(),
             },
             time: self.now.instant.as_micros() - BEGIN,

@@ -8,6 +8,7 @@ use millrace_storage::{FaultPlan, SimDisk};
 use millrace_types::BrokerId;
 
 use super::machine::Machine;
+use super::membership::Operator;
 use super::replace::Replacement;
 use super::wire::Wires;
 use super::{BEGIN, HEAL, Phase, World};
@@ -68,6 +69,8 @@ impl World {
             epochs: Epochs::default(),
             ghosts: BTreeMap::new(),
             chains: Chains::default(),
+            newest: None,
+            operator: Operator::default(),
             retired: 0,
             leaderless: BTreeMap::new(),
             phase: Phase::Setup,
@@ -85,11 +88,15 @@ impl World {
                 known.durable = topic.is_durable();
             }
         }
+        self.prepare_roster();
         self.seat_admin();
         for at in 0..self.brokers.len() {
             self.after(0, Happening::Start(at));
         }
         self.after(0, Happening::Look);
+        if self.options.membership.is_some() {
+            self.after(1, Happening::Action);
+        }
     }
 }
 
@@ -117,6 +124,9 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     if let Some(rack) = u64::from(broker.0.cast_unsigned()).checked_rem(options.cluster.racks) {
         values.push(("broker.rack", rack_name(rack)));
         values.push(("replica.selector.class", RACK_AWARE_SELECTOR.to_owned()));
+    }
+    if let Some(timeout) = options.membership.as_ref().and_then(|membership| membership.lost_timeout) {
+        values.push(("broker.lost.timeout.ms", timeout.as_millis().to_string()));
     }
     let known = values.iter().map(|(key, value)| (*key, value.as_str()));
     BrokerConfig::new(known).unwrap_or_else(|error| panic!("the simulator's own configuration is wrong: {error:?}"))

@@ -6,6 +6,7 @@ use millrace_replica::ReplicaEvent;
 use millrace_types::TopicPartition;
 
 use super::World;
+use super::machine::{Duty, Machine};
 use crate::broker::{Clock, Event, Happening, Net, Port, Process, Wire};
 use crate::observed::Part;
 use crate::queue::Micros;
@@ -26,6 +27,11 @@ impl World {
         self.queue.push(self.micros() + delay, happening);
     }
 
+    /// The machines whose brokers belong to the cluster, or are meant to join it.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Machine> {
+        self.brokers.iter().filter(|machine| machine.duty == Duty::Member)
+    }
+
     /// Returns the index of the machine that runs `process`.
     pub(super) fn machine_of(&self, process: u64) -> Option<usize> {
         self.brokers.iter().position(|machine| machine.number() == process && process > 0)
@@ -42,10 +48,16 @@ impl World {
                     self.broker(at, event);
                 }
             }
+            Happening::Knocking(process, event) => {
+                if let Some(at) = self.machine_of(process) {
+                    self.knocking(at, *event);
+                }
+            }
             Happening::Net(net) => self.net(net),
             Happening::Wire(wire) => self.wire(wire),
             Happening::Client(seat) => self.client_wakes(seat),
             Happening::Fault(kind) => self.fault(kind),
+            Happening::Action => self.act(),
             Happening::Crash { process, power } => {
                 if let Some(at) = self.machine_of(process) {
                     self.crash(at, power);
@@ -63,7 +75,9 @@ impl World {
     /// Holds the event back and returns `None` if its target process is paused. Otherwise returns the event.
     fn defer_if_paused(&mut self, happening: Happening) -> Option<Happening> {
         let at = match &happening {
-            Happening::Broker(process, _) | Happening::Wire(Wire::Dialed { process, .. }) => self.machine_of(*process),
+            Happening::Broker(process, _)
+            | Happening::Knocking(process, _)
+            | Happening::Wire(Wire::Dialed { process, .. }) => self.machine_of(*process),
             Happening::Wire(
                 Wire::Frame { link, accepted, .. }
                 | Wire::End { link, accepted }
@@ -163,8 +177,10 @@ impl World {
             self.crash(at, true);
             return None;
         }
-        for notice in std::mem::take(&mut self.brokers[at].notices) {
-            self.notice(at, &notice);
+        let notices = std::mem::take(&mut machine.notices);
+        if machine.duty == Duty::Member {
+            self.watch_image(at);
+            notices.iter().for_each(|notice| self.notice(at, notice));
         }
         self.deliver(at, number, sent);
         Some(result)
@@ -182,7 +198,7 @@ impl World {
         let members =
             matches!(&event, Event::Message(Message::Replica(_, ReplicaEvent::Start | ReplicaEvent::WriteDone { .. })));
         self.with_process(at, |process, port| process.handle(port, event));
-        if let Some(partition) = changed {
+        if let Some(partition) = changed.filter(|_| self.brokers[at].duty == Duty::Member) {
             if members {
                 self.watch_members(at, partition);
             }

@@ -9,7 +9,7 @@ use millrace_replica::PartitionView;
 use millrace_types::Offset;
 
 use super::{Phase, World};
-use crate::broker::Happening;
+use crate::broker::{Happening, Process};
 use crate::invariant::{FinalLog, metadata};
 use crate::observed::Part;
 use crate::workload::decode;
@@ -36,12 +36,14 @@ impl World {
                 self.phase = Phase::Comparison;
                 self.trace.line(self.micros(), format_args!("healed"));
                 self.seat_readers();
+                self.probe_decisions();
             }
             Phase::Comparison if is_over => self.verdict(),
             _ => {}
         }
         self.check_leaders();
-        self.check_chains();
+        self.care();
+        self.check_membership();
         if late && self.phase != Phase::Done {
             let missing = self.missing().unwrap_or_else(|| "the broker is not ready".to_owned());
             self.history.violated("liveness", format!("the cluster did not recover in time: {missing}"));
@@ -52,7 +54,7 @@ impl World {
         }
         // Act as the operator: after a failed disk operation, only a restart makes the broker work again.
         for at in 0..self.brokers.len() {
-            let needs_restart = self.brokers[at].process.as_deref().is_some_and(crate::broker::Process::needs_restart);
+            let needs_restart = self.brokers[at].process.as_deref().is_some_and(Process::needs_restart);
             if needs_restart && !self.has_only_corruption(at) && self.fault_dice.chance(10) {
                 self.crash(at, false);
             }
@@ -77,17 +79,17 @@ impl World {
     fn founded(&self) -> bool {
         let topics = &self.options.topics;
         let has = |image: &Image| topics.iter().all(|topic| image.topic(topic.name).is_some());
-        let ready = self.brokers.iter().all(|machine| {
+        let ready = self.members().all(|machine| {
             machine.is_ready() && machine.process.as_deref().is_some_and(|process| has(&process.image()))
         });
-        ready && self.history.churned.len() >= topics.len()
+        ready && self.history.churned.len() >= topics.len() && !self.is_founding_disturbed()
     }
 
     /// Returns the read view of the newest leader of each partition of the permanent topics.
     pub(super) fn leaders(&self) -> BTreeMap<Part, Arc<PartitionView>> {
         let mut leaders: BTreeMap<Part, Arc<PartitionView>> = BTreeMap::new();
         for (at, machine) in self.brokers.iter().enumerate() {
-            for view in machine.process.as_deref().into_iter().flat_map(crate::broker::Process::views) {
+            for view in machine.process.as_deref().into_iter().flat_map(Process::views) {
                 let (Some(part), Some(epoch)) = (self.part(at, view.partition), view.leader_epoch()) else { continue };
                 if leaders.get(&part).and_then(|known| known.leader_epoch()).is_none_or(|known| known < epoch) {
                     leaders.insert(part, Arc::clone(view));
@@ -105,6 +107,9 @@ impl World {
     }
 
     fn missing(&mut self) -> Option<String> {
+        if let Some(unsettled) = self.unsettled_membership() {
+            return Some(unsettled);
+        }
         let mut ends = self.ends();
         match self.recreated_ends() {
             Ok(recreated) => ends.extend(recreated),
@@ -113,7 +118,7 @@ impl World {
         let missing =
             self.seats.iter_mut().filter_map(|seat| seat.client.as_mut()).find_map(|client| client.missing(&ends));
         let unready = || {
-            let unready = self.brokers.iter().find(|machine| !machine.is_ready())?;
+            let unready = self.members().find(|machine| !machine.is_ready())?;
             Some(format!("broker {} is not ready", unready.broker))
         };
         let missing =
@@ -128,14 +133,9 @@ impl World {
         intact.find(|part| !leaders.contains_key(*part)).map(|part| format!("{part} has no leader"))
     }
 
-    /// Checks that brokers at the same metadata epoch have applied the same entries.
-    fn check_chains(&mut self) {
-        for machine in &self.brokers {
-            let Some(process) = &machine.process else { continue };
-            let image = process.image();
-            let result = self.chains.check(machine.broker, image.epoch(), &image.hash());
-            self.history.check(result);
-        }
+    /// The process of the first member, if it runs.
+    pub(super) fn first_process(&self) -> Option<&Process> {
+        self.members().next()?.process.as_deref()
     }
 
     /// Whether all running brokers have applied the same metadata.
@@ -146,12 +146,12 @@ impl World {
     }
 
     fn settled(&mut self) -> bool {
-        self.brokers.iter().all(super::machine::Machine::is_ready) && self.agrees() && self.missing().is_none()
+        self.members().all(super::machine::Machine::is_ready) && self.agrees() && self.missing().is_none()
     }
 
     fn verdict(&mut self) {
         self.phase = Phase::Done;
-        let Some(process) = &self.brokers[0].process else { return };
+        let Some(process) = self.first_process() else { return };
         let mut logs = BTreeMap::new();
         let mut found = Vec::new();
         for (part, view) in self.leaders() {

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_cluster::sessions::{LinkId, PeerEvent, SessionsEvent, SocketEffect, is_keepalive, keepalive_frame};
+use millrace_metadata::PeerAddress;
 use millrace_types::{BrokerId, Instant};
 
 use super::World;
-use crate::broker::{Happening, Wire};
+use super::machine::Duty;
+use crate::broker::{Entry, Happening, Wire};
+use crate::dice::Dice;
 use crate::queue::Micros;
 use crate::trace::hash_on;
 
@@ -18,6 +21,8 @@ use crate::trace::hash_on;
 struct End {
     at: usize,
     process: u64,
+    /// The broker that the other end takes this one for. The dialed address may have passed to another broker.
+    broker: BrokerId,
     /// Whether the process has this end open.
     open: bool,
     /// Whether this end has received a frame, not counting the hello that opened the connection.
@@ -56,7 +61,19 @@ impl Wires {
         self.cables.get(&link).map(|cable| cable.ends[usize::from(accepted)].process)
     }
 
-    fn is_blocked(&self, from: usize, to: usize) -> bool {
+    /// Whether the machine `at` has an open connection to the machine `other`.
+    pub(super) fn connects(&self, at: usize, other: usize) -> bool {
+        let has = |own: &End, far: &End| own.at == at && own.open && far.at == other;
+        self.cables
+            .values()
+            .any(|Cable { ends: [dialing, accepting], .. }| has(dialing, accepting) || has(accepting, dialing))
+    }
+
+    pub(super) fn are_open(&self) -> bool {
+        self.blocked.is_empty()
+    }
+
+    pub(super) fn is_blocked(&self, from: usize, to: usize) -> bool {
         self.blocked.contains_key(&(from, to))
     }
 
@@ -75,13 +92,25 @@ impl Wires {
 }
 
 impl World {
-    fn wire_delay(&mut self) -> Micros {
+    pub(super) fn wire_delay(&mut self) -> Micros {
         let (low, high) = self.options.cluster.wire_delay;
         self.net_dice.between(low, high)
     }
 
     pub(super) fn place_of(&self, broker: BrokerId) -> Option<usize> {
-        self.brokers.iter().position(|machine| machine.broker == broker)
+        self.brokers.iter().position(|machine| machine.broker == broker && machine.duty == Duty::Member)
+    }
+
+    /// The machine that has `address` now.
+    pub(super) fn machine_at(&self, address: &PeerAddress) -> Option<usize> {
+        self.brokers.iter().position(|machine| machine.peer == *address)
+    }
+
+    /// The machine at which the process on machine `at` looks for `broker`: by its cluster file, else by its contacts.
+    pub(super) fn address_of(&self, at: usize, broker: BrokerId) -> Option<usize> {
+        let machine = &self.brokers[at];
+        let listed = self.cluster.brokers.iter().position(|listed| *listed == broker && machine.entry == Entry::File);
+        listed.or_else(|| self.machine_at(&machine.process.as_deref()?.directory().contacts().get(broker)?.address))
     }
 
     /// Queues `bytes` for transmission at the connection's bandwidth. Returns the time until the last byte is sent.
@@ -152,14 +181,16 @@ impl World {
     }
 
     fn dial(&mut self, at: usize, process: u64, (broker, shard, attempt): (BrokerId, u8, u64)) {
-        let Some(to) = self.place_of(broker) else { return };
+        let Some(to) = self.address_of(at, broker) else {
+            return self.dial_fails(process, (broker, shard, attempt), true);
+        };
         if self.wires.is_blocked(at, to) || self.wires.is_blocked(to, at) {
             return self.dial_fails(process, (broker, shard, attempt), false);
         }
         self.wires.next += 1;
         let (link, from) = (self.wires.next, (process, self.brokers[at].broker));
         let delay = self.wire_delay();
-        self.after(delay, Happening::Wire(Wire::Dial { link, from, to: broker, shard, attempt }));
+        self.after(delay, Happening::Wire(Wire::Dial { link, from, machines: (at, to), to: broker, shard, attempt }));
     }
 
     fn dial_fails(&mut self, process: u64, (broker, shard, attempt): (BrokerId, u8, u64), refused: bool) {
@@ -209,7 +240,9 @@ impl World {
 
     pub(super) fn wire(&mut self, wire: Wire) {
         match wire {
-            Wire::Dial { link, from, to, shard, attempt } => self.dialed(link, from, (to, shard, attempt)),
+            Wire::Dial { link, from, machines, to, shard, attempt } => {
+                self.dialed(link, from, machines, (to, shard, attempt))
+            }
             Wire::Dialed { process, event } => {
                 if let Some(at) = self.machine_of(process) {
                     self.with_process(at, |process, port| process.notify_sessions(port, *event));
@@ -228,16 +261,29 @@ impl World {
     }
 
     /// Handles a connection attempt that has reached its target machine.
-    fn dialed(&mut self, link: LinkId, from: (u64, BrokerId), (broker, shard, attempt): (BrokerId, u8, u64)) {
-        let (Some(at), Some(dialer)) = (self.place_of(broker), self.place_of(from.1)) else { return };
+    fn dialed(
+        &mut self,
+        link: LinkId,
+        from: (u64, BrokerId),
+        (dialer, at): (usize, usize),
+        (broker, shard, attempt): (BrokerId, u8, u64),
+    ) {
         let machine = &self.brokers[at];
         if machine.process.is_none() {
             let refused = !machine.off;
             return self.dial_fails(from.0, (broker, shard, attempt), refused);
         }
-        let end =
-            |at, process| End { at, process, open: true, has_received: false, last: 0, sent: 0, held: VecDeque::new() };
-        let ends = [end(dialer, from.0), end(at, machine.number())];
+        let end = |at, process, broker| End {
+            at,
+            process,
+            broker,
+            open: true,
+            has_received: false,
+            last: 0,
+            sent: 0,
+            held: VecDeque::new(),
+        };
+        let ends = [end(dialer, from.0, from.1), end(at, machine.number(), broker)];
         self.wires.cables.insert(link, Cable { ends, greeted: false, dead: false });
         let event = PeerEvent::Connected { shard, attempt, connection: link };
         let event = Box::new(SessionsEvent::Peer { broker, event });
@@ -251,12 +297,12 @@ impl World {
 
     fn arrive(&mut self, link: LinkId, accepted: bool, frame: Bytes) {
         let Some(cable) = self.wires.cables.get_mut(&link) else { return };
-        let other = cable.ends[usize::from(!accepted)].at;
+        let broker = cable.ends[usize::from(!accepted)].broker;
         let end = &mut cable.ends[usize::from(accepted)];
         if !end.open || cable.dead {
             return;
         }
-        let (at, broker) = (end.at, self.brokers[other].broker);
+        let at = end.at;
         let first = accepted && !cable.greeted;
         cable.greeted |= accepted;
         if end.has_received && is_keepalive(&frame) {
@@ -295,7 +341,7 @@ impl World {
         closes: bool,
     ) {
         let Some(cable) = self.wires.cables.get_mut(&link) else { return };
-        let broker = self.brokers[cable.ends[usize::from(!accepted)].at].broker;
+        let broker = cable.ends[usize::from(!accepted)].broker;
         let end = &mut cable.ends[usize::from(accepted)];
         if !end.open {
             return;
@@ -371,16 +417,27 @@ impl World {
             3 => (from, to) == (at, other),
             _ => group[from] != group[to],
         };
+        self.block(is_blocked, |dice| {
+            let longest = dice.pick(&[10_000, 300_000, 1_000_000, 5_000_000]);
+            dice.between(1_000, longest)
+        });
+    }
+
+    /// Blocks the routes (from, to) that `is_blocked` selects, for the time that `length` draws.
+    pub(super) fn block(
+        &mut self,
+        is_blocked: impl Fn(usize, usize) -> bool,
+        length: impl FnOnce(&mut Dice) -> Micros,
+    ) {
         self.wires.outages += 1;
-        let outage = self.wires.outages;
+        let (outage, count) = (self.wires.outages, self.brokers.len());
         for (from, to) in (0..count).flat_map(|from| (0..count).map(move |to| (from, to))) {
             if from != to && is_blocked(from, to) {
                 self.wires.blocked.insert((from, to), outage);
             }
         }
         self.trace.line(self.now.instant.as_micros(), format_args!("outage {outage}: {:?}", self.wires.blocked));
-        let length = self.fault_dice.pick(&[10_000, 300_000, 1_000_000, 5_000_000]);
-        let length = self.fault_dice.between(1_000, length);
+        let length = length(&mut self.fault_dice);
         self.after(length, Happening::OutageEnded(outage));
     }
 

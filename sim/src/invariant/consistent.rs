@@ -1,0 +1,15 @@
+//! Invariant I16: topic names and ids correspond one to one, and every partition has a replica. Assignments and targets
+//! name only registered brokers.
+
+use millrace_metadata::Image;
+
+use super::violation;
+use crate::observed::Violation;
+
+/// Checks one image.
+///
+/// # Errors
+/// The first contradiction in the image.
+pub fn check(image: &Image) -> Result<(), Violation> {
+    image.check().or_else(|why| violation("consistent", format!("at epoch {}: {why}", image.epoch())))
+}

@@ -1,0 +1,52 @@
+//! Invariant I17: administrative commands take effect in the order of the metadata epochs, between request and answer.
+//!
+//! An entry that any broker has applied is chosen. So the broker that answers a command must have applied every entry
+//! that any broker had applied before the request, even if the command changes nothing.
+
+use std::collections::BTreeMap;
+
+use millrace_replica::ReplyTo;
+
+use super::violation;
+use crate::observed::Violation;
+
+/// The commands that wait for an answer in one process, each with the newest epoch at the time of its request.
+#[derive(Debug, Default)]
+pub struct Asked(BTreeMap<ReplyTo, u64>);
+
+impl Asked {
+    /// Records a request. `newest` is the highest epoch that any broker has applied.
+    pub fn asked(&mut self, call: ReplyTo, newest: u64) {
+        self.0.insert(call, newest);
+    }
+
+    /// Checks an answer that is not a failure. `applied` is the epoch of the answering broker.
+    ///
+    /// # Errors
+    /// The answer is based on an outdated state.
+    pub fn answered(&mut self, call: ReplyTo, applied: u64) -> Result<(), Violation> {
+        match self.0.remove(&call) {
+            Some(newest) if applied < newest => violation(
+                "linearizable",
+                format!("a command is answered at epoch {applied}, but epoch {newest} was chosen before its request"),
+            ),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use millrace_replica::{Caller, ConnectionId};
+
+    #[test]
+    fn an_answer_from_an_outdated_state_is_a_violation() {
+        let call = |token| ReplyTo { caller: Caller::Connection(ConnectionId(1)), token };
+        let mut asked = Asked::default();
+        asked.asked(call(1), 7);
+        asked.asked(call(2), 8);
+        assert_eq!(asked.answered(call(1), 7), Ok(()));
+        assert!(asked.answered(call(2), 7).is_err());
+    }
+}

@@ -1,0 +1,58 @@
+//! The mutations of joining, gossip, operations and upgrades. Only runs whose brokers join and leave reach these rules.
+
+use millrace_cluster::mutation::Mutation as Cluster;
+use millrace_metadata::mutation::Mutation as Metadata;
+
+use super::Catcher::{self, Simulator, Test};
+
+const JOIN: Catcher = Test("the tests of cluster/src/join/");
+const HEAL: Catcher = Test("the tests of cluster/src/operations/");
+const LOG: Catcher = Test("the tests of metadata/src/log/");
+const PLAN: Catcher = Test("the tests of metadata/src/plan/");
+const GOSSIP: Catcher = Test("the tests of metadata/src/gossip/");
+
+pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
+    (Cluster::SendUnknownPlane, Test("the tests of cluster/src/sessions/")),
+    (Cluster::HealInCut, HEAL),
+    (Cluster::HealOnOwnView, HEAL),
+    (Cluster::OneKey, Test("the tests of cluster/src/keys/")),
+    (Cluster::FoundAsOwnSeed, JOIN),
+    (Cluster::FoundByAnyName, JOIN),
+    (Cluster::FoundWithMostSeeds, JOIN),
+    (Cluster::KeepAnswers, JOIN),
+    (Cluster::JoinUnnamed, JOIN),
+    (Cluster::FoundUnnamed, JOIN),
+    (Cluster::YieldWithTopics, JOIN),
+    (Cluster::KnockWithoutKey, JOIN),
+    (Cluster::MoveReachable, JOIN),
+];
+
+pub(super) const METADATA: &[(Metadata, Catcher)] = &[
+    (Metadata::AdmitTwice, Simulator),
+    (Metadata::AdmitOverLiving, PLAN),
+    (Metadata::OpenWithoutMajority, LOG),
+    (Metadata::AcceptorsUnheard, LOG),
+    (Metadata::WaitForNewcomers, LOG),
+    (Metadata::ForwardUnknownCommand, LOG),
+    (Metadata::FinalizeEarly, PLAN),
+    (Metadata::MoveUnguarded, PLAN),
+    (Metadata::MoveWithoutLimit, PLAN),
+    (Metadata::LoseRack, Test("the tests of metadata/src/moves/")),
+    (Metadata::RemoveNamed, PLAN),
+    (Metadata::RegisterRemoved, PLAN),
+    (Metadata::NoWakeBySession, GOSSIP),
+    (Metadata::IgnoreVerdict, GOSSIP),
+    (Metadata::OldestStartWins, GOSSIP),
+    (Metadata::LastReportWins, GOSSIP),
+    (Metadata::NoIndirectProbe, GOSSIP),
+    (Metadata::CountOwnPause, GOSSIP),
+    (Metadata::GossipOfRemoved, GOSSIP),
+    // Changing acceptors and wiped disks put these rules of the log to work.
+    (Metadata::AcceptorsOfEarlierState, PAXOS),
+    (Metadata::CountWipedAcceptor, PAXOS),
+    (Metadata::AnswerWithoutBarrier, PAXOS),
+    (Metadata::AdoptNothing, PAXOS),
+    (Metadata::ShareBeforeDurable, PAXOS),
+];
+
+const PAXOS: Catcher = Test("metadata/tests/cluster/");

@@ -1,0 +1,187 @@
+//! Options of the runs in which brokers join and leave.
+
+use std::time::Duration;
+
+use super::{FaultOptions, Kinds, Options};
+use crate::dice::Dice;
+
+/// How the cluster of a run begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// The first brokers have a cluster file.
+    File,
+    /// The first brokers have a cluster file and run the previous release.
+    OldRelease,
+    /// One broker founds the cluster alone, and the others join it.
+    Alone,
+    /// The first brokers are blank, and have each other as seeds.
+    Seeds,
+}
+
+/// The aim that the operator pursues after the faults, once the cluster is whole again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// The brokers stay as they are.
+    Stay,
+    /// All brokers but one are decommissioned.
+    Shrink,
+    /// All of the first brokers are replaced by new ones.
+    Renew,
+}
+
+/// An action of the simulated operator, or a fault that only these runs have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// A blank broker starts with `--join`.
+    Join,
+    /// A broker is drained.
+    Drain,
+    /// A broker is decommissioned.
+    Decommission,
+    /// A broker is replaced by another.
+    Replace,
+    /// The replicas are rebalanced.
+    Rebalance,
+    /// An operation is cancelled.
+    Cancel,
+    /// A broker is unregistered. The cluster refuses that unless the broker has no duty.
+    Forget,
+    /// A disk is wiped, and its broker joins again, with or without its `node.id`.
+    Wipe,
+    /// A machine is lost with its disk.
+    Lose,
+    /// A second machine starts on an old copy of a broker's disk.
+    Clone,
+    /// A blank broker asks for the `node.id` of a running one.
+    Usurp,
+    /// A broker restarts at a new peer address.
+    Readdress,
+    /// Some machines are cut off from the others for so long that gossip calls them down.
+    Isolate,
+}
+
+/// The options of a run in which brokers join and leave.
+#[derive(Debug, Clone)]
+pub struct MembershipOptions {
+    /// How the cluster begins.
+    pub origin: Origin,
+    /// The number of brokers that start at the beginning. The other machines are spare.
+    pub first: usize,
+    /// The operator keeps at least this many brokers. With 3, every topic keeps three replicas.
+    pub fewest: usize,
+    /// Whether disks of brokers are destroyed, one at a time.
+    pub destroys: bool,
+    /// The operator's last aim.
+    pub ending: Ending,
+    /// For how long faults disturb the founding, in milliseconds.
+    pub founding_ms: u64,
+    /// Mean time between two actions, in milliseconds.
+    pub action_ms: u64,
+    /// The actions to draw from. A frequent action is listed several times.
+    pub actions: Vec<Action>,
+    /// `broker.lost.timeout`; `None` for the default, which no run reaches.
+    pub lost_timeout: Option<Duration>,
+    /// The percentage of knocks and datagrams that are lost while there are faults.
+    pub loss_percent: u64,
+}
+
+impl Options {
+    /// Turns the options of a fixed cluster into those of a changing one.
+    pub(super) fn draw_membership(&mut self, dice: &mut Dice, kinds: Kinds) {
+        let first = self.cluster.brokers;
+        let origin = dice.pick(&[Origin::File, Origin::OldRelease, Origin::Alone, Origin::Seeds, Origin::Seeds]);
+        let origin = if first == 1 && origin == Origin::Seeds { Origin::Alone } else { origin };
+        let (is_calm, corrupts) = (self.faults.is_calm(), self.cluster.corrupt_machine.is_some());
+        let destroys = first >= 3 && dice.chance(55) && !corrupts && matches!(kinds, Kinds::All | Kinds::Disk);
+        let fewest = if destroys || corrupts { 3 } else { 1 };
+        let lost_timeout = Duration::from_millis(dice.pick(&[500, 2_000]));
+        let mut membership = MembershipOptions {
+            origin,
+            first,
+            fewest,
+            destroys,
+            ending: match dice.below(100) {
+                0..25 if fewest == 1 => Ending::Shrink,
+                25..32 if first <= 3 => Ending::Renew,
+                _ => Ending::Stay,
+            },
+            founding_ms: if is_calm { 0 } else { dice.pick(&[0, 300, 1_000, 2_000]) },
+            action_ms: dice.pick(&[60, 200, 500]),
+            actions: actions(dice, destroys, is_calm),
+            lost_timeout: dice.chance(60).then_some(lost_timeout),
+            loss_percent: if is_calm { 0 } else { dice.pick(&[0, 5, 30]) },
+        };
+        self.cluster.brokers = first + usize::try_from(dice.between(2, 3)).unwrap_or(2);
+        self.cluster.witnesses.clear();
+        (self.cluster.replaced, self.faults.replace_ms) = (None, 0);
+        self.cluster.offsets_replicas = first.min(3);
+        self.cluster.racks = dice.pick(&[0, 0, 2, 3]);
+        self.shorten(dice);
+        // Gossip calls a broker down after six seconds. Only a few runs have time for that while the faults last.
+        if !is_calm && matches!(kinds, Kinds::All | Kinds::Network) && dice.chance(6) {
+            self.safety_ms = dice.between(8_000, 11_000);
+            self.faults.slow_down();
+            (membership.action_ms, membership.lost_timeout) = (500, Some(lost_timeout));
+            membership.actions.extend([Action::Isolate; 6]);
+        }
+        for topic in &mut self.topics {
+            topic.replicas = topic.replicas.clamp(fewest, 3).min(first);
+            topic.min_in_sync = topic.min_in_sync.min(topic.replicas as u64);
+            // Without a flush, or after a failed one, a replica could wait for the destroyed one for ever (rule R13).
+            if destroys {
+                (topic.flush_messages, topic.manual, self.faults.flush_ms) = (1, false, 0);
+            }
+        }
+        self.membership = Some(membership);
+    }
+
+    /// Shortens the timeouts of the metadata log so that a run reaches them, and makes the run cheap.
+    fn shorten(&mut self, dice: &mut Dice) {
+        let millis = |dice: &mut Dice, choices: &[u64]| Duration::from_millis(dice.pick(choices));
+        let log = &mut self.cluster.log;
+        log.acceptors_settle = millis(dice, &[0, 100, 500]);
+        log.acceptor_timeout = millis(dice, &[300, 1_000, 300_000]);
+        log.admission_timeout = millis(dice, &[1_000, 5_000]);
+        log.finalize_after = Some(millis(dice, &[0, 500])).filter(|_| dice.chance(50));
+        self.safety_ms = dice.between(800, 3_000);
+        self.clients = [1, dice.pick(&[0, 0, 0, 1]), 1, dice.pick(&[0, 0, 1])];
+        self.records = dice.between(10, 30);
+        self.send_gap = 2_000 * self.safety_ms / self.records;
+        // Keepalives between all pairs of brokers are a large part of the events.
+        let sessions = &mut self.cluster.sessions;
+        sessions.shards = sessions.shards.min(dice.pick(&[1, 1, 1, 2]));
+        sessions.session_timeout = millis(dice, &[400, 600, 1_000]);
+        sessions.keepalive = sessions.session_timeout / 3;
+        self.padding = self.padding.min(400);
+        self.cluster.churned_clients &= dice.chance(30);
+        self.cluster.moves_ms = if self.cluster.moves_ms > 0 { dice.pick(&[200, 1_000]) } else { 0 };
+    }
+}
+
+impl FaultOptions {
+    /// Makes the faults rarer that restart a process or reopen a route.
+    fn slow_down(&mut self) {
+        let Self { kill_ms, power_ms, stop_ms, blackout_ms, outage_ms, .. } = self;
+        [kill_ms, power_ms, stop_ms, blackout_ms, outage_ms].into_iter().for_each(|mean| *mean *= 8);
+    }
+}
+
+/// Draws the actions of a run. Each run omits some, since actions that always come together can hide each other.
+fn actions(dice: &mut Dice, destroys: bool, is_calm: bool) -> Vec<Action> {
+    let weights: [(Action, &[usize]); 12] = [
+        (Action::Join, &[1, 2, 4]),
+        (Action::Drain, &[0, 1]),
+        (Action::Decommission, &[0, 1, 3]),
+        (Action::Replace, &[0, 1, 2]),
+        (Action::Rebalance, &[0, 1, 2]),
+        (Action::Cancel, &[0, 0, 1, 2]),
+        (Action::Forget, &[0, 0, 1]),
+        (Action::Wipe, if destroys { &[1, 3, 6] } else { &[0] }),
+        (Action::Lose, if destroys { &[0, 2, 5] } else { &[0] }),
+        (Action::Clone, if is_calm { &[0] } else { &[0, 0, 3] }),
+        // With faults, the running broker may be unreachable, and then the cluster rightly gives its id away.
+        (Action::Usurp, if is_calm && !destroys { &[0, 3] } else { &[0] }),
+        (Action::Readdress, if is_calm { &[0] } else { &[0, 0, 1] }),
+    ];
+    weights.into_iter().flat_map(|(action, weights)| std::iter::repeat_n(action, dice.pick(weights))).collect()
+}

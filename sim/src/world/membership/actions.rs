@@ -1,0 +1,219 @@
+//! The operator's random actions, and the faults of membership, while the faults last.
+
+use millrace_metadata::Image;
+use millrace_metadata::membership::{MembershipCommand, OperationKind};
+use millrace_types::BrokerId;
+
+use crate::broker::{Entry, Happening};
+use crate::options::{Action, Origin};
+use crate::world::machine::Duty;
+use crate::world::{BEGIN, Phase, World};
+
+/// The longest time between two faults during the founding, in microseconds.
+const FOUNDING_GAP: u64 = 300_000;
+
+impl World {
+    /// Takes the next action, and schedules the one after it.
+    pub(in crate::world) fn act(&mut self) {
+        let Some(membership) = &self.options.membership else { return };
+        let gap = match self.phase {
+            Phase::Setup => FOUNDING_GAP,
+            Phase::Safety => 2_000 * membership.action_ms,
+            Phase::Healing | Phase::Comparison | Phase::Done => return,
+        };
+        if self.phase == Phase::Safety {
+            let action = self.fault_dice.pick(&membership.actions);
+            self.operate(action);
+        } else if self.is_founding_disturbed() {
+            self.disturb_founding();
+        }
+        let delay = self.fault_dice.between(1, gap);
+        self.after(delay, Happening::Action);
+    }
+
+    /// Whether faults hit the first brokers now, before the cluster has its topics.
+    pub(in crate::world) fn is_founding_disturbed(&self) -> bool {
+        let length = self.options.membership.as_ref().map_or(0, |membership| membership.founding_ms);
+        self.phase == Phase::Setup && self.micros() < BEGIN + 1_000 * length
+    }
+
+    fn disturb_founding(&mut self) {
+        let at = self.any_machine();
+        let may_restart = self.brokers[at].may_restart() && self.brokers[at].number() > 0;
+        match self.fault_dice.below(5) {
+            0 if may_restart => self.crash(at, false),
+            1 if may_restart => self.crash(at, true),
+            2 => self.block_routes(at),
+            3 => {
+                let length = self.fault_dice.between(1_000, 1_000_000);
+                self.pause(at, length);
+            }
+            _ => self.wipe_founder(at),
+        }
+    }
+
+    /// In some runs, cuts a broker off at the moment when it founds the cluster for a founding set.
+    pub(super) fn cut_off_founder(&mut self, at: usize) {
+        if self.is_founding_disturbed() && self.fault_dice.chance(50) {
+            self.block(|from, to| from == at || to == at, |dice| dice.between(1_000, 1_500_000));
+        }
+    }
+
+    /// Wipes one of the brokers that found a cluster together: a blank one, or the only bound one (membership J8).
+    fn wipe_founder(&mut self, at: usize) {
+        let is_allowed = self.options.membership.as_ref().is_some_and(|membership| membership.origin == Origin::Seeds);
+        let bound = self.members_where(|machine| machine.key.is_some());
+        let at = if let [founder] = bound[..] { founder } else { at };
+        let holds_nothing = !bound.contains(&at) || bound == [at];
+        if !is_allowed || !holds_nothing || self.operator.has_wiped_founder {
+            return;
+        }
+        self.operator.has_wiped_founder = true;
+        self.operator.abandoned = self.brokers[at].cluster_id.clone();
+        self.wipe_as_founder(at);
+    }
+
+    /// Starts one of the first brokers again with an empty disk and the same flags.
+    pub(super) fn wipe_as_founder(&mut self, at: usize) {
+        let entry = self.brokers[at].entry.clone();
+        self.retire(at);
+        self.enlist_with(at, Duty::Member, entry);
+    }
+
+    fn operate(&mut self, action: Action) {
+        let Some(image) = self.newest.clone() else { return };
+        if self.has_intruder() {
+            // A broker that joins now could not tell a clone from the original.
+            if self.fault_dice.chance(50) {
+                self.expel_intruders();
+            }
+            return;
+        }
+        if self.fault_dice.chance(50) {
+            self.retire_removed();
+        }
+        if !image.membership().is_finalized() && self.fault_dice.chance(80) {
+            return self.roll_upgrade();
+        }
+        self.trace.line(self.micros(), format_args!("action {action:?}"));
+        match action {
+            Action::Join => self.add_broker(),
+            Action::Wipe | Action::Lose => self.destroy(action == Action::Wipe),
+            Action::Clone => self.start_clone(),
+            Action::Usurp => self.start_usurper(&image),
+            Action::Isolate => self.isolate(),
+            Action::Readdress => self.readdress(&image),
+            _ => self.command(action, &image),
+        }
+    }
+
+    /// Submits the command of `action`. The cluster refuses many of them, as it should.
+    fn command(&mut self, action: Action, image: &Image) {
+        let brokers: Vec<BrokerId> = image.brokers().keys().copied().collect();
+        let (Some(broker), Some(other)) = (self.draw(&brokers), self.draw(&brokers)) else { return };
+        let may_reduce = self.options.replicas_min() == 1 && self.options.moved_replicas_min() == 1;
+        match action {
+            Action::Drain => self.begin_operation(OperationKind::Drain { broker }),
+            Action::Decommission => {
+                let reduce_replicas = may_reduce && self.fault_dice.chance(60);
+                self.begin_operation(OperationKind::Decommission { broker, reduce_replicas });
+            }
+            Action::Replace => {
+                let newcomer = brokers.last().copied().filter(|_| self.fault_dice.chance(70));
+                self.begin_operation(OperationKind::Replace { old: broker, new: newcomer.unwrap_or(other) });
+            }
+            Action::Rebalance => {
+                let replicas = self.fault_dice.pick(&[None, None, Some(2), Some(3)]);
+                self.begin_operation(OperationKind::Rebalance { replicas });
+            }
+            Action::Cancel => {
+                let numbers: Vec<u64> = image.membership().operations.keys().copied().collect();
+                if let Some(number) = self.draw(&numbers) {
+                    self.submit(MembershipCommand::Cancel(number));
+                }
+            }
+            _ => self.submit(MembershipCommand::Forget(broker)),
+        }
+    }
+
+    /// Starts a new broker, unless only one machine is spare. That one is kept to replace a lost broker.
+    fn add_broker(&mut self) {
+        let spare = self.brokers.len() - self.members().count();
+        if let Some(at) = self.spare().filter(|_| spare > 1) {
+            self.enlist(at, Duty::Member, None);
+        }
+    }
+
+    /// Destroys the disk of a broker. If the machine `returns`, it joins again, in half of the cases with its old id.
+    fn destroy(&mut self, returns: bool) {
+        let at = self.any_machine();
+        if !self.may_destroy() {
+            return;
+        }
+        let id = self.brokers[at].key.map(|key| key.broker).filter(|_| self.fault_dice.chance(50));
+        self.operator.changes.destroyed += 1;
+        self.operator.found.clear();
+        self.retire(at);
+        if returns && self.fault_dice.chance(20) {
+            // The first pod of a set is often its own only seed. It must wait for a member's knock (membership J5).
+            self.enlist_with(at, Duty::Member, Entry::Join { seeds: vec![self.brokers[at].peer.clone()], id });
+        } else if returns {
+            self.enlist(at, Duty::Member, id);
+        }
+    }
+
+    /// Cuts one or two machines off from all others, unless a route is blocked already.
+    fn isolate(&mut self) {
+        let (first, other) = (self.any_machine(), self.any_machine());
+        let group = [first, self.fault_dice.pick(&[first, other])];
+        if self.wires.are_open() {
+            self.block(
+                |from, to| group.contains(&from) != group.contains(&to),
+                |dice| dice.between(6_000_000, 12_000_000),
+            );
+        }
+    }
+
+    /// Restarts a broker at a new peer address (membership G7). The address in a cluster file stays.
+    fn readdress(&mut self, image: &Image) {
+        let at = self.any_machine();
+        let machine = &self.brokers[at];
+        let is_movable =
+            !self.cluster.brokers.contains(&machine.broker) && machine.process.is_some() && machine.may_restart();
+        // Brokers that all move before they learn of each other's moves need a seed with a stable name.
+        let is_known = |image: &Image| {
+            self.members().all(|one| image.broker(one.broker).is_some_and(|it| it.peer.as_ref() == Some(&one.peer)))
+        };
+        let are_known = self.members().all(|one| one.image.as_deref().is_some_and(is_known));
+        if is_movable && are_known && image.membership().is_finalized() {
+            self.crash(at, false);
+            self.brokers[at].peer.port += 1;
+        }
+    }
+
+    /// Restarts one broker with the other release, or tries to finalize the upgrade.
+    fn roll_upgrade(&mut self) {
+        let old = self.members_where(|machine| !machine.is_upgraded);
+        if self.fault_dice.chance(20) || old.is_empty() {
+            return self.submit(MembershipCommand::Finalize);
+        }
+        // A broker can go back only while no finalization is under way. That is certain if a broker never ran this
+        // release.
+        let is_certain = !self.members_where(|machine| !machine.is_upgraded && !machine.was_upgraded).is_empty();
+        let upgraded = self.members_where(|machine| machine.is_upgraded && machine.entry == Entry::File);
+        let goes_back = is_certain && self.fault_dice.chance(15);
+        if let Some(at) = self.draw(if goes_back { &upgraded } else { &old }) {
+            self.change_release(at, !goes_back);
+        }
+    }
+
+    pub(super) fn change_release(&mut self, at: usize, is_upgraded: bool) {
+        let machine = &mut self.brokers[at];
+        if !machine.may_restart() || machine.paused.is_some() {
+            return;
+        }
+        (machine.is_upgraded, machine.was_upgraded) = (is_upgraded, true);
+        self.trace.line(self.micros(), format_args!("machine {} upgraded={is_upgraded}", at + 1));
+        self.stop(at);
+    }
+}

@@ -1,0 +1,131 @@
+//! The host of a blank broker: it stores what the join core asks for, and starts the broker once it is bound.
+
+use millrace_cluster::join::{Binding, JoinEffect, JoinEvent, JoinOptions, Joiner, Wait};
+use millrace_metadata::membership::Founder;
+use millrace_replica::Core;
+use millrace_storage::joining::{self, CoFounder, Joined, Standing};
+use millrace_storage::{DataDirError, DiskError};
+use millrace_types::{DirectoryId, Instant};
+use uuid::Uuid;
+
+use crate::broker::{Entry, Happening, Knocking};
+use crate::world::World;
+use crate::world::machine::Duty;
+
+/// The process of a broker whose directory is blank.
+pub(in crate::world) struct Blank {
+    pub(in crate::world) number: u64,
+    pub(super) core: Joiner,
+    directory: DirectoryId,
+    /// The time of the core's latest timer.
+    timer: Instant,
+}
+
+impl Blank {
+    pub(super) fn waits_for(&self) -> Option<&Wait> {
+        self.core.waits_for()
+    }
+}
+
+impl World {
+    /// Starts the process `number` of a broker with `--join`.
+    pub(in crate::world) fn start_joining(&mut self, at: usize, number: u64) {
+        match self.read_standing(at) {
+            Ok(Standing::Blank(blank)) => self.start_blank(at, number, blank),
+            Ok(Standing::Bound(identity) | Standing::Removed(identity)) => {
+                let machine = &mut self.brokers[at];
+                machine.broker = identity.joined.map_or(machine.broker, |joined| joined.broker_id);
+                self.start_bound(at, number, Vec::new());
+            }
+            Ok(Standing::Empty) => self.history.violated("simulator", "a blank directory is empty".to_owned()),
+            Err(error) => self.start_failed(at, &error.to_string()),
+        }
+    }
+
+    /// Reads the standing of the disk. An empty disk becomes blank.
+    fn read_standing(&mut self, at: usize) -> Result<Standing, DataDirError> {
+        let standing = joining::standing(&self.brokers[at].disk)?;
+        if standing != Standing::Empty {
+            return Ok(standing);
+        }
+        let directory_id = DirectoryId(Uuid::from_u64_pair(self.dice.number(), self.dice.number()));
+        let blank = joining::Blank { directory_id, names: None };
+        joining::store_blank(&self.brokers[at].disk, blank)?;
+        Ok(Standing::Blank(blank))
+    }
+
+    fn start_blank(&mut self, at: usize, number: u64, blank: joining::Blank) {
+        let machine = &mut self.brokers[at];
+        let Entry::Join { seeds, id } = machine.entry.clone() else { return };
+        let (directory, names, address) = (blank.directory_id, blank.names, machine.peer.clone());
+        let new_cluster_id = format!("cluster-{:x}", self.dice.number());
+        let core = Joiner::new(JoinOptions { directory, names, address, id, seeds, new_cluster_id });
+        machine.blank = Some(Blank { number, core, directory, timer: Instant::NEVER });
+        self.trace.line(self.micros(), format_args!("start {number} on machine {} is blank: {directory}", at + 1));
+        self.step_blank(at, JoinEvent::Start);
+    }
+
+    pub(super) fn blank_timer(&mut self, at: usize, due: Instant) {
+        if self.brokers[at].blank.as_ref().is_some_and(|blank| blank.timer == due) {
+            self.step_blank(at, JoinEvent::Timer);
+        }
+    }
+
+    pub(super) fn step_blank(&mut self, at: usize, event: JoinEvent) {
+        let (moment, machine) = (self.micros(), &mut self.brokers[at]);
+        let Some(blank) = &mut machine.blank else { return };
+        let mut effects = Vec::new();
+        blank.core.step(machine.clock.now(moment), event, &mut effects);
+        for effect in effects {
+            if let Err(error) = self.carry_out(at, effect) {
+                return self.start_failed(at, &error.to_string());
+            }
+        }
+    }
+
+    fn carry_out(&mut self, at: usize, effect: JoinEffect) -> Result<(), DiskError> {
+        let (moment, machine) = (self.micros(), &mut self.brokers[at]);
+        let Some(blank) = &mut machine.blank else { return Ok(()) };
+        match effect {
+            JoinEffect::Knock { token, to, knock } => self.knock(at, token, to, knock),
+            JoinEffect::Name(founder) => {
+                self.trace.line(moment, format_args!("{} names {founder}", machine.peer));
+                let named = joining::Blank { directory_id: blank.directory, names: Some(founder) };
+                joining::store_blank(&machine.disk, named)?;
+            }
+            JoinEffect::Bind(binding) => {
+                let (number, directory) = (blank.number, blank.directory);
+                self.bind(at, (number, directory), binding)?;
+            }
+            JoinEffect::GiveUp(why) => self.history.violated("joined", format!("{} gives up: {why}", machine.peer)),
+            JoinEffect::Report(wait) => self.trace.line(moment, format_args!("{} waits: {wait}", machine.peer)),
+            JoinEffect::Timer(due) => {
+                blank.timer = due;
+                let timer = Happening::Knocking(blank.number, Box::new(Knocking::Timer(due)));
+                self.queue.push(machine.clock.moment(due).max(moment + 1), timer);
+            }
+        }
+        Ok(())
+    }
+
+    fn bind(&mut self, at: usize, (number, directory): (u64, DirectoryId), binding: Binding) -> Result<(), DiskError> {
+        let Binding { cluster_id, broker, founder, founders, contacts } = binding;
+        self.trace.line(self.micros(), format_args!("machine {} is broker {broker} of {cluster_id}", at + 1));
+        if self.brokers[at].duty == Duty::Intruder {
+            // The owner of the id has left meanwhile, or `watch_intruders` has reported the admission.
+            self.retire(at);
+            return Ok(());
+        }
+        if !founders.is_empty() {
+            self.cut_off_founder(at);
+        }
+        let stored = |one: Founder| CoFounder { directory_id: one.directory, host: one.peer.host, port: one.peer.port };
+        let joined = Joined { broker_id: broker, founder, founders: founders.into_iter().map(stored).collect() };
+        let machine = &mut self.brokers[at];
+        joining::bind(&machine.disk, directory, cluster_id, joined)?;
+        (machine.broker, machine.blank) = (broker, None);
+        machine.door.close();
+        self.start_bound(at, number, contacts);
+        Ok(())
+    }
+}

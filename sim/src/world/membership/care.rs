@@ -1,0 +1,172 @@
+//! After the faults, the operator does what the manual asks for, until the cluster is whole again.
+
+use millrace_metadata::membership::{MembershipCommand, Operation, OperationKind};
+use millrace_metadata::{Image, acceptor_count};
+use millrace_types::BrokerId;
+
+use crate::broker::{Entry, Process};
+use crate::options::Ending;
+use crate::world::machine::{Duty, Machine};
+use crate::world::{Phase, World};
+
+/// The time between two of the operator's looks at the cluster, in microseconds.
+const CARE: u64 = 100_000;
+
+impl World {
+    /// Takes the next step that needs an operator.
+    pub(in crate::world) fn care(&mut self) {
+        if self.options.membership.is_none() || self.phase == Phase::Safety || self.micros() < self.operator.next_care {
+            return;
+        }
+        self.operator.next_care = self.micros() + CARE;
+        let Some(image) = self.newest.clone().filter(|_| self.phase != Phase::Setup) else {
+            return self.wipe_abandoned();
+        };
+        self.expel_intruders();
+        self.retire_removed();
+        self.renew_seeds();
+        let has_had_clone = self.operator.changes.intruders > 0;
+        for at in
+            self.members_where(|machine| has_had_clone && machine.process.as_deref().is_some_and(Process::is_cloned))
+        {
+            self.crash(at, false);
+        }
+        for at in self.members_where(|machine| !machine.is_upgraded) {
+            self.change_release(at, true);
+        }
+        if self.awaits_answer() {
+            return;
+        }
+        if !image.membership().is_finalized() {
+            return self.submit(MembershipCommand::Finalize);
+        }
+        let lost = self.lost(&image);
+        let operations = &image.membership().operations;
+        if let Some(operation) = operations.values().find(|operation| self.is_over(&image, operation, &lost)) {
+            return self.submit(MembershipCommand::Cancel(operation.number));
+        }
+        match lost.first() {
+            Some(lost) => self.replace_lost(&image, *lost),
+            None if operations.is_empty() => self.pursue_ending(&image),
+            None => {}
+        }
+    }
+
+    /// Wipes the brokers that are bound to a cluster whose founder's disk is gone (membership, section 6).
+    fn wipe_abandoned(&mut self) {
+        let Some(abandoned) = self.operator.abandoned.clone() else { return };
+        for at in self.members_where(|machine| machine.cluster_id.as_ref() == Some(&abandoned)) {
+            self.wipe_as_founder(at);
+        }
+    }
+
+    /// Restarts a blank broker with other seeds if none of its seeds is a bound broker any more.
+    fn renew_seeds(&mut self) {
+        for at in self.members_where(|machine| machine.key.is_none()) {
+            let Entry::Join { seeds, id } = self.brokers[at].entry.clone() else { continue };
+            if self.members_where(|machine| machine.key.is_some() && seeds.contains(&machine.peer)).is_empty() {
+                self.brokers[at].entry = Entry::Join { seeds: self.draw_seeds(), id };
+                self.crash(at, false);
+            }
+        }
+    }
+
+    /// Whether `operation` is a drain that has reached its aim. It lasts until the operator cancels it.
+    fn is_over(&self, image: &Image, operation: &Operation, lost: &[BrokerId]) -> bool {
+        matches!(operation.kind, OperationKind::Drain { broker } if lost.contains(&broker) || self.is_drained(image, broker))
+    }
+
+    /// Whether `broker` leads no partition that another broker could lead.
+    fn is_drained(&self, image: &Image, broker: BrokerId) -> bool {
+        let Some(process) = self.place_of(broker).and_then(|at| self.brokers[at].process.as_deref()) else {
+            return false;
+        };
+        let could_lead = |id: &BrokerId| image.membership().operation_of(*id).is_none() && self.place_of(*id).is_some();
+        process.views().filter(|view| view.leader_epoch().is_some()).all(|view| {
+            let topic = image.topic_by_id(view.partition.topic);
+            let assignment = topic.and_then(|topic| topic.assignment(view.partition.partition));
+            assignment.is_none_or(|assignment| !assignment.replicas.iter().any(could_lead))
+        })
+    }
+
+    /// Adds a broker if too few would remain for some partition. Then removes the lost one, unless the cluster heals by
+    /// itself.
+    fn replace_lost(&mut self, image: &Image, lost: BrokerId) {
+        let staying = self.members_where(|machine| !image.membership().is_leaving(machine.broker));
+        let assignments = image.topics().flat_map(|topic| &topic.partitions);
+        if staying.len() < assignments.map(|assignment| assignment.target_hosts().count()).fold(3, usize::max) {
+            return self.spare().into_iter().for_each(|at| self.enlist(at, Duty::Member, None));
+        }
+        let is_registered = |machine: &Machine| image.broker(machine.broker).is_some();
+        if image.membership().is_leaving(lost) || !self.members().all(is_registered) || self.heals_itself(image) {
+            return;
+        }
+        let new = self.draw(&staying).map_or(lost, |at| self.brokers[at].broker);
+        let kinds = [
+            OperationKind::Replace { old: lost, new },
+            OperationKind::Decommission { broker: lost, reduce_replicas: false },
+        ];
+        let kind = self.fault_dice.pick(&kinds);
+        self.begin_operation(kind);
+    }
+
+    /// Whether rule P6 promises to heal the one lost broker. With racks it depends on the rack, so the operator acts.
+    fn heals_itself(&self, image: &Image) -> bool {
+        let has_timeout = self.options.membership.as_ref().is_some_and(|one| one.lost_timeout.is_some());
+        has_timeout && self.options.cluster.racks == 0 && image.brokers().len() > 3
+    }
+
+    /// Begins the next operation of the run's ending.
+    fn pursue_ending(&mut self, image: &Image) {
+        let leaving = self.leaving_at_the_end(image);
+        let Some(broker) = self.draw(&leaving) else { return };
+        if self.options.membership.as_ref().is_some_and(|membership| membership.ending == Ending::Shrink) {
+            return self.begin_operation(OperationKind::Decommission { broker, reduce_replicas: true });
+        }
+        let is_empty = |id: &BrokerId| {
+            image.topics().all(|topic| topic.partitions_on(*id).chain(topic.witnessed_on(*id)).next().is_none())
+        };
+        let new = image.brokers().keys().copied().filter(|id| !leaving.contains(id)).find(is_empty);
+        let are_registered = self.members().all(|machine| image.broker(machine.broker).is_some());
+        match (new, self.spare()) {
+            (Some(new), _) => self.begin_operation(OperationKind::Replace { old: broker, new }),
+            (None, Some(at)) if are_registered => self.enlist(at, Duty::Member, None),
+            (None, None) => self.begin_operation(OperationKind::Decommission { broker, reduce_replicas: false }),
+            (None, Some(_)) => {}
+        }
+    }
+
+    /// The brokers of which one must still leave for the run's ending.
+    fn leaving_at_the_end(&self, image: &Image) -> Vec<BrokerId> {
+        let Some(membership) = &self.options.membership else { return Vec::new() };
+        let leaves = |id: &BrokerId| match membership.ending {
+            Ending::Stay => false,
+            Ending::Shrink => image.brokers().len() > 1,
+            Ending::Renew => usize::try_from(id.0).is_ok_and(|id| id <= membership.first),
+        };
+        image.brokers().keys().copied().filter(leaves).collect()
+    }
+
+    /// Describes the first change of membership that has not ended.
+    pub(in crate::world) fn unsettled_membership(&self) -> Option<String> {
+        let image = self.newest.as_deref().filter(|_| self.options.membership.is_some())?;
+        let (membership, acceptors) = (image.membership(), image.acceptors());
+        if let Some(operation) = membership.operations.values().next() {
+            return Some(format!("{operation:?} has not ended: {:?}", self.progress_of(operation.number)));
+        }
+        let is_registered = |id, directory| image.broker(id).is_some_and(|broker| broker.directory == directory);
+        let has_acceptors = acceptors.len() == acceptor_count(image.brokers().len())
+            && acceptors.iter().all(|acceptor| is_registered(acceptor.broker, acceptor.directory));
+        let causes = [
+            (!membership.is_finalized(), "the upgrade is not finalized"),
+            (!self.lost(image).is_empty(), "a lost broker is registered"),
+            (!membership.admitted.is_empty(), "an admitted broker has neither registered nor been forgotten"),
+            (!has_acceptors, "the acceptors do not suit the brokers"),
+            (!self.leaving_at_the_end(image).is_empty(), "brokers have yet to leave"),
+            (self.has_intruder() || self.awaits_answer(), "the operator is busy"),
+            (self.gossip_waits().next().is_some(), "gossip differs from the members"),
+        ];
+        let (_, cause) = causes.into_iter().find(|(holds, _)| *holds)?;
+        Some(format!("{cause}: brokers {:?}, acceptors {acceptors:?}", image.brokers().keys()))
+    }
+}

@@ -1,0 +1,100 @@
+//! The simulated operator's state, and its commands to the metadata log. They take the way of the HTTP routes' commands.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_metadata::membership::{MembershipCommand, OperationKind};
+use millrace_metadata::{Command, CommandResult};
+use millrace_node::metadata_store::MetadataEvent;
+use millrace_raft::ReplicaKey;
+use millrace_replica::{Caller, ConnectionId, ReplyTo};
+use millrace_storage::SimDisk;
+use millrace_types::TopicPartition;
+
+use crate::broker::{Event, Happening};
+use crate::invariant::bound::Bindings;
+use crate::invariant::in_sync::Found;
+use crate::invariant::progress::Waits;
+use crate::queue::Micros;
+use crate::world::{Changes, World};
+
+/// The operator's commands come from this connection. No client has it, since links are numbered from 1.
+const CALLER: Caller = Caller::Connection(ConnectionId(0));
+
+/// The state of the operator, and of the checkers of membership.
+#[derive(Debug, Default)]
+pub(in crate::world) struct Operator {
+    last_token: u64,
+    /// The commands without an answer, each with the process that has it.
+    pub(super) pending: BTreeMap<u64, u64>,
+    /// The commands that test L2, and have no answer yet.
+    pub(super) probes: BTreeSet<u64>,
+    /// The time at which the operator next looks after the cluster, once the faults have ended.
+    pub(super) next_care: Micros,
+    /// A copy of a broker's disk, taken just before a start.
+    pub(super) copy: Option<(ReplicaKey, SimDisk)>,
+    /// Whether a disk was wiped during the founding.
+    pub(super) has_wiped_founder: bool,
+    /// The id of a cluster that lost its founder's disk before it opened.
+    pub(super) abandoned: Option<String>,
+    pub(super) bindings: Bindings,
+    /// The partitions that operations are moving, as they found them.
+    pub(super) found: BTreeMap<TopicPartition, Found>,
+    pub(super) waits: Waits,
+    pub(in crate::world) changes: Changes,
+}
+
+impl World {
+    /// Gives the operator's `command` to the broker on machine `at`. Returns its token.
+    pub(super) fn submit_at(&mut self, at: usize, command: Command) -> u64 {
+        let token = self.give_command(at, command);
+        self.operator.pending.insert(token, self.brokers[at].number());
+        token
+    }
+
+    /// Gives `command` to the metadata store on machine `at`. Returns its token.
+    pub(super) fn give_command(&mut self, at: usize, command: Command) -> u64 {
+        self.operator.last_token += 1;
+        let (token, process) = (self.operator.last_token, self.brokers[at].number());
+        self.trace.line(self.micros(), format_args!("command {token} for {}: {command:?}", self.brokers[at].broker));
+        let event = MetadataEvent::Command { from: ReplyTo { caller: CALLER, token }, command };
+        self.after(0, Happening::Broker(process, Event::Message(event.into())));
+        token
+    }
+
+    /// Gives `command` to any broker that serves.
+    pub(super) fn submit(&mut self, command: MembershipCommand) {
+        let serving = self.members_where(|machine| machine.process.as_deref().is_some_and(|one| one.is_listening()));
+        if let Some(at) = self.draw(&serving) {
+            self.submit_at(at, Command::Membership(command));
+        }
+    }
+
+    /// Begins an operation, in some cases with a low rate.
+    pub(super) fn begin_operation(&mut self, kind: OperationKind) {
+        let bytes_per_second = self.fault_dice.pick(&[None, None, Some(100_000)]);
+        self.submit(MembershipCommand::Begin { kind, bytes_per_second });
+    }
+
+    pub(in crate::world) fn operator_answered(&mut self, at: usize, call: ReplyTo, result: &CommandResult) {
+        if call.caller != CALLER {
+            return;
+        }
+        self.trace.line(self.micros(), format_args!("command {} gets {result:?}", call.token));
+        self.operator.pending.remove(&call.token);
+        self.answer_applicant(at, call.token, result);
+        if self.operator.probes.remove(&call.token) && matches!(result, CommandResult::Failed(_)) {
+            let broker = self.brokers[at].broker;
+            self.history.violated("decided", format!("a command through {broker} fails without faults: {result:?}"));
+        }
+    }
+
+    /// Whether a running broker still owes the operator an answer.
+    pub(super) fn awaits_answer(&self) -> bool {
+        self.operator.pending.values().any(|process| self.machine_of(*process).is_some())
+    }
+
+    /// Draws one of `choices`; `None` if there is none.
+    pub(super) fn draw<T: Copy>(&mut self, choices: &[T]) -> Option<T> {
+        (!choices.is_empty()).then(|| self.fault_dice.pick(choices))
+    }
+}
