@@ -1,0 +1,250 @@
+//! Five brokers that start at once, with late and lost knocks and power losses: the real cores on simulated disks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_metadata::{Image, TopicIds, apply, plan};
+use millrace_replica::Core;
+use millrace_replica::testing::at_ms;
+use millrace_storage::joining::{self, Blank, Joined, Standing};
+use millrace_storage::{CrashKind, DiskError, FaultPlan, SimDisk};
+use millrace_types::{BrokerId, DirectoryId, Random};
+
+use super::super::{Answers, Binding, JoinEffect, JoinEvent, JoinOptions, Joiner, Knock, Member, Reply, Wait};
+use super::model::open_clusters;
+use super::{address, directory, founded};
+use crate::directory::{Contact, Directory};
+
+/// No fault begins after this time, in milliseconds.
+const CALM: u64 = 2_000;
+
+enum Event {
+    Start,
+    Crash,
+    Wipe,
+    /// An event for the core of this start.
+    Core(u64, JoinEvent),
+    /// A knock arrives from a place, whose start and token identify it.
+    Knock(usize, u64, u64, Knock),
+}
+
+enum Process {
+    Down,
+    Blank(Box<Joiner>, DirectoryId),
+    Bound(Member),
+}
+
+struct Machine {
+    disk: SimDisk,
+    process: Process,
+    start: u64,
+}
+
+struct World {
+    random: Random,
+    now: u64,
+    events: BTreeMap<(u64, u64), (usize, Event)>,
+    scheduled: u64,
+    machines: Vec<Machine>,
+    /// The metadata of each cluster. All members share them, as if the log took no time.
+    images: BTreeMap<String, Image>,
+    /// The place of each directory that has ever been bound.
+    bound: BTreeMap<DirectoryId, Member>,
+    reports: Vec<(u64, Wait)>,
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let machine = |_| Machine { disk: SimDisk::new(seed, FaultPlan::default()), process: Process::Down, start: 0 };
+        let (machines, random) = ((0..5).map(machine).collect(), Random::new(seed));
+        let (events, images, bound) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        Self { random, now: 0, events, scheduled: 0, machines, images, bound, reports: Vec::new() }
+    }
+
+    fn at(&mut self, time: u64, place: usize, event: Event) {
+        self.scheduled += 1;
+        self.events.insert((time, self.scheduled), (place, event));
+    }
+
+    fn within(&mut self, millis: u64, place: usize, event: Event) {
+        let time = self.now + self.random.number() % millis;
+        self.at(time, place, event);
+    }
+
+    /// Delivers a message, which is sometimes very late.
+    fn send(&mut self, place: usize, event: Event) {
+        let millis = if self.now < CALM && self.random.below(20) == 0 { 1_000 } else { 20 };
+        self.within(millis, place, event);
+    }
+
+    fn run(&mut self, until: u64) {
+        while let Some(next) = self.events.first_entry().filter(|next| next.key().0 <= until) {
+            let ((now, _), (place, event)) = next.remove_entry();
+            self.now = now;
+            if self.handle(place, event).is_err() {
+                self.crash(place);
+            }
+        }
+    }
+
+    fn handle(&mut self, place: usize, event: Event) -> Result<(), DiskError> {
+        match event {
+            Event::Start => return self.start(place),
+            Event::Core(start, event) if start == self.machines[place].start => return self.step(place, event),
+            Event::Core(..) => {}
+            Event::Crash | Event::Wipe if matches!(self.machines[place].process, Process::Down) => {}
+            Event::Crash => self.crash(place),
+            Event::Wipe => {
+                self.machines[place].disk = SimDisk::new(self.now, FaultPlan::default());
+                self.crash(place);
+            }
+            Event::Knock(from, start, token, knock) => {
+                let is_lost = self.now < CALM && self.random.below(20) == 0;
+                let answers =
+                    self.answer(place, &knock).and_then(|all| if is_lost { Err("lost".into()) } else { Ok(all) });
+                self.send(from, Event::Core(start, JoinEvent::Answered { token, answers }));
+            }
+        }
+        Ok(())
+    }
+
+    fn crash(&mut self, place: usize) {
+        let machine = &mut self.machines[place];
+        *machine =
+            Machine { disk: machine.disk.crash(CrashKind::Power), process: Process::Down, start: machine.start + 1 };
+        self.within(200, place, Event::Start);
+    }
+
+    fn start(&mut self, place: usize) -> Result<(), DiskError> {
+        let disk = self.machines[place].disk.clone();
+        let blank = match joining::standing(&disk).unwrap() {
+            Standing::Empty => Blank { directory_id: directory(self.random.number().into()), names: None },
+            Standing::Blank(blank) => blank,
+            Standing::Removed(_) => panic!("nobody is removed"),
+            Standing::Bound(identity) => {
+                let Joined { broker_id: broker, founder, .. } = identity.joined.unwrap();
+                let contact =
+                    Contact { broker, directory: identity.directory_id, incarnation: 1, address: address(place) };
+                let me = Member { cluster_id: identity.cluster_id, founder, contact };
+                self.images.entry(me.cluster_id.clone()).or_insert_with(|| founded(&me));
+                assert_eq!(*self.bound.entry(identity.directory_id).or_insert_with(|| me.clone()), me, "I25");
+                self.machines[place].process = Process::Bound(me);
+                return Ok(());
+            }
+        };
+        assert!(!self.bound.contains_key(&blank.directory_id), "I25: a bound directory is blank again");
+        if self.now < CALM && self.random.below(4) == 0 {
+            disk.set_power_off_after(Some(self.random.number() % 25));
+        }
+        joining::store_blank(&disk, blank)?;
+        let (seeds, new_cluster_id) = ((0..5).map(address).collect(), self.random.number().to_string());
+        let Blank { directory_id: directory, names } = blank;
+        let options = JoinOptions { directory, names, address: address(place), id: None, seeds, new_cluster_id };
+        self.machines[place].process = Process::Blank(Box::new(Joiner::new(options)), directory);
+        self.step(place, JoinEvent::Start)
+    }
+
+    fn step(&mut self, place: usize, event: JoinEvent) -> Result<(), DiskError> {
+        let Machine { disk, process: Process::Blank(joiner, id), start } = &mut self.machines[place] else {
+            return Ok(());
+        };
+        let (disk, directory_id, start, mut effects) = (disk.clone(), *id, *start, Vec::new());
+        joiner.step(at_ms(self.now), event, &mut effects);
+        for effect in effects {
+            match effect {
+                JoinEffect::Knock { token, to, knock } => {
+                    self.send(to.port.into(), Event::Knock(place, start, token, knock))
+                }
+                JoinEffect::Name(founder) => joining::store_blank(&disk, Blank { directory_id, names: Some(founder) })?,
+                JoinEffect::Bind(Binding { cluster_id, broker: broker_id, founder, founders, .. }) => {
+                    assert_eq!(founders.len(), if founder == directory_id { 5 } else { 0 });
+                    joining::bind(
+                        &disk,
+                        directory_id,
+                        cluster_id,
+                        Joined { broker_id, founder, founders: Vec::new() },
+                    )?;
+                    disk.set_power_off_after(None);
+                    self.start(place)?;
+                }
+                JoinEffect::GiveUp(why) => panic!("{why}"),
+                JoinEffect::Report(wait) => self.reports.push((self.now, wait)),
+                JoinEffect::Timer(at) => {
+                    let time = u64::try_from(at.since(at_ms(0).instant).as_millis()).unwrap();
+                    self.at(time, place, Event::Core(start, JoinEvent::Timer));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn answer(&mut self, place: usize, knock: &Knock) -> Answers {
+        let me = match &mut self.machines[place].process {
+            Process::Down => return Err("down".to_owned()),
+            Process::Blank(joiner, _) => return Ok(vec![joiner.answer(knock).unwrap()]),
+            Process::Bound(me) => me,
+        };
+        let image = self.images.get_mut(&me.cluster_id).unwrap();
+        let directory = Directory::new(image.clone());
+        Ok(vec![match me.answer(&directory, knock) {
+            Reply::Answer { answer, .. } => answer,
+            Reply::Submit(command) => {
+                let planned = plan(image, &mut TopicIds::new(1), *command);
+                planned.entry.iter().for_each(|entry| apply(image, entry).unwrap());
+                me.admitted(&directory, &planned.result)
+            }
+        }])
+    }
+
+    /// Starts all five within 300 ms, and crashes some of them.
+    fn disturbed(seed: u64) -> Self {
+        let mut world = Self::new(seed);
+        (0..5).for_each(|place| world.within(300, place, Event::Start));
+        for _ in 0..world.random.below(10) {
+            let place = world.random.below(5);
+            world.within(CALM, place, Event::Crash);
+        }
+        world
+    }
+
+    fn members(&self) -> Vec<&Member> {
+        let bound = self.machines.iter().map(|machine| match &machine.process {
+            Process::Bound(me) => Some(me),
+            _ => None,
+        });
+        bound.flatten().collect()
+    }
+}
+
+#[test]
+fn five_brokers_always_become_one_cluster() {
+    for seed in 0..250 {
+        let mut world = World::disturbed(seed);
+        world.run(60_000);
+        let ids: BTreeSet<BrokerId> = world.members().iter().map(|me| me.contact.broker).collect();
+        assert_eq!((world.images.len(), ids), (1, (1..=5).map(BrokerId).collect()), "seed {seed}");
+    }
+}
+
+#[test]
+fn five_brokers_with_a_wiped_disk_open_one_cluster() {
+    for seed in 0..100 {
+        let mut world = World::disturbed(seed);
+        let place = world.random.below(5);
+        world.within(CALM, place, Event::Wipe);
+        world.run(60_000);
+        let founders: Vec<_> = world.bound.values().map(|me| Some(me.founder)).collect();
+        assert_eq!((open_clusters(&founders, 5), world.members().len()), (1, 5), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_seed_that_never_starts_is_named_after_three_seconds_and_then_rarely() {
+    let mut world = World::new(1);
+    world.now = CALM;
+    (0..4).for_each(|place| world.at(CALM, place, Event::Start));
+    world.run(CALM + 40_000);
+    let expected = Wait::Silent(vec![(address(4), "down".to_owned())]);
+    assert!(world.images.is_empty() && world.reports.iter().all(|(_, wait)| *wait == expected));
+    let seconds: Vec<u64> = world.reports.iter().map(|(at, _)| (at - CALM) / 1_000).collect();
+    assert_eq!(seconds, [3, 3, 3, 3, 33, 33, 33, 33]);
+}

@@ -1,0 +1,158 @@
+//! Tests of bound brokers: their answers, their greetings, and false starts (membership J3, J9, G7).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use millrace_metadata::membership::{MembershipChange, MembershipResult};
+use millrace_metadata::{
+    Change, Command, CommandResult, CreateTopics, Entry, Image, ItemError, Local, NewTopic, TopicIds, apply, plan,
+};
+use millrace_replica::testing::at_ms;
+use millrace_types::{BrokerId, ErrorCode};
+
+use super::super::{Answer, Greeted, Greeter, Knock, Loner, LonerDecision, Member, Purpose, Reply, Verdict, Wait};
+use super::{address, directory, founded, member, registration};
+use crate::directory::{Contact, Directory};
+use crate::mutation::{Mutation, assert_noticed};
+
+/// Returns the directory of a broker whose journal has the brokers 1 to `count`, followed by `changes`.
+fn knowing(count: u16, changes: Vec<Change>) -> Directory {
+    let mut image = founded(&member(1));
+    let all = (1..=count).map(|id| registration(&member(id))).chain(changes).collect();
+    apply(&mut image, &Entry::new(all)).unwrap();
+    let known = Directory::new(Image::new(Local::default()));
+    known.publish_image(Arc::new(image));
+    known
+}
+
+fn moved(id: u16, place: usize) -> Member {
+    Member { contact: Contact { incarnation: 2, address: address(place), ..member(id).contact }, ..member(id) }
+}
+
+fn answer(by: &Member, known: &Directory, knock: &Knock) -> (Answer, bool) {
+    match by.answer(known, knock) {
+        Reply::Answer { answer, has_news } => (answer, has_news),
+        Reply::Submit(command) => panic!("{command:?}"),
+    }
+}
+
+fn verdict(answer: &Answer) -> (Verdict, usize) {
+    answer.bound().map(|bound| (bound.verdict.clone(), bound.contacts.len())).unwrap()
+}
+
+#[test]
+fn only_an_unreachable_broker_moves() {
+    let known = knowing(2, Vec::new());
+    known.hints().set_reachable(BrokerId(2), true);
+    let (refused, has_news) = answer(&member(1), &known, &moved(2, 7).greeting());
+    assert!(!has_news && matches!(verdict(&refused), (Verdict::Later(why), 0) if why.contains("is a copy")));
+    assert_eq!(verdict(&answer(&member(1), &known, &member(2).greeting()).0), (Verdict::Noted, 2));
+    assert!(!answer(&member(1), &known, &moved(1, 7).greeting()).1, "a copy of the receiver");
+
+    known.hints().set_reachable(BrokerId(2), false);
+    assert!(answer(&member(1), &known, &moved(2, 7).greeting()).1);
+    assert_eq!(known.contacts().all(), [member(1).contact, moved(2, 7).contact]);
+}
+
+#[test]
+fn strangers_and_removed_brokers_learn_no_address() {
+    let known = knowing(3, vec![Change::Membership(MembershipChange::RemoveBroker(BrokerId(3)))]);
+    let ask = |knock: &Knock| verdict(&answer(&member(1), &known, knock).0);
+    let stranger = Member { cluster_id: "other".to_owned(), ..moved(2, 7) }.greeting();
+    assert!(matches!(ask(&stranger), (Verdict::Later(_), 0)));
+    assert_eq!(ask(&Knock { purpose: Purpose::Ask, ..stranger }), (Verdict::Noted, 0));
+    assert_eq!(ask(&member(3).greeting()), (Verdict::Removed, 0));
+    assert_eq!(known.contacts().all(), [member(1).contact, member(2).contact]);
+}
+
+#[test]
+fn an_applicant_hears_whether_to_try_again() {
+    let known = knowing(2, Vec::new());
+    let after = |result| verdict(&member(1).admitted(&known, &result));
+    let failed = |code| after(CommandResult::Failed(ItemError::new(code, "why")));
+    let admitted = CommandResult::Membership(MembershipResult::Admitted(BrokerId(3)));
+    assert_eq!(after(admitted), (Verdict::Admitted(BrokerId(3)), 2));
+    assert_eq!(failed(ErrorCode::DuplicateBrokerRegistration), (Verdict::Later("why".into()), 0));
+    assert_eq!(failed(ErrorCode::InvalidRegistration), (Verdict::Refused("why".into()), 0));
+    let join = Knock { purpose: Purpose::Join { cluster_id: "c".into(), id: None }, ..member(3).greeting() };
+    let unfounded = Directory::new(Image::new(Local::default()));
+    assert!(matches!(verdict(&answer(&member(1), &unfounded, &join).0), (Verdict::Later(_), 0)));
+}
+
+#[test]
+fn a_broker_learns_a_new_address_from_a_third_one_and_then_stops_knocking() {
+    let (own, third) = (knowing(3, Vec::new()), knowing(3, Vec::new()));
+    third.contacts().introduce(moved(3, 7).contact);
+    own.hints().set_reachable(BrokerId(2), true);
+    let mut greeter = Greeter::new(member(1), vec![address(9)]);
+    assert_eq!(greeter.due(at_ms(0).instant, &own), [2, 3, 9].map(address));
+    assert_eq!(greeter.due(at_ms(5_000).instant, &own), [], "the knocks have not ended");
+    let answers = Ok(vec![answer(&member(2), &third, &greeter.knock()).0]);
+    assert!(greeter.answered(at_ms(5_000).instant, &own, &address(2), &answers).has_news);
+    assert_eq!(greeter.due(at_ms(5_100).instant, &own), [], "the pause has doubled");
+    assert_eq!(greeter.due(at_ms(5_200).instant, &own), [2, 7].map(address));
+    greeter.answered(at_ms(5_200).instant, &own, &address(2), &answers);
+    own.hints().set_reachable(BrokerId(3), true);
+    assert_eq!(greeter.due(at_ms(60_000).instant, &own), []);
+}
+
+#[test]
+fn a_broker_does_not_knock_before_the_upgrade_is_finalized() {
+    let own = knowing(2, vec![Change::Membership(MembershipChange::SetFeature(0))]);
+    assert_eq!(Greeter::new(member(1), vec![address(9)]).due(at_ms(0).instant, &own), []);
+    let empty = Directory::new(Image::new(Local::default()));
+    assert_eq!(Greeter::new(member(1), vec![address(9)]).due(at_ms(0).instant, &empty), [address(9)]);
+}
+
+#[test]
+fn a_lasting_refusal_is_reported_once_a_minute() {
+    let own = knowing(2, Vec::new());
+    let mut greeter = Greeter::new(member(1), Vec::new());
+    let stranger = Member { cluster_id: "other".to_owned(), ..member(2) };
+    let answers = Ok(vec![Answer::Bound(stranger.stated(Verdict::Removed))]);
+    let greeted = [0, 1_000, 2_000, 61_000].map(|ms| greeter.answered(at_ms(ms).instant, &own, &address(2), &answers));
+    let refusal = Some("it belongs to cluster other, and this broker to c".to_owned());
+    let (quiet, reported) = (Greeted::default(), Greeted { refusal, ..Greeted::default() });
+    assert_eq!(greeted, [quiet.clone(), reported.clone(), quiet, reported]);
+}
+
+fn loner(id: u16, has_topic: bool) -> Loner {
+    let me = Member { cluster_id: id.to_string(), ..member(id) };
+    let mut image = founded(&me);
+    let (assignments, configs) = (Vec::new(), Vec::new());
+    let topic = NewTopic { name: "t".to_owned(), partitions: 1, replication_factor: 1, assignments, configs };
+    let create = Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: !has_topic });
+    plan(&image, &mut TopicIds::new(1), create).entry.iter().for_each(|entry| apply(&mut image, entry).unwrap());
+    Loner::of(&image, &me.cluster_id, me.contact.directory, me.contact.address).unwrap()
+}
+
+#[test]
+fn of_two_empty_clusters_the_greater_id_yields_and_one_with_topics_never_does() {
+    let decide = |me: &Loner, others: &[Option<Answer>]| {
+        let result = |answer: &Option<Answer>| answer.clone().map(|one| vec![one]).ok_or_else(|| "down".to_owned());
+        let results: BTreeMap<_, _> = (7..).map(address).zip(others.iter().map(result)).collect();
+        me.decide(&[(address(0), Ok(vec![me.answer()]))].into_iter().chain(results).collect::<Vec<_>>())
+    };
+    let (low, high, full) = (loner(1, false), loner(2, false), loner(3, true));
+    let running = Some(Answer::Bound(member(4).stated(Verdict::Noted)));
+    assert_eq!(decide(&full, &[running.clone(), None]), LonerDecision::Refuse(address(7), "c".to_owned()));
+    assert_eq!(decide(&full, &[Some(low.answer()), None]), LonerDecision::Start);
+    assert_eq!(decide(&high, &[Some(low.answer())]), LonerDecision::Yield);
+    assert_eq!(decide(&low, &[Some(high.answer())]), LonerDecision::Wait(Wait::Undecided(address(7))));
+    assert_eq!(decide(&low, &[Some(full.answer())]), LonerDecision::Yield);
+    assert_eq!(decide(&low, &[None, running]), LonerDecision::Yield);
+    assert!(matches!(decide(&low, &[None]), LonerDecision::Wait(Wait::EmptyCluster(_))));
+    assert_eq!(decide(&low, &[]), LonerDecision::Start);
+    assert_eq!(Loner::of(&knowing(2, Vec::new()).image(), "c", directory(1), address(1)), None);
+}
+
+#[test]
+fn breaking_a_rule_of_members_is_noticed() {
+    assert_noticed(
+        "breaking_a_rule_of_members_is_noticed",
+        &[
+            (Mutation::MoveReachable, only_an_unreachable_broker_moves),
+            (Mutation::YieldWithTopics, of_two_empty_clusters_the_greater_id_yields_and_one_with_topics_never_does),
+        ],
+    );
+}

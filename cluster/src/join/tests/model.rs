@@ -1,0 +1,101 @@
+//! Brokers without a clock, for searches and scripted races. Blank ones run the real rules.
+//!
+//! A bound broker admits every applicant. A cluster opens as the metadata log opens it: when most of its founding set
+//! is bound to it (membership J8). An answer stays with its receiver until the next one, so it gets arbitrarily old.
+
+use millrace_types::{BrokerId, DirectoryId};
+
+use super::super::blank::{Blank, Decision};
+use super::super::{Answer, BoundAnswer, JoinOptions, Knock, Purpose, Verdict};
+use super::{address, directory};
+
+#[derive(Debug, Clone)]
+pub(super) enum Node {
+    Blank {
+        rules: Box<Blank>,
+        /// The options of the next start, which hold the durable state.
+        stored: Box<JoinOptions>,
+    },
+    Bound {
+        directory: DirectoryId,
+        founder: DirectoryId,
+    },
+}
+
+impl Node {
+    /// A blank broker at `place`, whose directory has the id `id`.
+    pub(super) fn new(place: usize, id: u128, seeds: impl IntoIterator<Item = usize>) -> Self {
+        let (directory, seeds) = (directory(id), seeds.into_iter().map(address).collect());
+        let (address, new_cluster_id) = (address(place), directory.to_string());
+        let stored = JoinOptions { directory, names: None, address, id: None, seeds, new_cluster_id };
+        Self::Blank { rules: Box::new(Blank::new(stored.clone())), stored: Box::new(stored) }
+    }
+
+    /// The founder of the broker's cluster, if it is bound.
+    pub(super) const fn founder(&self) -> Option<DirectoryId> {
+        match self {
+            Self::Blank { .. } => None,
+            Self::Bound { founder, .. } => Some(*founder),
+        }
+    }
+
+    /// The place of a blank broker.
+    pub(super) fn place(&self) -> Option<usize> {
+        match self {
+            Self::Blank { stored, .. } => Some(stored.address.port.into()),
+            Self::Bound { .. } => None,
+        }
+    }
+
+    pub(super) fn rules(&mut self) -> Option<&mut Blank> {
+        match self {
+            Self::Blank { rules, .. } => Some(rules),
+            Self::Bound { .. } => None,
+        }
+    }
+
+    pub(super) fn answer(&mut self, knock: &Knock) -> Answer {
+        match self {
+            Self::Blank { rules, .. } => rules.answer(knock),
+            &mut Self::Bound { directory, founder } => {
+                let cluster_id = founder.to_string();
+                let admits = knock.purpose == Purpose::Join { cluster_id: cluster_id.clone(), id: None };
+                let verdict = if admits { Verdict::Admitted(BrokerId(2)) } else { Verdict::Noted };
+                let contacts = Vec::new();
+                Answer::Bound(BoundAnswer { cluster_id, founder, directory, may_yield: false, verdict, contacts })
+            }
+        }
+    }
+
+    /// Lets a blank broker take its next step. A bound one takes none, so no directory is bound twice (I25).
+    pub(super) fn decide(&mut self) -> Option<Decision> {
+        let Self::Blank { rules, stored } = self else { return None };
+        let decision = rules.decide();
+        match &decision {
+            Decision::Name(founder) => stored.names = Some(*founder),
+            Decision::Bind(binding) => {
+                assert_eq!(Some(binding.founder), stored.names, "a broker joins only the founder that it has named");
+                assert_eq!(binding.cluster_id, binding.founder.to_string());
+                *self = Self::Bound { directory: stored.directory, founder: binding.founder };
+            }
+            Decision::Wait(_) => {}
+            Decision::GiveUp(why) => panic!("nobody refuses: {why}"),
+        }
+        Some(decision)
+    }
+
+    pub(super) fn crash(&mut self) {
+        if let Self::Blank { rules, stored } = self {
+            **rules = Blank::new((**stored).clone());
+        }
+    }
+}
+
+/// The number of clusters that have more than half of a founding set of `size`. `founders` has an item for each broker.
+pub(super) fn open_clusters(founders: &[Option<DirectoryId>], size: usize) -> usize {
+    let mut open: Vec<DirectoryId> = founders.iter().flatten().copied().collect();
+    open.retain(|one| founders.iter().filter(|other| **other == Some(*one)).count() > size / 2);
+    open.sort();
+    open.dedup();
+    open.len()
+}

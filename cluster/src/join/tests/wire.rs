@@ -1,0 +1,109 @@
+//! Tests of the frames of a knock.
+
+use bytes::Bytes;
+use millrace_metadata::PeerAddress;
+use proptest::prelude::*;
+
+use super::super::message::MAX_CONTACTS;
+use super::super::wire::{Exchange, KnockError, MAX_KNOCK_FRAME, is_knock};
+use super::super::{Answer, BoundAnswer, Knock, Verdict};
+use super::member;
+use crate::directory::Contact;
+use crate::keys::KeyRing;
+use crate::mutation::{Mutation, assert_noticed};
+use crate::sessions::{LENGTH_LEN, keepalive_frame, knock_body, knock_frame};
+
+fn ring(bytes: &[&str]) -> Option<KeyRing> {
+    KeyRing::parse(&bytes.iter().map(|byte| byte.repeat(32) + "\n").collect::<String>()).ok()
+}
+
+fn received(frame: Bytes) -> Bytes {
+    frame.slice(LENGTH_LEN..)
+}
+
+/// Runs a whole exchange. An error comes with the number of the frame that was not accepted.
+fn exchange(caller: &[&str], callee: &[&str], knock: &Knock, answer: &Answer) -> Result<(), (u8, KnockError)> {
+    let (caller, callee) = (ring(caller), ring(callee));
+    let (mut calling, first) = Exchange::call(caller.as_ref(), [1; 16]);
+    assert!(is_knock(&received(first.clone())));
+    let (called, second) = Exchange::accept(callee.as_ref(), [2; 16], received(first)).map_err(|error| (1, error))?;
+    let third = calling.knock(received(second), knock).map_err(|error| (2, error))?;
+    assert_eq!(called.read_knock(received(third)).map_err(|error| (3, error))?, *knock);
+    assert_eq!(calling.read_answer(received(called.answer(answer))).map_err(|error| (4, error))?, *answer);
+    Ok(())
+}
+
+#[test]
+fn both_brokers_prove_a_key() {
+    let answer = Answer::Bound(member(1).stated(Verdict::Noted));
+    let with = |caller, callee| exchange(caller, callee, &member(2).greeting(), &answer);
+    assert_eq!(with(&[], &[]), Ok(()));
+    assert_eq!(with(&["01", "02"], &["02", "01"]), Ok(()), "in the middle of a rotation");
+    assert_eq!(with(&["01"], &["02"]), Err((2, KnockError::KeyWrong)));
+    assert_eq!(with(&["01", "02"], &["02"]), Err((3, KnockError::KeyWrong)));
+    assert_eq!(with(&["01"], &[]), Err((2, KnockError::KeyMissing)));
+    assert_eq!(with(&[], &["01"]), Err((2, KnockError::KeyUnexpected)));
+}
+
+#[test]
+fn a_proof_fits_only_its_own_place() {
+    let keys = ring(&["01"]);
+    let (mut calling, first) = Exchange::call(keys.as_ref(), [1; 16]);
+    let accept = |nonce| Exchange::accept(keys.as_ref(), nonce, received(first.clone())).unwrap();
+    let ((called, second), (later, _)) = (accept([2; 16]), accept([3; 16]));
+    let third = received(calling.knock(received(second), &member(2).greeting()).unwrap());
+    assert_eq!(later.read_knock(third.clone()), Err(KnockError::KeyWrong), "another exchange");
+    assert_eq!(calling.read_answer(third.clone()), Err(KnockError::KeyWrong), "another step");
+    let longer = knock_frame(&[&knock_body(third).unwrap(), b" "]);
+    assert_eq!(called.read_knock(received(longer)), Err(KnockError::KeyWrong), "another message");
+    let refusal = Exchange::refusal(&KnockError::KeyWrong).unwrap();
+    assert_eq!(called.read_knock(received(refusal)), Err(KnockError::KeyRefused));
+}
+
+#[test]
+fn the_largest_answer_fits_and_a_larger_one_is_refused() {
+    let address = |length| PeerAddress { host: "h".repeat(length), port: u16::MAX };
+    let answer = |count, length| {
+        let contact = Contact { address: address(length), incarnation: u64::MAX, ..member(u16::MAX).contact };
+        Answer::Bound(BoundAnswer { contacts: vec![contact; count], ..member(1).stated(Verdict::Noted) })
+    };
+    let knock = member(2).greeting();
+    assert_eq!(exchange(&[], &[], &knock, &answer(MAX_CONTACTS, 255)), Ok(()));
+    for answer in [answer(MAX_CONTACTS + 1, 1), answer(1, 256), answer(1, MAX_KNOCK_FRAME)] {
+        assert!(matches!(exchange(&[], &[], &knock, &answer), Err((4, KnockError::Malformed(_)))));
+    }
+    let long = Knock { address: address(256), ..knock };
+    assert!(matches!(exchange(&[], &[], &long, &answer(0, 0)), Err((3, KnockError::Malformed(_)))));
+}
+
+#[test]
+fn the_format_is_stable_and_a_later_version_is_answered() {
+    let (mut calling, first) = Exchange::call(None, [1; 16]);
+    assert_eq!(first[8..], [&[1, 6, 0, 1][..], &[1; 16]].concat());
+    let later = received(knock_frame(&[&[0, 2], &[1; 16], b"a later field"]));
+    let (_, second) = Exchange::accept(None, [2; 16], later).unwrap();
+    let third = calling.knock(received(second), &member(2).greeting()).unwrap();
+    let expected = concat!(
+        r#"{"directory":"00000000-0000-0000-0000-000000000002","address":{"host":"","port":2},"#,
+        r#""purpose":{"greet":{"clusterId":"c","broker":2,"incarnation":1}}}"#
+    );
+    assert_eq!(std::str::from_utf8(&third[42..]), Ok(expected));
+    assert!(!is_knock(&received(keepalive_frame(1))));
+}
+
+#[test]
+fn breaking_the_rule_of_the_key_is_noticed() {
+    assert_noticed("breaking_the_rule_of_the_key_is_noticed", &[(Mutation::KnockWithoutKey, both_brokers_prove_a_key)]);
+}
+
+proptest! {
+    #[test]
+    fn arbitrary_bytes_are_no_knock_and_no_answer(bytes in prop::collection::vec(any::<u8>(), 0..80), zeros in 0..40_usize) {
+        let (mut calling, _) = Exchange::call(None, [1; 16]);
+        for frame in [received(knock_frame(&[&vec![0; zeros], &bytes])), Bytes::from(bytes.clone())] {
+            let _either = Exchange::accept(None, [2; 16], frame.clone());
+            prop_assert!(calling.knock(frame.clone(), &member(2).greeting()).is_err());
+            prop_assert!(calling.read_knock(frame.clone()).is_err() && calling.read_answer(frame).is_err());
+        }
+    }
+}
