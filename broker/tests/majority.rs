@@ -9,7 +9,7 @@ use std::process::{Child, Stdio};
 
 use common::cluster::{Cluster, SharedTopic};
 use common::proxy::Proxy;
-use common::{Broker, command, lasting_address, program, signal, until, wait};
+use common::{Broker, lasting_address, program, signal, until, wait};
 use rustix::process::Signal;
 
 fn ready(cluster: &Cluster, id: usize) -> (u16, serde_json::Value) {
@@ -44,16 +44,6 @@ fn a_broker_without_a_majority_is_not_ready_and_gives_the_reason() {
     assert!(!output.contains("no broker can be reached"), "{output}");
     cluster.restart(3);
     until("ready again", || (ready(&cluster, 1).0 == 200).then_some(()));
-
-    // Started without its cluster file, broker 1 must exit with an error. Otherwise it would wait for the other brokers
-    // without ever connecting to them.
-    cluster.kill(1);
-    let mut alone = command(&cluster.directory(1), &["node.id=1"]);
-    let mut child = alone.stderr(Stdio::piped()).spawn().expect("it runs");
-    assert!(!wait(&mut child).success());
-    let output = child.wait_with_output().expect("its output");
-    let output = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.contains("--cluster-file"), "{output}");
 }
 
 #[test]

@@ -227,7 +227,7 @@ fn an_invalid_cluster_file_ends_the_start_with_one_line() {
     let name = file.display().to_string();
     let set = |key: &str, value: &str| format!("{key}={value}");
     for (settings, expected) in [
-        (vec![set("peer.listener", "127.0.0.1:1")], "`cluster.file` is not".to_owned()),
+        (vec![set("cluster.file", &name), set("peer.listener", "off")], "`cluster.file` needs a port".to_owned()),
         (vec![set("cluster.file", "nowhere.toml")], "`cluster.file`: cannot read nowhere.toml".to_owned()),
         (vec![set("cluster.file", &name), set("node.id", "7")], format!("{name}: there is no broker 7")),
         (vec![set("cluster.file", &name), set("peer.listener", "127.0.0.1:1")], format!("as {name}:3:6 says")),

@@ -14,10 +14,11 @@ const OTHERS: [&str; 3] = ["MILLRACE_CONFIG", "MILLRACE_BOOTSTRAP", "MILLRACE_BO
 
 /// Variables named after the flags of `serve`, with the keys that they set. A variable named after the key takes
 /// precedence: `MILLRACE_LOG_DIR` overrides `MILLRACE_DATA_DIR`.
-const FLAGS: [(&str, &str); 4] = [
+const FLAGS: [(&str, &str); 5] = [
     ("MILLRACE_ADMIN", "admin.listener"),
     ("MILLRACE_ADVERTISE", "advertised.listeners"),
     ("MILLRACE_DATA_DIR", "log.dir"),
+    ("MILLRACE_JOIN", "cluster.join"),
     ("MILLRACE_LISTEN", "listeners"),
 ];
 

@@ -80,16 +80,42 @@ fn check_reach(config: &Config, entered: &Entered, image: &Image) -> Result<(), 
     if image.membership().has_removed(identity.directory_id) {
         return Err(StartError::Removed { path });
     }
-    let mut deciders: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
-    deciders.sort_unstable();
-    let has_addresses = image.membership().is_finalized() || identity.joined.is_some();
-    if !has_addresses && config.members.is_none() && deciders.iter().any(|id| *id != me) {
+    if let Some(deciders) = deciders_without_address(image, me).filter(|_| config.members.is_none()) {
         return Err(StartError::NoClusterFile { path, me, deciders });
     }
-    let has_others = image.brokers().keys().any(|id| *id != me) || (identity.joined.is_some() && deciders.is_empty());
+    let has_others = image.brokers().keys().any(|id| *id != me) || (identity.joined.is_some() && image.epoch() == 0);
     if entered.port.is_none() && has_others {
         let text = "`peer.listener` is off, but the data directory belongs to a cluster with other brokers";
         return Err(StartError::Contradiction(text.to_owned()));
     }
     Ok(())
+}
+
+/// Returns the acceptors if only a cluster file tells how to reach them. The journal has all addresses once the
+/// upgrade is finalized (membership J13).
+fn deciders_without_address(image: &Image, me: BrokerId) -> Option<Vec<BrokerId>> {
+    let mut deciders: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
+    deciders.sort_unstable();
+    (!image.membership().is_finalized() && deciders.iter().any(|id| *id != me)).then_some(deciders)
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_metadata::membership::MembershipChange;
+    use millrace_metadata::{Acceptor, Change, Entry, Local, apply};
+    use millrace_types::DirectoryId;
+
+    use super::*;
+
+    #[test]
+    fn the_cluster_file_is_needed_until_the_upgrade_is_finalized() {
+        let acceptors = vec![Acceptor { broker: BrokerId(1), directory: DirectoryId(random::uuid()) }];
+        let mut image = Image::new(Local::default());
+        apply(&mut image, &Entry::new(vec![Change::Genesis { cluster_id: "c".into(), acceptors }])).expect("founded");
+        assert_eq!(deciders_without_address(&image, BrokerId(1)), None);
+        assert_eq!(deciders_without_address(&image, BrokerId(2)), Some(vec![BrokerId(1)]));
+        let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
+        apply(&mut image, &Entry::new(vec![level])).expect("finalized");
+        assert_eq!(deciders_without_address(&image, BrokerId(2)), None);
+    }
 }
