@@ -10,6 +10,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ChildStderr, Command, Stdio};
 
 use common::cluster::{Cluster, SharedTopic};
+use common::proxy::Proxy;
 use common::{Broker, commit, program, signal, text, until, wait, with_signals};
 use kafka_protocol::messages::{FindCoordinatorRequest, UnregisterBrokerRequest};
 use rustix::process::Signal;
@@ -252,7 +253,7 @@ fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker()
 }
 
 #[test]
-fn without_a_majority_administration_gets_a_clear_error_while_clients_go_on() {
+fn a_broker_without_a_majority_refuses_administration_clearly_and_serves_clients() {
     let mut cluster = cluster(&["offsets.topic.replication.factor=1"]);
     await_finalized(&cluster);
     cluster.create(1, &SharedTopic { name: "single", partitions: 3, configs: &[] }, 1);
@@ -279,4 +280,25 @@ fn without_a_majority_administration_gets_a_clear_error_while_clients_go_on() {
     assert_eq!(client.fetch_all("single", own).len(), 3);
     commit(&mut client, &group, "single", own, 2);
     assert_eq!(get(&cluster, 1, &format!("groups/{group}")).1["total_lag"], 1);
+}
+
+#[test]
+fn a_third_broker_names_the_pair_that_is_cut() {
+    // The broker with the lower id connects. A proxy without a target closes every connection.
+    let (proxy, dead_end) = (Proxy::new(), Proxy::new());
+    let topic = SharedTopic { name: "t", partitions: PARTITIONS, configs: &[] };
+    let cluster = Cluster::start_by(3, &[topic], &[], |from, to, address| {
+        if (from, to) != (1, 2) {
+            return address.to_owned();
+        }
+        proxy.set_target(address);
+        proxy.address.clone()
+    });
+    await_health(&cluster, 3, "healthy");
+    proxy.set_target(&dead_end.address);
+    until("the cut is named", || {
+        proxy.cut();
+        let (_, explained) = get(&cluster, 3, "topics/t/explain");
+        (explained["partitions"][0]["summary"] == "It waits for a session between brokers 1 and 2.").then_some(())
+    });
 }

@@ -2,7 +2,8 @@
 //!
 //! The interface has no authentication, so [`crate::config`] allows only a loopback address. Handlers translate HTTP
 //! into Kafka requests to this broker ([`crate::own_client::local`]), or to the broker that holds the requested state
-//! ([`crate::own_client::remote`]). So any broker can answer for the whole cluster.
+//! ([`crate::own_client::remote`]). So any broker can answer for the whole cluster. Changes of membership have no
+//! Kafka request, and go to the metadata store directly ([`crate::own_client::metadata`]).
 
 mod brokers;
 mod configs;
@@ -23,6 +24,7 @@ mod offsets;
 mod openapi;
 pub(crate) mod operation;
 mod partitions;
+mod routes;
 pub(crate) mod status;
 #[cfg(test)]
 mod tests;
@@ -32,8 +34,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
 use actix_web::dev::ServerHandle;
-use actix_web::middleware::from_fn;
-use actix_web::web::{self, Data, JsonConfig, PathConfig, QueryConfig, ServiceConfig};
+use actix_web::web::Data;
 use actix_web::{App, HttpServer};
 use kafka_protocol::protocol::Request;
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -44,9 +45,7 @@ use crate::own_client::local::LocalClient;
 use crate::own_client::remote::RemoteClient;
 use crate::server_state::ServerState;
 use error::ApiError;
-
-/// The maximum size of a request body, in bytes.
-const BODY_MAX: usize = 1 << 20;
+use routes::configure;
 
 /// The maximum number of connections of the HTTP interface.
 const CONNECTIONS_MAX: usize = 256;
@@ -115,42 +114,4 @@ pub(crate) fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Sta
     let (chosen, listener) =
         bound.map_err(|source| StartError::Bind { address: format!("http://{address}"), source })?;
     Ok((listener, chosen))
-}
-
-/// Configures the routes, behind the check of the `Host` header.
-fn configure(config: &mut ServiceConfig) {
-    let api = web::scope("/api/v1")
-        .service(brokers::cluster)
-        .service(brokers::list)
-        .service(status::cluster_status)
-        .configure(membership::routes)
-        .service(topics::list)
-        .service(topics::create)
-        .service(topics::describe)
-        .service(topics::alter)
-        .service(topics::delete)
-        .service(partitions::list)
-        .service((explain::explain_topic, explain::explain_partition))
-        .service(force::force)
-        .service(group_list::list)
-        .service(groups::describe)
-        .service(log_dirs::list)
-        .default_service(web::to(fallback::not_served));
-    let all = web::scope("")
-        .wrap(from_fn(head::as_get))
-        .wrap(from_fn(guard::own_host))
-        .app_data(JsonConfig::default().limit(BODY_MAX).error_handler(|error, _| ApiError::bad(&error).into()))
-        .app_data(PathConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))
-        .app_data(QueryConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))
-        .service(health::live)
-        .service(health::ready)
-        .service(metrics::render)
-        .service(openapi::document)
-        .service(console::page)
-        .service(console::script)
-        .service(console::style)
-        .service(api)
-        .default_service(web::to(fallback::not_served));
-    // A request target that is not a path, as in `OPTIONS *`, matches no scope and needs this fallback.
-    config.service(all).default_service(web::to(fallback::not_served));
 }

@@ -5,8 +5,8 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use indicatif::{DecimalBytes, HumanCount, HumanDuration, MultiProgress, ProgressBar, ProgressStyle};
+use millrace_types::Instant;
 use serde_json::json;
-use tokio::time::Instant;
 
 use crate::cli::complain;
 use crate::cli::connect::{CliError, print};
@@ -36,12 +36,12 @@ impl Display {
     ///
     /// # Errors
     /// The output is closed.
-    pub(super) fn show(&mut self, operations: &[Operation]) -> Result<(), CliError> {
+    pub(super) fn show(&mut self, now: Instant, operations: &[Operation]) -> Result<(), CliError> {
         for operation in operations {
             if let Some(terminal) = &self.terminal {
                 draw(self.bars.entry(operation.number).or_insert_with(|| terminal.add(bar(operation))), operation);
-            } else if self.is_news(operation) {
-                self.printed.insert(operation.number, (operation.clone(), Instant::now()));
+            } else if self.is_news(now, operation) {
+                self.printed.insert(operation.number, (operation.clone(), now));
                 if self.json {
                     print(true, &json!(operation), String::new)?;
                 } else {
@@ -52,10 +52,10 @@ impl Display {
         Ok(())
     }
 
-    fn is_news(&self, operation: &Operation) -> bool {
+    fn is_news(&self, now: Instant, operation: &Operation) -> bool {
         let cause = |one: &Operation| one.progress.as_ref().map(|progress| progress.waits_for.clone());
         self.printed.get(&operation.number).is_none_or(|(old, at)| {
-            old != operation && (at.elapsed() >= LINE_INTERVAL || cause(old) != cause(operation))
+            old != operation && (now.since(*at) >= LINE_INTERVAL || cause(old) != cause(operation))
         })
     }
 
@@ -82,11 +82,12 @@ fn bar(operation: &Operation) -> ProgressBar {
 fn draw(bar: &ProgressBar, operation: &Operation) {
     let left = operation.progress.as_ref().map(|progress| progress.partitions_left);
     if let Some(left) = left.or_else(|| (operation.state == OperationState::Done).then_some(0)) {
-        // A drain counts no moves, so its length is the most that was ever left.
-        let least = if operation.kind == Kind::Drain { bar.length().unwrap_or(0) } else { 0 };
-        let length = operation.moved.saturating_add(left).max(least).max(1);
-        bar.set_length(length);
-        bar.set_position(length - left);
+        // The length never shrinks: a drain counts no moves, and the two figures are not from the same moment.
+        let length = operation.moved.saturating_add(left).max(bar.length().unwrap_or(1));
+        bar.update(|state| {
+            state.set_len(length);
+            state.set_pos(length - left);
+        });
     }
     bar.set_message(progress(operation));
 }
@@ -196,10 +197,10 @@ mod tests {
     fn plain_lines_are_rare_unless_the_obstacle_changes() {
         let (first, second) = (operation(Kind::Rebalance, 0, 8), operation(Kind::Rebalance, 1, 7));
         let mut display = Display::new(true);
-        assert!(display.is_news(&first));
-        display.printed.insert(7, (first.clone(), Instant::now() + Duration::from_secs(3_600)));
-        assert!(!display.is_news(&second) && display.is_news(&waiting(second.clone())));
-        display.printed.insert(7, (first.clone(), Instant::now() - LINE_INTERVAL));
-        assert!(display.is_news(&second) && !display.is_news(&first));
+        let (soon, later) = (Instant::ZERO.after(LINE_INTERVAL / 2), Instant::ZERO.after(LINE_INTERVAL));
+        assert!(display.is_news(Instant::ZERO, &first));
+        display.printed.insert(7, (first.clone(), Instant::ZERO));
+        assert!(!display.is_news(soon, &second) && display.is_news(soon, &waiting(second.clone())));
+        assert!(display.is_news(later, &second) && !display.is_news(later, &first));
     }
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use kafka_protocol::messages::DescribeClusterRequest;
 use millrace_node::api::reports::{self, OperationReport};
-use tokio::time::Instant;
 
 use super::display::Display;
 use crate::cli::admin::AdminFlags;
 use crate::cli::connect::{CliError, EXIT_UNREACHABLE};
+use crate::clock::Clock;
 use crate::http::operation::{Operation, OperationProgress, OperationState};
 use crate::http::status::ClusterStatus;
 use crate::own_client::remote::call_at;
@@ -43,20 +43,21 @@ impl<'a> Follower<'a> {
     /// # Errors
     /// No broker has reported on the operations for the timeout, or the output is closed.
     pub(super) async fn follow(&mut self, operations: &mut [Operation], display: &mut Display) -> Result<(), CliError> {
-        let (mut reported, mut was_away) = (Instant::now(), false);
+        let clock = Clock::start();
+        let (mut reported, mut was_away) = (clock.instant(), false);
         while !operations.iter().all(Operation::is_settled) {
-            display.show(operations)?;
+            display.show(clock.instant(), operations)?;
             tokio::time::sleep(INTERVAL).await;
             let Err(cause) = self.ask_admin(operations).await else {
-                (reported, was_away) = (Instant::now(), false);
+                (reported, was_away) = (clock.instant(), false);
                 continue;
             };
             if !std::mem::replace(&mut was_away, true) {
                 display.note(&format!("{cause}; asking the other brokers until it answers again"));
             }
             if self.ask_other(operations).await {
-                reported = Instant::now();
-            } else if reported.elapsed() >= self.flags.timeout() {
+                reported = clock.instant();
+            } else if clock.instant().since(reported) >= self.flags.timeout() {
                 let text = format!("no broker has reported for {} s: {cause}", self.flags.timeout().as_secs());
                 return Err(CliError::with_code(EXIT_UNREACHABLE, text));
             }

@@ -24,7 +24,7 @@ pub(super) fn explain(findings: &mut Findings<'_>, leader: &Leader) {
         findings.wait(Health::UnderReplicated, &awaited);
     }
     for newcomer in assignment.adding().into_iter().filter(|newcomer| !in_sync.contains(newcomer)) {
-        let awaited = catch_up(findings, id, newcomer, "is getting a replica, and votes when it has caught up");
+        let awaited = catch_up(findings, id, newcomer, "is getting a replica");
         findings.wait(Health::Moving, &awaited);
     }
     findings.name_move();
