@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::membership::{MembershipChange, Operation, OperationKind};
 use millrace_metadata::{
     Assignment, Broker, BrokerRole, Change, Command, Entry as Record, Image, Local, TopicIds, TopicRecord, apply, plan,
 };
@@ -448,6 +449,20 @@ fn a_preferred_leader_asks_once_it_has_been_in_sync_for_a_while() {
     net.settle();
     rebalance(&mut net, 2, (18..=30).map(|seconds| seconds * 1_000));
     assert_eq!(net.sides[&1].transfers.len(), 1, "broker 2 already leads");
+}
+
+#[test]
+fn a_drained_preferred_leader_does_not_ask() {
+    let mut net = Net::joined();
+    let kind = OperationKind::Drain { broker: BrokerId(2) };
+    let drain = MembershipChange::BeginOperation(Operation { number: 1, kind, bytes_per_second: None, moved: 0 });
+    let mut drained = image(2);
+    apply(&mut drained, &Record::new(vec![Change::Membership(drain)])).expect("applies");
+    net.sides[&2].directory.publish_image(Arc::new(drained));
+    net.view(1, 0, (5, Some(1)), &[1, 2]);
+    net.settle();
+    rebalance(&mut net, 2, (1..=20).map(|seconds| seconds * 1_000));
+    assert!(net.sides[&1].transfers.is_empty());
 }
 
 #[test]

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_metadata::Image;
-use millrace_metadata::membership::{Operation, OperationKind};
+use millrace_metadata::membership::{Ended, Operation, OperationKind};
 use millrace_metadata::moves::moving;
 use millrace_replica::Core;
 use millrace_types::{BrokerId, Instant, Now, Random, TopicPartition};
 
 use super::codec::Message;
-use super::drain::Drain;
 use super::event::{OperationsEffect, OperationsEvent};
 use super::execution::Execution;
+use super::handovers::{Goal, Handovers};
 use super::lost::Lost;
 use super::rates::limits;
 use super::scene::Scene;
@@ -40,8 +40,9 @@ pub struct Operations {
 #[derive(Debug, Default)]
 struct Parts {
     lost: Lost,
-    /// Present while this broker is the subject of an operation.
-    drain: Option<Drain>,
+    handovers: Option<Handovers>,
+    /// Whether a rebalance has ended, and leaderships have yet to follow it.
+    is_rebalanced: bool,
     /// The operations that this broker executes, by number.
     executions: BTreeMap<u64, Execution>,
     survey: Survey,
@@ -72,10 +73,13 @@ impl Operations {
         for Operation { number, kind, .. } in
             membership.operations.values().filter(|one| !before.contains_key(&one.number))
         {
-            tracing::info!(operation = number, ?kind, "an operation is in progress");
+            tracing::info!(operation = number, aim = %kind, "an operation is in progress");
         }
         for one in membership.ended.iter().filter(|one| before.contains_key(&one.operation.number)) {
-            tracing::info!(operation = one.operation.number, kind = ?one.operation.kind, outcome = ?one.ended, "an operation has ended");
+            let Operation { number, kind, .. } = one.operation;
+            tracing::info!(operation = number, ?kind, outcome = ?one.ended, "an operation has ended");
+            let is_rebalance = matches!(kind, OperationKind::Rebalance { .. });
+            self.parts.is_rebalanced |= is_rebalance && one.ended == Ended::Done && self.settings.prefers_leaders;
         }
         self.directory.observed().retain_progress(|number| membership.operations.contains_key(&number));
         self.reassigned.clear();
@@ -91,13 +95,7 @@ impl Parts {
     fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
         let membership = scene.image.membership();
         self.lost.follow(scene);
-        let mut deadline = self.lost.advance(scene, out);
-        match membership.operation_of(scene.me) {
-            Some(own) => {
-                deadline = deadline.min(self.drain.get_or_insert_with(|| Drain::new(scene)).advance(scene, own, out))
-            }
-            None => self.drain = None,
-        }
+        let mut deadline = self.lost.advance(scene, out).min(self.hand_over(scene, out));
         let mut executed = Vec::new();
         for operation in membership.operations.values() {
             match operation.kind {
@@ -127,6 +125,19 @@ impl Parts {
         }
         // The leaders of moving partitions change without an event here, and the limits follow them.
         deadline.min(scene.now.after(scene.settings.interval))
+    }
+
+    fn hand_over(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
+        let is_rebalanced = std::mem::take(&mut self.is_rebalanced);
+        let present = self.handovers.take();
+        self.handovers = if scene.image.membership().operation_of(scene.me).is_some() {
+            present.filter(|present| present.goal == Goal::All).or_else(|| Some(Handovers::new(scene, Goal::All)))
+        } else if is_rebalanced {
+            Some(Handovers::new(scene, Goal::Preferred))
+        } else {
+            present.filter(Handovers::has_preferred_left)
+        };
+        self.handovers.as_mut().map_or(Instant::NEVER, |handovers| handovers.advance(scene, out))
     }
 
     fn execute(&mut self, scene: Scene<'_>, executed: &[&Operation], out: &mut Vec<OperationsEffect>) -> Instant {
@@ -187,7 +198,7 @@ impl Core for Operations {
 
     fn step(&mut self, now: Now, event: OperationsEvent, out: &mut Vec<OperationsEffect>) {
         match event {
-            OperationsEvent::Leader(_) if self.parts.drain.is_none() => return,
+            OperationsEvent::Leader(_) if self.parts.handovers.is_none() => return,
             OperationsEvent::Timer => self.timer = Instant::NEVER,
             _ => {}
         }
@@ -199,11 +210,8 @@ impl Core for Operations {
         let scene = Scene { now: now.instant, me: *me, image, directory, settings, reassigned };
         let deadline = match event {
             OperationsEvent::Leader(partition) => {
-                let Some((drain, own)) = parts.drain.as_mut().zip(image.membership().operation_of(*me)) else {
-                    return parts.drain = None;
-                };
-                drain.note_leader(scene, partition);
-                drain.advance(scene, own, out)
+                parts.handovers.iter_mut().for_each(|handovers| handovers.note_leader(scene, partition));
+                parts.hand_over(scene, out)
             }
             OperationsEvent::Plane { from, body } => {
                 if parts.receive(scene, from, body, out) {

@@ -16,7 +16,8 @@ pub(super) struct Estimate {
 }
 
 impl Estimate {
-    /// Adds a sample, and returns the time left. Each partition is charged some bytes, since an empty one takes time too.
+    /// Adds a sample, and returns the time left. Each partition is charged some bytes, since an empty one takes time
+    /// too.
     pub(super) fn sample(&mut self, now: Instant, partitions: u64, bytes: u64) -> Option<Duration> {
         let left = bytes.saturating_add(partitions.saturating_mul(REPLICA_BYTES));
         while self.samples.get(1).is_some_and(|(at, _)| at.after(WINDOW) <= now) {

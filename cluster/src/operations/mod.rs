@@ -12,10 +12,10 @@
 
 mod codec;
 mod core;
-mod drain;
 mod estimate;
 mod event;
 mod execution;
+mod handovers;
 mod lost;
 mod queue;
 mod rates;

@@ -14,7 +14,8 @@ use super::scene::Scene;
 /// How far moves may begin ahead of the rate, so that a late timer costs no throughput.
 const BURST: Duration = Duration::from_millis(100);
 
-/// The sessions limit all but the last fetch of a move. So moves that have ended are at most this far ahead of the rate.
+/// The sessions limit all but the last fetch of a move. So moves that have ended are at most this far ahead of the
+/// rate.
 const UNLIMITED_BYTES: u64 = 8 << 20;
 
 /// The reason why a move cannot advance.
@@ -141,8 +142,8 @@ impl Queue {
         }
     }
 
-    /// Drops the proposed moves that have begun, and counts the others in `traffic`. A move waits again if it is overdue,
-    /// or if another executor has taken its room.
+    /// Drops the proposed moves that have begun, and counts the others in `traffic`. A move waits again if it is
+    /// overdue, or if another executor has taken its room.
     fn settle(&mut self, scene: Scene<'_>, traffic: &mut Traffic) {
         for (planned, until) in std::mem::take(&mut self.proposed) {
             match still_due(scene, &planned.step) {

@@ -22,6 +22,8 @@ pub struct OperationSettings {
     pub rate_window: Duration,
     /// `replica.catch.up.bytes.per.second`: the rate of an operation that has none of its own.
     pub bytes_per_second: u64,
+    /// `auto.leader.rebalance.enable`: whether leaderships go to the preferred leaders when a rebalance ends.
+    pub prefers_leaders: bool,
 }
 
 impl OperationSettings {
@@ -38,6 +40,7 @@ impl OperationSettings {
             interval: Duration::from_millis(500),
             rate_window: Duration::from_secs(1),
             bytes_per_second: number("replica.catch.up.bytes.per.second").unwrap_or(1).max(1),
+            prefers_leaders: config.flag("auto.leader.rebalance.enable"),
         }
     }
 }

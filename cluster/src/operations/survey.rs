@@ -1,4 +1,5 @@
-//! Collects the sizes and write rates of partitions for plans, and the bytes that moves have copied (membership P7, P9).
+//! Collects the sizes and write rates of partitions for plans, and the bytes that moves have copied (membership P7,
+//! P9).
 //!
 //! Brokers keep no figures for this. The executor asks for the extent of logs, a page at a time, and gets a rate by
 //! asking twice. A partition without an answer counts as empty: that makes a plan less even, but not wrong.
@@ -190,7 +191,8 @@ impl Walk {
     }
 }
 
-/// The bytes per second since the sample `before`. It counts records, since retention may have shrunk the log meanwhile.
+/// The bytes per second since the sample `before`. It counts records, since retention may have shrunk the log
+/// meanwhile.
 fn rate(before: &Sample, size: &Size, now: Instant) -> u64 {
     let record_bytes = size.bytes as f64 / size.end.saturating_sub(size.start).max(1) as f64;
     let seconds = now.since(before.at).as_secs_f64().max(0.1);

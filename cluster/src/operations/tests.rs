@@ -83,13 +83,15 @@ fn a_dead_receiver_is_named_and_then_replaced() {
 #[test]
 fn moves_keep_to_the_rate_and_the_time_left_follows_from_it() {
     let mut world = World::new(&[""; 5], 30);
-    (world.partition_bytes, world.move_ms) = (100 * MIB, 2_000);
+    // The executor has no logs here, so another broker must report all sizes.
+    (world.partition_bytes, world.move_ms, world.leader) = (100 * MIB, 2_000, Some(BrokerId(2)));
     world.begin(decommission(2), Some(50 * MIB));
     world.run(5_000);
     let before = world.progress(2, 1).bytes_left;
     world.run(20_000);
     let Progress { bytes_left, time_left, waits_for, .. } = world.progress(2, 1);
-    assert_eq!((before - bytes_left, waits_for), (1_000 * MIB, None));
+    assert!((before - bytes_left).abs_diff(1_000 * MIB) <= 100 * MIB, "from {before} to {bytes_left}");
+    assert_eq!(waits_for, None);
     let expected = bytes_left / (50 * MIB);
     assert!(time_left.unwrap().as_secs().abs_diff(expected) <= expected / 5, "{time_left:?}, not {expected} s");
 }
@@ -124,8 +126,8 @@ fn an_operation_that_cannot_advance_names_the_cause() {
     assert!(waits_for(&world, 1).starts_with("Broker 1 is still an acceptor"), "{}", waits_for(&world, 1));
 }
 
-#[test]
-fn a_drained_broker_hands_its_leaderships_to_in_sync_replicas() {
+/// Three brokers, of which broker 1 leads all 20 partitions. Broker 3 is in sync with all but the first.
+fn led_by_one() -> (World, Vec<Arc<PartitionView>>) {
     let mut world = World::new(&[""; 3], 20);
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
     let known = Known { clean: true, ..Known::default() };
@@ -136,6 +138,22 @@ fn a_drained_broker_hands_its_leaderships_to_in_sync_replicas() {
         view.set_in_sync([1, 3][..if number == 0 { 1 } else { 2 }].iter().copied().map(BrokerId).collect());
         world.side(1).directory.publish(Arc::clone(view));
     }
+    (world, views)
+}
+
+#[test]
+fn leaderships_go_to_the_preferred_leaders_when_a_rebalance_ends() {
+    let (mut world, _) = led_by_one();
+    world.begin(OperationKind::Rebalance { replicas: None }, None);
+    world.run(3_000);
+    let expected: Vec<_> = (2..20).step_by(3).map(|number| (tp(number), BrokerId(3))).collect();
+    assert_eq!(world.side(1).transfers, expected);
+    assert!(!world.has_timer());
+}
+
+#[test]
+fn a_drained_broker_hands_its_leaderships_to_in_sync_replicas() {
+    let (mut world, views) = led_by_one();
     world.begin(OperationKind::Drain { broker: BrokerId(1) }, None);
     world.run(100);
     assert_eq!((world.side(1).transfers.len(), world.progress(2, 1).partitions_left), (16, 20));

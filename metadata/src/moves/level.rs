@@ -99,7 +99,8 @@ impl Level {
             let mut hottest = stock.by_heat.range((Unbounded, cursors.hot.map_or(Unbounded, Excluded))).rev();
             return hottest.find(|key| fits(key, &mut cursors.hot)).map(|key| key.2);
         }
-        // A replica that takes either broker across the mean causes further moves, so such a replica is the last resort.
+        // A replica that takes either broker across the mean causes further moves, so such a replica is the last
+        // resort.
         let theirs = layout.shares(layout.hosts[receiver].load).0;
         let ideal = (bytes - 1.0).min(1.0 - theirs).max(TOLERANCE / 2.0).min((bytes - theirs) / 2.0);
         let ideal = (layout.bytes_of(ideal), u64::MAX, usize::MAX);

@@ -1,4 +1,5 @@
-//! The first part of a plan: finds brokers for the replicas that must go, and for those that are missing (membership P7).
+//! The first part of a plan: finds brokers for the replicas that must go, and for those that are missing (membership
+//! P7).
 
 use super::layout::{Layout, Load};
 

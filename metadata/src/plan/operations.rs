@@ -77,7 +77,8 @@ pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move]) -> Planned
     with_targets(None, targets)
 }
 
-/// Whether the partition is where the executor saw it. Otherwise a late executor would undo a newer move (membership P2).
+/// Whether the partition is where the executor saw it. Otherwise a late executor would undo a newer move (membership
+/// P2).
 #[mutation(MoveUnguarded => true)]
 fn is_as_planned(known: &Assignment, step: &Move) -> bool {
     known.target_replicas() == step.from

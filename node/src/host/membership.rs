@@ -23,15 +23,24 @@ pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<R
 #[must_use]
 pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec<ReplicaEvent> {
     let mut events = vec![ReplicaEvent::Retire(retire)];
-    let (directory, me) = (&node.directory, node.settings.broker_id);
-    let leader = directory.leader(&partition).filter(|leader| retire && leader.broker != me);
-    if let Some(leader) = leader
-        && let Some(registered) = directory.image().broker(leader.broker)
-    {
-        let key = ReplicaKey { broker: leader.broker, directory: registered.directory };
-        events.push(ReplicaEvent::Hint { leader: key, epoch: leader.epoch });
-    }
+    events.extend(hint(node, partition).filter(|_| retire));
     events
+}
+
+/// Builds the event that names the leader to a new replica which a reassignment adds. The leader often announces itself
+/// before that replica exists, and repeats the announcement only after about half a second.
+#[must_use]
+pub(super) fn introduce(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
+    let image = node.directory.image();
+    let assignment = image.topic_by_id(partition.topic)?.assignment(partition.partition)?;
+    assignment.adding().contains(&node.settings.broker_id).then(|| hint(node, partition)).flatten()
+}
+
+/// Builds the event that names the partition's leader, if that is known and on another broker.
+fn hint(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
+    let leader = node.directory.leader(&partition).filter(|leader| leader.broker != node.settings.broker_id)?;
+    let key = ReplicaKey { broker: leader.broker, directory: node.directory.image().broker(leader.broker)?.directory };
+    Some(ReplicaEvent::Hint { leader: key, epoch: leader.epoch })
 }
 
 /// Returns no events if the metadata gives this broker the role `is` (replica or witness) in `partition`. Otherwise

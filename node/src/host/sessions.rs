@@ -15,7 +15,7 @@ use millrace_types::Now;
 use super::gossip::{GossipInput, HostedGossip};
 use super::message::reply;
 use super::operations::HostedOperations;
-use super::{Address, Host, Message, WalWrite};
+use super::{Address, Host, Message, WalWrite, membership};
 use crate::call::Answer;
 use crate::metadata_store::MetadataEvent;
 
@@ -71,12 +71,19 @@ impl HostedSessions {
             }
             _ => {}
         }
+        let hosted = if let SessionsEvent::Hosted(partition) = event { Some(partition) } else { None };
         let mut effects = std::mem::take(&mut self.effects);
         self.sessions.step(now, event, &mut effects);
         for effect in effects.drain(..) {
             self.carry_out(now, effect, host);
         }
         self.effects = effects;
+        // A new replica can follow its leader only now that it knows of the sessions.
+        if let Some(partition) = hosted
+            && let Some(hint) = membership::introduce(&host.context().front, partition)
+        {
+            host.send(Message::Replica(partition, hint));
+        }
     }
 
     /// Passes an event to the table of leaders and carries out its effects.
@@ -149,6 +156,8 @@ impl HostedSessions {
                 self.operations.step(now, OperationsEvent::Plane { from: from.key.broker, body }, host);
             }
             SessionsEffect::Reachable(process) => {
+                let directory = &host.context().front.directory;
+                directory.contacts().confirm(&directory.image(), process);
                 host.send(MetadataEvent::BrokerUp(proposer(process)).into());
                 self.step_leaders(now, LeadersEvent::Reachable(process), host);
                 self.gossip.session_changed(now.instant, process.key.broker, true, host);

@@ -138,11 +138,13 @@ fn no_produce_fails_while_the_number_of_replicas_changes() {
     for (seed, min_in_sync) in [(1, 2), (2, 2), (3, 3), (4, 3)] {
         let mut cluster = Cluster::with_spares(seed, (1, 2), None, config(), min_in_sync);
         lead(&mut cluster);
-        let mut tokens = Vec::new();
+        let (mut tokens, mut was_short) = (Vec::new(), false);
         for (epoch, target) in [(1, &[0, 1, 2][..]), (2, &[0][..])] {
             cluster.move_to(target, epoch);
             while cluster.reached.last() != Some(&epoch) {
                 assert!(tokens.len() < 5_000, "seed {seed}: the target is not reached");
+                let voters = (0..3).filter(|at| cluster.votes(*at)).count();
+                was_short |= cluster.view(0).in_sync() < min_in_sync.min(voters);
                 tokens.push(cluster.produce(0, batch(&["record"]), Acks::All, Instant::NEVER));
                 cluster.run(1);
             }
@@ -151,6 +153,7 @@ fn no_produce_fails_while_the_number_of_replicas_changes() {
         cluster.run_until("all answers", |cluster| tokens.iter().all(|token| cluster.answers.contains_key(token)));
         let failed = cluster.answers.values().find(|answer| !matches!(answer, PartitionAnswer::Produced { .. }));
         assert!(failed.is_none(), "seed {seed}: {failed:?}");
+        assert!(was_short, "seed {seed}: no produce arrived between a promotion and the voter's next fetch");
     }
 }
 

@@ -48,6 +48,8 @@ pub(super) struct World {
     pub(super) move_ms: u64,
     /// The time at which each metadata epoch began.
     epochs: BTreeMap<u64, u64>,
+    /// This broker leads all its partitions.
+    pub(super) leader: Option<BrokerId>,
     pub(super) has_majority: bool,
     /// The number of effects of all cores.
     pub(super) effects: usize,
@@ -99,6 +101,7 @@ impl World {
             finishes_moves: true,
             move_ms: 100,
             epochs: BTreeMap::new(),
+            leader: None,
             has_majority: true,
             effects: 0,
         };
@@ -139,7 +142,8 @@ impl World {
             let hints = side.directory.hints();
             self.sides.keys().for_each(|other| hints.set_reachable(BrokerId(*other), self.reaches(*id, *other)));
             for (number, known) in (0..).zip(&image.topic("t").unwrap().partitions) {
-                let leader = known.replicas.iter().copied().find(|id| self.is_up(id.0));
+                let chosen = self.leader.filter(|id| known.replicas.contains(id));
+                let leader = chosen.into_iter().chain(known.replicas.iter().copied()).find(|id| self.is_up(id.0));
                 hints.put(
                     tp(number),
                     leader.map(|leader| Hint { leader, epoch: 1, in_sync: known.replicas.clone().into() }),

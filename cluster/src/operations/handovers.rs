@@ -1,8 +1,9 @@
-//! Hands this broker's leaderships over while it is drained or leaving.
+//! Hands this broker's leaderships over: all of them while it is drained or leaving, and those of other preferred
+//! leaders after a rebalance.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use millrace_metadata::membership::{Operation, OperationKind};
+use millrace_metadata::membership::OperationKind;
 use millrace_raft::ReplicaKey;
 use millrace_types::{Instant, TopicPartition};
 
@@ -13,9 +14,19 @@ use crate::directory::Progress;
 /// The most handovers at a time. Each pauses its partition until the successor is elected.
 const MAX_HANDOVERS: usize = 16;
 
+/// The leaderships that the broker gives up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// All of them, again and again, while the broker is the subject of an operation.
+    All,
+    /// Those that have another preferred leader. Each is tried once, since that leader will also ask by itself.
+    Preferred,
+}
+
 /// The partitions that this broker still leads.
 #[derive(Debug)]
-pub(super) struct Drain {
+pub(super) struct Handovers {
+    pub(super) goal: Goal,
     led: BTreeSet<TopicPartition>,
     /// The led partitions that this round has not tried yet.
     untried: VecDeque<TopicPartition>,
@@ -24,11 +35,16 @@ pub(super) struct Drain {
     next_round: Instant,
 }
 
-impl Drain {
-    pub(super) fn new(scene: Scene<'_>) -> Self {
+impl Handovers {
+    pub(super) fn new(scene: Scene<'_>, goal: Goal) -> Self {
         let hosted = scene.image.unsorted_topics().flat_map(|topic| topic.partitions_on(scene.me));
-        let led = hosted.filter(|partition| leads(scene, *partition)).collect();
-        Self { led, untried: VecDeque::new(), asked: BTreeMap::new(), next_round: scene.now }
+        let led: BTreeSet<TopicPartition> = hosted.filter(|partition| leads(scene, *partition)).collect();
+        Self { goal, untried: led.iter().copied().collect(), led, asked: BTreeMap::new(), next_round: scene.now }
+    }
+
+    /// Whether the handovers must go on, although the broker is the subject of no operation.
+    pub(super) fn has_preferred_left(&self) -> bool {
+        self.goal == Goal::Preferred && !self.untried.is_empty()
     }
 
     /// Notes that the leader of a local replica has changed.
@@ -42,21 +58,22 @@ impl Drain {
     }
 
     /// Begins the next handovers, and returns when to be called again.
-    pub(super) fn advance(&mut self, scene: Scene<'_>, own: &Operation, out: &mut Vec<OperationsEffect>) -> Instant {
+    pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
         if self.next_round <= scene.now {
             self.next_round = scene.now.after(scene.settings.interval);
             self.asked.retain(|_, until| *until > scene.now);
-            if self.untried.is_empty() {
+            if self.untried.is_empty() && self.goal == Goal::All {
                 self.untried.extend(&self.led);
             }
-            if matches!(own.kind, OperationKind::Drain { .. }) {
-                scene.report(own.number, self.progress(scene), out);
+            let own = scene.image.membership().operation_of(scene.me);
+            if let Some(drain) = own.filter(|own| matches!(own.kind, OperationKind::Drain { .. })) {
+                scene.report(drain.number, self.progress(scene), out);
             }
         }
         while self.asked.len() < MAX_HANDOVERS
             && let Some(partition) = self.untried.pop_front()
         {
-            if let Some(to) = successor(scene, partition).filter(|_| !self.asked.contains_key(&partition)) {
+            if let Some(to) = self.successor(scene, partition).filter(|_| !self.asked.contains_key(&partition)) {
                 self.asked.insert(partition, scene.now.after(scene.settings.interval));
                 out.push(OperationsEffect::Transfer { partition, to });
             }
@@ -69,24 +86,26 @@ impl Drain {
             scene.find(*partition).is_some_and(|(_, known)| known.target_replicas().iter().any(|id| *id != scene.me))
         };
         let left: Vec<TopicPartition> = self.led.iter().copied().filter(has_others).collect();
-        let stuck = left.first().filter(|_| left.iter().all(|partition| successor(scene, *partition).is_none()));
+        let stuck = left.first().filter(|_| left.iter().all(|partition| self.successor(scene, *partition).is_none()));
         let waits_for = stuck.map(|partition| {
             let name = scene.name(*partition);
             format!("Partition {name} has no other in-sync replica on a broker that is neither drained nor leaving.")
         });
         Progress { executor: scene.me, partitions_left: left.len() as u64, bytes_left: 0, time_left: None, waits_for }
     }
+
+    /// The first in-sync replica of the target whose broker would keep the leadership. `None` if this broker does not
+    /// lead.
+    fn successor(&self, scene: Scene<'_>, partition: TopicPartition) -> Option<ReplicaKey> {
+        let view = scene.directory.partition(&partition).filter(|view| view.leader_epoch().is_some())?;
+        let (in_sync, (_, known)) = (view.in_sync_brokers(), scene.find(partition)?);
+        let wanted = known.target_replicas().iter().take(if self.goal == Goal::All { usize::MAX } else { 1 });
+        let mut able = wanted.filter(|id| **id != scene.me && in_sync.contains(id));
+        let broker = scene.image.broker(*able.find(|id| scene.image.membership().operation_of(**id).is_none())?)?;
+        Some(ReplicaKey { broker: broker.id, directory: broker.directory })
+    }
 }
 
 fn leads(scene: Scene<'_>, partition: TopicPartition) -> bool {
     scene.directory.partition(&partition).is_some_and(|view| view.leader_epoch().is_some())
-}
-
-/// The first in-sync replica of the target whose broker would keep the leadership. `None` if this broker does not lead.
-fn successor(scene: Scene<'_>, partition: TopicPartition) -> Option<ReplicaKey> {
-    let view = scene.directory.partition(&partition).filter(|view| view.leader_epoch().is_some())?;
-    let (in_sync, (_, known)) = (view.in_sync_brokers(), scene.find(partition)?);
-    let mut able = known.target_replicas().iter().filter(|id| in_sync.contains(id));
-    let broker = scene.image.broker(*able.find(|id| scene.image.membership().operation_of(**id).is_none())?)?;
-    Some(ReplicaKey { broker: broker.id, directory: broker.directory })
 }
