@@ -98,7 +98,7 @@ impl Calls {
         let retry = match &result {
             Err(error) if error.is_retriable() => Some(error.clone()),
             Err(_) => None,
-            Ok(response) => whole_error(response).map(|code| ClientError::broker(name, code)),
+            Ok(response) => whole_error(response).map(|code| ClientError::broker_with(name, code, message(response))),
         };
         let Some(error) = retry else {
             self.calls.remove(&id);
@@ -203,6 +203,14 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
     let code = ErrorCode::from_code(code);
     // REBALANCE_IN_PROGRESS is not retried: repeating an OffsetCommit cannot help until the member has rejoined.
     (code != ErrorCode::None && code != ErrorCode::RebalanceInProgress && code_is_retriable(code)).then_some(code)
+}
+
+/// The broker's explanation of an error that is retried. It becomes the cause if the call times out.
+fn message(response: &ResponseKind) -> Option<&str> {
+    match response {
+        ResponseKind::CreateTopics(response) => response.topics.first()?.error_message.as_deref(),
+        _ => None,
+    }
 }
 
 /// Returns the error code if all `codes` are equal, or `None` if they differ or there are none.
