@@ -1,5 +1,7 @@
 //! An operation on the cluster. The log stores its aim; the steps follow from the assignments (membership P1).
 
+use std::fmt;
+
 use millrace_types::BrokerId;
 use serde::{Deserialize, Serialize};
 
@@ -84,6 +86,17 @@ impl OperationKind {
             Self::Replace { .. } => "replace",
             Self::Rebalance { .. } => "rebalance",
             Self::Heal { .. } => "heal",
+        }
+    }
+}
+
+impl fmt::Display for OperationKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (*self, self.subject()) {
+            (Self::Replace { old, new }, _) => write!(f, "replace broker {old} with broker {new}"),
+            (Self::Rebalance { replicas: Some(count) }, _) => write!(f, "rebalance to {count} replicas"),
+            (kind, Some(broker)) => write!(f, "{} broker {broker}", kind.name()),
+            (kind, None) => f.write_str(kind.name()),
         }
     }
 }

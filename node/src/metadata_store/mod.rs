@@ -5,6 +5,7 @@
 
 mod event;
 mod leaders;
+mod news;
 mod orphans;
 mod replicas;
 mod retiring;

@@ -20,9 +20,9 @@ use millrace_types::{BrokerId, Instant, Now, TopicId, TopicPartition};
 
 use super::event::{MetadataEffect, MetadataEvent};
 use super::leaders::Awaited;
-use super::replicas;
 use super::retiring::Retiring;
 use super::spread::Spread;
+use super::{news, replicas};
 
 /// The maximum number of commands that wait to be decided; further ones are answered `REQUEST_TIMED_OUT`, which clients
 /// retry.
@@ -199,6 +199,7 @@ impl MetadataStore {
             }
             return;
         }
+        news::log(&before, &self.image);
         let created = replicas::created(&before, &self.image, entries.unwrap_or_default());
         if !created.is_empty() {
             out.push(MetadataEffect::Expect(created));
