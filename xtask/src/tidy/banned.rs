@@ -45,7 +45,12 @@ const BANS: &[Ban] = &[
     ban("SystemTime::now", Place::Below(CORES), true, "the `now` argument"),
     ban("thread::sleep", Place::Except(POLLS), true, "waiting for the event itself with a deadline"),
     ban("thread_rng", Place::Everywhere, true, "randomness from the host, in tests from a seed"),
-    ban("rand::", Place::Below(CORES), true, "randomness as an argument"),
+    // Gossip gives foca a seeded generator of `rand`. Only the generators that the operating system seeds are banned.
+    ban("rand::rng(", Place::Below(CORES), true, "randomness as an argument"),
+    ban("rand::random", Place::Below(CORES), true, "randomness as an argument"),
+    ban("make_rng", Place::Below(CORES), true, "randomness as an argument"),
+    ban("SysRng", Place::Below(CORES), true, "randomness as an argument"),
+    ban("ThreadRng", Place::Below(CORES), true, "randomness as an argument"),
     ban("Uuid::new_v4", Place::Below(CORES), true, "an id as an argument"),
     ban("std::thread", Place::Below(CORES), false, "an effect that the host carries out"),
     ban("std::fs", Place::Below(CORES), false, "an effect that the host carries out"),
