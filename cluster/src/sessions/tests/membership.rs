@@ -111,6 +111,30 @@ fn the_newest_process_start_decides_the_address() {
     assert_eq!(host(), "wiped", "an unchanged registration is no news");
 }
 
+#[test]
+fn a_copy_of_a_disk_does_not_keep_the_address_of_the_original() {
+    let directory = Side::new(1, 1).directory;
+    let key = millrace_raft::ReplicaKey { broker: BrokerId(2), directory: directory_of(2) };
+    let contact = |incarnation, host| Contact {
+        broker: key.broker,
+        directory: key.directory,
+        incarnation,
+        address: address(host),
+    };
+    let host = || directory.contacts().get(key.broker).expect("known").address.host;
+    assert!(directory.contacts().introduce(contact(3, "copy")));
+    publish(&directory, vec![registration(2, 3, "original")]);
+    assert_eq!(host(), "original", "the log decides about a start that both have stated");
+    assert!(directory.contacts().introduce(contact(9, "copy")));
+    assert!(directory.contacts().introduce(contact(3, "original")), "its own knock counts");
+    assert!(directory.contacts().introduce(contact(9, "copy")));
+    directory.contacts().confirm(&directory.image(), millrace_raft::ReplicaInstance { key, incarnation: 3 });
+    assert_eq!(host(), "original", "its session counts");
+    assert!(directory.contacts().introduce(contact(4, "moved")));
+    directory.contacts().confirm(&directory.image(), millrace_raft::ReplicaInstance { key, incarnation: 4 });
+    assert_eq!(host(), "moved", "the session is with the process that has knocked");
+}
+
 fn the_first_release_gets_only_planes_that_it_knows() {
     let is_sent = |protocol, plane| {
         let mut side = greeted(protocol);
