@@ -53,7 +53,12 @@ pub(super) fn register(image: &Image, broker: Broker) -> Planned {
         return refused_as_removed();
     }
     let is_known = image.broker(broker.id) == Some(&broker);
-    let changes = if is_known { Vec::new() } else { vec![Change::RegisterBroker(broker)] };
+    // An applicant whose admission was forgotten gets a new id, and may still receive the late answer with the old one.
+    let admitted = image.membership().admitted.iter();
+    let unused = admitted.filter(|(id, admission)| **id != broker.id && admission.directory == broker.directory);
+    let mut changes: Vec<Change> =
+        unused.map(|(id, _)| Change::Membership(MembershipChange::ForgetAdmission(*id))).collect();
+    changes.extend((!is_known).then_some(Change::RegisterBroker(broker)));
     Planned::new(changes, CommandResult::Registered)
 }
 

@@ -151,6 +151,19 @@ fn a_directory_gets_one_id_and_no_id_is_given_twice() {
 }
 
 #[test]
+fn a_directory_that_registers_with_a_forgotten_id_gives_its_second_id_back() {
+    let mut fleet = Fleet::grown(2);
+    let (directory, peer) = (broker(3).directory, broker(3).peer.unwrap());
+    let admit = || Command::Membership(MembershipCommand::Admit(Applicant { directory, id: None, peer: peer.clone() }));
+    assert_eq!(fleet.ask(1, admit()), admitted(3));
+    assert_eq!(fleet.ask(1, forget(3)), DONE);
+    assert_eq!(fleet.ask(1, admit()), admitted(4));
+    fleet.start(broker(3), Members::joined());
+    assert!(fleet.image(1).broker(BrokerId(3)).is_some());
+    assert!(fleet.image(1).membership().admitted.is_empty());
+}
+
+#[test]
 fn an_id_passes_to_another_directory_only_while_its_broker_is_unreachable() {
     notices(Mutation::AdmitOverLiving, || {
         code(&Fleet::grown(2).ask(1, admit(7, Some(2)))) == Some(ErrorCode::DuplicateBrokerRegistration)
