@@ -189,6 +189,9 @@ impl Sessions {
             Ok(PeerFrame::Hello(hello)) if self.peers.contains_key(&hello.broker) => {
                 self.with_peer(now, hello.broker, out, |peer, out| peer.accepted(now, connection, &hello, out));
             }
+            Ok(PeerFrame::Hello(hello)) if self.is_joining() && hello.cluster_id == self.local.cluster_id => {
+                out.push(SocketEffect::Close { connection, why: "this broker does not know all members yet" }.into());
+            }
             Ok(PeerFrame::Hello(hello)) => {
                 tracing::warn!(broker = %hello.broker, cluster = hello.cluster_id, "refused an unknown broker");
                 out.push(SocketEffect::Write { connection, frame: refused_frame(Refusal::Broker).into() }.into());
@@ -200,6 +203,12 @@ impl Sessions {
                 out.push(SocketEffect::Close { connection, why: "a malformed frame" }.into());
             }
         }
+    }
+
+    /// Whether this broker has neither a cluster file nor an image yet. It then cannot tell a member from a stranger,
+    /// and a refusal would alert the member's operator.
+    fn is_joining(&self) -> bool {
+        self.listed.is_empty() && self.directory.image().cluster_id().is_empty()
     }
 
     fn limit_catch_up(&mut self, now: Instant, limits: &BTreeMap<BrokerId, u64>, out: &mut Vec<SessionsEffect>) {

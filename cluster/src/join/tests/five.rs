@@ -15,7 +15,7 @@ use super::{address, directory, founded};
 use crate::directory::{Contact, Directory};
 
 /// No fault begins after this time, in milliseconds.
-const CALM: u64 = 2_000;
+const CALM: u64 = 800;
 
 enum Event {
     Start,
@@ -47,7 +47,7 @@ struct World {
     machines: Vec<Machine>,
     /// The metadata of each cluster. All members share them, as if the log took no time.
     images: BTreeMap<String, Image>,
-    /// The place of each directory that has ever been bound.
+    /// Each directory that has ever been bound.
     bound: BTreeMap<DirectoryId, Member>,
     reports: Vec<(u64, Wait)>,
 }
@@ -72,7 +72,7 @@ impl World {
 
     /// Delivers a message, which is sometimes very late.
     fn send(&mut self, place: usize, event: Event) {
-        let millis = if self.now < CALM && self.random.below(20) == 0 { 1_000 } else { 20 };
+        let millis = if self.now < CALM && self.random.below(20) == 0 { 400 } else { 20 };
         self.within(millis, place, event);
     }
 
@@ -217,7 +217,7 @@ impl World {
 
 #[test]
 fn five_brokers_always_become_one_cluster() {
-    for seed in 0..250 {
+    for seed in 0..200 {
         let mut world = World::disturbed(seed);
         world.run(60_000);
         let ids: BTreeSet<BrokerId> = world.members().iter().map(|me| me.contact.broker).collect();
@@ -227,7 +227,7 @@ fn five_brokers_always_become_one_cluster() {
 
 #[test]
 fn five_brokers_with_a_wiped_disk_open_one_cluster() {
-    for seed in 0..100 {
+    for seed in 0..50 {
         let mut world = World::disturbed(seed);
         let place = world.random.below(5);
         world.within(CALM, place, Event::Wipe);

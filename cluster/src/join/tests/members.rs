@@ -7,6 +7,7 @@ use millrace_metadata::membership::{MembershipChange, MembershipResult};
 use millrace_metadata::{
     Change, Command, CommandResult, CreateTopics, Entry, Image, ItemError, Local, NewTopic, TopicIds, apply, plan,
 };
+use millrace_replica::Core;
 use millrace_replica::testing::at_ms;
 use millrace_types::{BrokerId, ErrorCode};
 
@@ -14,6 +15,10 @@ use super::super::{Answer, Greeted, Greeter, Knock, Loner, LonerDecision, Member
 use super::{address, directory, founded, member, registration};
 use crate::directory::{Contact, Directory};
 use crate::mutation::{Mutation, assert_noticed};
+use crate::sessions::{
+    Hello, LENGTH_LEN, LocalBroker, PROTOCOL, PeerSettings, Sessions, SessionsEffect, SessionsEvent, SocketEffect,
+    Start, hello_frame,
+};
 
 /// Returns the directory of a broker whose journal has the brokers 1 to `count`, followed by `changes`.
 fn knowing(count: u16, changes: Vec<Change>) -> Directory {
@@ -114,6 +119,32 @@ fn a_lasting_refusal_is_reported_once_a_minute() {
     let refusal = Some("it belongs to cluster other, and this broker to c".to_owned());
     let (quiet, reported) = (Greeted::default(), Greeted { refusal, ..Greeted::default() });
     assert_eq!(greeted, [quiet.clone(), reported.clone(), quiet, reported]);
+}
+
+#[test]
+fn a_broker_that_has_not_read_the_log_yet_refuses_no_member() {
+    let is_refused = |known: Directory, cluster_id: &str| {
+        let (starts, reported) = (vec![Start { incarnation: 1, nonce: 1 }], BTreeMap::new());
+        let (broker, to, generation) = (BrokerId(3), BrokerId(4), 0);
+        let local = LocalBroker {
+            cluster_id: "c".to_owned(),
+            broker: to,
+            directory: directory(4),
+            starts: starts.clone(),
+            reported,
+            generation,
+        };
+        let mut sessions = Sessions::new(&local, [], &[], &PeerSettings::default(), Arc::new(known), 1);
+        let (cluster_id, protocol, directory) = (cluster_id.to_owned(), PROTOCOL, directory(3));
+        let (shard, shards, attempt) = (0, 2, 1);
+        let hello = Hello { cluster_id, protocol, broker, to, directory, starts, generation, shard, shards, attempt };
+        let (frame, mut effects) = (hello_frame(&hello).slice(LENGTH_LEN..), Vec::new());
+        sessions.step(at_ms(0), SessionsEvent::Accepted { connection: 1, frame }, &mut effects);
+        effects.iter().any(|effect| matches!(effect, SessionsEffect::Socket(SocketEffect::Write { .. })))
+    };
+    let empty = || Directory::new(Image::new(Local::default()));
+    assert!(!is_refused(empty(), "c"));
+    assert!(is_refused(empty(), "other") && is_refused(knowing(2, Vec::new()), "c"));
 }
 
 fn loner(id: u16, has_topic: bool) -> Loner {

@@ -25,8 +25,9 @@ impl Places {
 
     /// Lets the broker at `from` knock wherever it wants to. Only the places in `reachable` answer.
     fn knock_around(&mut self, from: usize, reachable: &[usize]) {
-        let targets = self.0[from].rules().map(|rules| rules.targets().iter().map(|to| to.port.into()).collect());
-        for to in targets.unwrap_or_else(Vec::<usize>::new) {
+        let Some(rules) = self.0[from].rules() else { return };
+        let targets: Vec<usize> = rules.targets().iter().map(|to| to.port.into()).collect();
+        for to in targets {
             self.knock_by(from, to, &reachable.iter().copied().filter(|place| *place == to).collect::<Vec<_>>());
         }
     }

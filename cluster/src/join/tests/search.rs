@@ -109,7 +109,7 @@ fn vague(mut answer: Answer, is_own: bool) -> Answer {
 struct Found {
     states: usize,
     is_exhaustive: bool,
-    /// The number of states with an open cluster of which a directory was replaced, or replaces one.
+    /// The number of states with an open cluster and a replaced directory.
     open_after_replacement: usize,
     /// The number of states in which all brokers are in one cluster.
     united: usize,
@@ -176,7 +176,7 @@ fn three_brokers_with_crashes_found_one_cluster() {
 }
 
 #[test]
-#[ignore = "visits many millions of states"]
+#[ignore = "visits millions of states, in several minutes"]
 fn three_brokers_with_a_replaced_directory_never_open_two_clusters() {
     for replacement in REPLACEMENTS.into_iter().chain([25]) {
         let found = search(3, &[replacement], 30_000_000);
