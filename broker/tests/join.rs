@@ -4,6 +4,7 @@
 mod common;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
@@ -12,6 +13,7 @@ use common::cluster::Cluster;
 use common::joined::{Joined, await_sessions, status};
 use common::{Broker, Starting, until};
 use millrace_types::Random;
+use serde_json::json;
 
 const FIVE: [usize; 5] = [1, 2, 3, 4, 5];
 
@@ -180,6 +182,26 @@ fn a_waiting_broker_says_why_and_ends_on_a_signal() {
 }
 
 #[test]
+fn a_founder_that_crashed_before_its_first_entry_serves_only_with_a_majority_of_its_founders() {
+    let mut joined = Joined::places(2, &[]);
+    let id = |place: usize| format!("00000000-0000-0000-0000-00000000000{place}");
+    let founders = [1, 2].map(|place| {
+        let address: SocketAddr = joined.peer(place).parse().expect("an address");
+        json!({"directory_id": id(place), "host": address.ip(), "port": address.port()})
+    });
+    let place = json!({"broker_id": 1, "founder": id(1), "founders": founders});
+    let identity = json!({"format_version": 2, "directory_id": id(1), "cluster_id": "new", "joined": place});
+    std::fs::create_dir(joined.directory(1)).expect("created");
+    std::fs::write(joined.directory(1).join("directory.json"), identity.to_string()).expect("written");
+    let founder = joined.begin(1, &[], &[]);
+    founder.logged("the new cluster opens when most of its founders have joined");
+    let Err(founder) = founder.within(Duration::ZERO) else { panic!("a closed cluster is ready") };
+    joined.run(2, &[1], &[]);
+    joined.ready(1, founder);
+    assert_one_cluster(&joined);
+}
+
+#[test]
 fn only_a_broker_with_the_cluster_key_joins() {
     let folder = tempfile::tempdir().expect("a directory");
     let [right, wrong] = ["01", "02"].map(|byte| {
@@ -267,10 +289,10 @@ fn five_brokers_found_one_cluster_through_delays_and_kills() {
             } else if starting[at].is_some() && random.below(4) > 0 {
                 continue;
             }
-            std::thread::sleep(random.delay_below(Duration::from_millis(150)));
-            // Dropping a process kills it.
+            // Dropping a process kills it. The next start or kill follows at a random point of this start.
             starting[at] = None;
-            starting[at] = Some(joined.begin(at + 1, &FIVE, &[]));
+            let begun = starting[at].insert(joined.begin(at + 1, &FIVE, &[]));
+            begun.await_banner(random.delay_below(Duration::from_millis(150)));
         }
         (1..).zip(starting.into_iter().flatten()).for_each(|(place, starting)| joined.ready(place, starting));
         assert_one_cluster(&joined);

@@ -1,4 +1,6 @@
-//! The broker's id and rack, which the cluster file or the data directory may supply.
+//! The settings that identify a broker: its data directory, and the id and rack that it or the cluster file may supply.
+
+use std::path::PathBuf;
 
 use millrace_metadata::config::BrokerConfig;
 use millrace_types::BrokerId;
@@ -7,6 +9,11 @@ use super::{Config, Members};
 use crate::error::StartError;
 
 impl Config {
+    /// The data directory as an absolute path, for messages.
+    pub(crate) fn absolute_data_dir(&self) -> PathBuf {
+        std::path::absolute(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone())
+    }
+
     /// The id that the operator has set; `None` if it is the default.
     pub(crate) fn configured_id(&self) -> Option<BrokerId> {
         self.broker.get("node.id").or_else(|| self.broker.get("broker.id")).map(|_| own_id(&self.broker))

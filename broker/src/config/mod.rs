@@ -92,11 +92,6 @@ impl Config {
         config.ok_or_else(|| StartError::all(faults))
     }
 
-    /// The data directory as an absolute path, for messages.
-    pub(crate) fn absolute_data_dir(&self) -> PathBuf {
-        std::path::absolute(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone())
-    }
-
     /// Validates the values together. On errors, records them in `values` and returns `None`.
     fn new(values: &mut Values) -> Option<Self> {
         let broker = values.together();

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -162,6 +163,11 @@ impl Starting {
     /// Waits for a log line that contains `text`, and returns it.
     pub fn logged(&self, text: &str) -> String {
         until(text, || self.log.lock().expect("no panic").iter().find(|line| line.contains(text)).cloned())
+    }
+
+    /// Waits until the broker begins to print its banner, but at most for `patience`.
+    pub fn await_banner(&mut self, patience: Duration) {
+        self.banner.extend(self.lines.recv_timeout(patience));
     }
 
     /// Sends SIGTERM, and waits for the end of the process.
