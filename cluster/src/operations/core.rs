@@ -77,7 +77,7 @@ impl Operations {
         }
         for one in membership.ended.iter().filter(|one| before.contains_key(&one.operation.number)) {
             let Operation { number, kind, .. } = one.operation;
-            tracing::info!(operation = number, ?kind, outcome = ?one.ended, "an operation has ended");
+            tracing::info!(operation = number, aim = %kind, outcome = ?one.ended, "an operation has ended");
             let is_rebalance = matches!(kind, OperationKind::Rebalance { .. });
             self.parts.is_rebalanced |= is_rebalance && one.ended == Ended::Done && self.settings.prefers_leaders;
         }

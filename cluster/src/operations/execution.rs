@@ -16,7 +16,7 @@ use super::survey::Survey;
 use crate::directory::{Liveness, Progress};
 
 /// The work of planning in one step. It takes a few milliseconds of the thread that also serves the sessions.
-const PLANNING_BUDGET: usize = 200_000;
+const PLANNING_BUDGET: usize = 50_000;
 
 /// The operator is told of the metadata log when it has decided nothing for this long, although a command waits.
 const LOG_PATIENCE: Duration = Duration::from_secs(3);
