@@ -3,6 +3,8 @@
 //! `apply` succeeds for every entry that [`crate::plan`] produced from the same image. An error therefore means a
 //! corrupt log or a bug, and the broker stops.
 
+mod membership;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,7 +15,6 @@ use crate::config::TopicSettings;
 use crate::entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
 use crate::identity::Acceptor;
 use crate::image::Image;
-use crate::membership;
 use crate::name::is_internal;
 use crate::reassignment::{TargetReached, TopicTargets};
 use crate::topic::{Assignment, Topic};

@@ -1,7 +1,6 @@
 //! The part of the image that describes how the set of brokers changes: the feature level, brokers that join or were
 //! removed, and the operations in progress. The rules are in `docs/internals/brokers.md`.
 
-mod apply;
 mod change;
 mod command;
 mod operation;
@@ -11,7 +10,6 @@ use std::collections::BTreeMap;
 use millrace_types::{BrokerId, DirectoryId};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::apply::{apply, end_drain, note_finished_move};
 pub use self::change::MembershipChange;
 pub use self::command::{Applicant, MembershipCommand, MembershipResult, Move};
 pub use self::operation::{Ended, EndedOperation, Operation, OperationKind};

@@ -2,6 +2,7 @@
 
 use millrace_types::{BrokerId, ErrorCode};
 
+use crate::apply::apply_change;
 use crate::config::WitnessPlacement;
 use crate::entry::Change;
 use crate::image::Image;
@@ -74,7 +75,7 @@ fn changes(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) ->
     if let Some(subject) = kind.leaving() {
         let mut after = image.clone();
         for change in &changes {
-            crate::membership::apply(&mut after, change).or_else(invalid)?;
+            apply_change(&mut after, &Change::Membership(change.clone())).or_else(|error| invalid(error.to_string()))?;
         }
         check_departure(&after, kind, subject)?;
     } else if image.brokers().len() == 1 {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use millrace_types::BrokerId;
 
-use super::{Ended, EndedOperation, Membership, MembershipChange, OperationKind, Removed};
 use crate::image::Image;
+use crate::membership::{Ended, EndedOperation, Membership, MembershipChange, OperationKind, Removed};
 
 /// The number of removed brokers whose directories are refused. An older one could join again as an empty broker.
 const MAX_REMOVED: usize = 1_024;
@@ -17,7 +17,7 @@ const MAX_ENDED: usize = 32;
 ///
 /// # Errors
 /// Describes why the change contradicts the image.
-pub(crate) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), String> {
+pub(super) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), String> {
     let membership = Arc::make_mut(&mut image.membership);
     match change {
         MembershipChange::SetFeature(level) => membership.feature_level = *level,
@@ -62,7 +62,7 @@ fn end(membership: &mut Membership, number: u64, ended: Ended) -> Option<()> {
 }
 
 /// Ends the drain of a broker that has registered a new process.
-pub(crate) fn end_drain(image: &mut Image, broker: BrokerId) {
+pub(super) fn end_drain(image: &mut Image, broker: BrokerId) {
     let drain = image.membership.operation_of(broker).filter(|one| one.kind == OperationKind::Drain { broker });
     if let Some(number) = drain.map(|operation| operation.number) {
         end(Arc::make_mut(&mut image.membership), number, Ended::Done);
@@ -70,7 +70,7 @@ pub(crate) fn end_drain(image: &mut Image, broker: BrokerId) {
 }
 
 /// Counts a finished move of the operation `number`, if that is still in progress.
-pub(crate) fn note_finished_move(image: &mut Image, number: u64) {
+pub(super) fn note_finished_move(image: &mut Image, number: u64) {
     if let Some(operation) = Arc::make_mut(&mut image.membership).operations.get_mut(&number) {
         operation.moved += 1;
     }
