@@ -31,10 +31,11 @@ impl World {
         self.after(delay, Happening::Action);
     }
 
-    /// Whether faults hit the first brokers now, before the cluster has its topics.
+    /// Whether faults hit the first brokers now, before the cluster has its topics. Lost knocks can delay the founding
+    /// beyond the first period of faults, so a founder's start begins another.
     pub(in crate::world) fn is_founding_disturbed(&self) -> bool {
         let length = self.options.membership.as_ref().map_or(0, |membership| membership.founding_ms);
-        self.phase == Phase::Setup && self.micros() < BEGIN + 1_000 * length
+        self.phase == Phase::Setup && self.micros() < BEGIN.max(self.operator.founded_at) + 1_000 * length
     }
 
     fn disturb_founding(&mut self) {
@@ -54,6 +55,7 @@ impl World {
 
     /// In some runs, cuts a broker off at the moment when it founds the cluster for a founding set.
     pub(super) fn cut_off_founder(&mut self, at: usize) {
+        self.operator.founded_at = self.micros();
         if self.is_founding_disturbed() && self.fault_dice.chance(50) {
             self.block(|from, to| from == at || to == at, |dice| dice.between(1_000, 1_500_000));
         }
@@ -64,8 +66,9 @@ impl World {
         let is_allowed = self.options.membership.as_ref().is_some_and(|membership| membership.origin == Origin::Seeds);
         let bound = self.members_where(|machine| machine.key.is_some());
         let at = if let [founder] = bound[..] { founder } else { at };
-        let holds_nothing = !bound.contains(&at) || bound == [at];
-        if !is_allowed || !holds_nothing || self.operator.has_wiped_founder {
+        // A run has one such wipe, and should not spend it early in most cases.
+        let is_due = is_allowed && (bound == [at] || (!bound.contains(&at) && self.fault_dice.chance(20)));
+        if !is_due || self.operator.has_wiped_founder {
             return;
         }
         self.operator.has_wiped_founder = true;

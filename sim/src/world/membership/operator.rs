@@ -32,6 +32,8 @@ pub(in crate::world) struct Operator {
     pub(super) next_care: Micros,
     /// A copy of a broker's disk, taken just before a start.
     pub(super) copy: Option<(ReplicaKey, SimDisk)>,
+    /// The time at which a named founder was last bound.
+    pub(super) founded_at: Micros,
     /// Whether a disk was wiped during the founding.
     pub(super) has_wiped_founder: bool,
     /// The id of a cluster that lost its founder's disk before it opened.
