@@ -53,8 +53,8 @@ impl Contacts {
         self.known.read().keys().copied().collect()
     }
 
-    /// Adds a contact that its own broker has stated. It replaces any other, so the caller must check that the broker is
-    /// unreachable. Returns whether anything changed.
+    /// Adds a contact that its own broker has stated. It replaces any other, so the caller must check that the broker
+    /// is unreachable. Returns whether anything changed.
     pub fn introduce(&self, contact: Contact) -> bool {
         self.put(contact, |old, new| is_newer(old, new) || old.directory != new.directory || has_moved(old, new))
     }

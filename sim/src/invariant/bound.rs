@@ -1,5 +1,5 @@
-//! Invariant I25: a data directory is bound once, to one cluster and one broker id. An id is given to a second directory
-//! only if that asks for it by `node.id`.
+//! Invariant I25: a data directory is bound once, to one cluster and one broker id. An id is given to a second
+//! directory only if that asks for it by `node.id`.
 
 use std::collections::BTreeMap;
 

@@ -69,8 +69,9 @@ impl fmt::Display for Changes {
         let Self { joins, removals, acceptors, operations, cancelled, healed, destroyed, intruders } = self;
         write!(
             f,
-            "{joins} brokers joined, {removals} removed, {acceptors} changes of acceptors, {operations} operations done, \
-             {cancelled} cancelled, {healed} brokers healed, {destroyed} disks destroyed, {intruders} intruders"
+            "{joins} brokers joined, {removals} removed, {acceptors} changes of acceptors, \
+             {operations} operations done, {cancelled} cancelled, {healed} brokers healed, \
+             {destroyed} disks destroyed, {intruders} intruders"
         )
     }
 }

@@ -1,8 +1,8 @@
 //! Brokers that the cluster must refuse: a clone of a member's disk, and a blank broker that asks for a member's id.
 //!
-//! Brokers detect a clone only if they have seen a start of the original that is newer than the copy. So the clone starts
-//! once all have, and no broker joins while it runs. Clients cannot reach it: it would serve them alone if the copy is
-//! from a time when the original was alone.
+//! Brokers detect a clone only if they have seen a start of the original that is newer than the copy. So the clone
+//! starts once all have, and no broker joins while it runs. Clients cannot reach it: it would serve them alone if the
+//! copy is from a time when the original was alone.
 
 use millrace_metadata::Image;
 use millrace_storage::CrashKind;

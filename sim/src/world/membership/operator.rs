@@ -1,4 +1,5 @@
-//! The simulated operator's state, and its commands to the metadata log. They take the way of the HTTP routes' commands.
+//! The simulated operator's state, and its commands to the metadata log. They take the way of the HTTP routes'
+//! commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
