@@ -73,7 +73,8 @@ impl World {
 
     /// Whether `operation` is a drain that has reached its aim. It lasts until the operator cancels it.
     fn is_over(&self, image: &Image, operation: &Operation, lost: &[BrokerId]) -> bool {
-        matches!(operation.kind, OperationKind::Drain { broker } if lost.contains(&broker) || self.is_drained(image, broker))
+        let OperationKind::Drain { broker } = operation.kind else { return false };
+        lost.contains(&broker) || self.is_drained(image, broker)
     }
 
     /// Whether `broker` leads no partition that another broker could lead.
