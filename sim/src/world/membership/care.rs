@@ -48,7 +48,20 @@ impl World {
         match lost.first() {
             Some(lost) => self.replace_lost(&image, *lost),
             None if operations.is_empty() => self.pursue_ending(&image),
-            None => {}
+            None => self.add_receiver(&image),
+        }
+    }
+
+    /// Adds a broker if those that stay cannot take over from those that leave. That happens if the operator has
+    /// unregistered an empty broker on which a decommission had counted.
+    fn add_receiver(&mut self, image: &Image) {
+        let permits = |one: &Operation| matches!(one.kind, OperationKind::Decommission { reduce_replicas: true, .. });
+        let may_reduce = image.membership().operations.values().any(permits);
+        let topics = image.topics().filter(|topic| !topic.internal && !may_reduce);
+        let needed =
+            topics.flat_map(|topic| &topic.partitions).map(|one| one.target_replicas().len()).fold(1, usize::max);
+        if self.members_where(|machine| !image.membership().is_leaving(machine.broker)).len() < needed {
+            self.spare().into_iter().for_each(|at| self.enlist(at, Duty::Member, None));
         }
     }
 
