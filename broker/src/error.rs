@@ -99,6 +99,17 @@ pub enum StartError {
         /// The cluster id of the seed.
         other: String,
     },
+    /// The data directory has topics, and a seed runs its cluster without knowing this broker.
+    #[error(
+        "data directory {}: it is a copy or an older state of a directory in the cluster of the seed {seed}. Join on an \
+         empty directory", path.display()
+    )]
+    CopiedDirectory {
+        /// The directory.
+        path: PathBuf,
+        /// The address of the seed.
+        seed: String,
+    },
     /// The cluster does not admit the broker with its configuration.
     #[error("cannot join the cluster: {0}")]
     NotAdmitted(String),

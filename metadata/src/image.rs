@@ -156,6 +156,13 @@ impl Image {
         &self.membership
     }
 
+    /// Whether the broker `id` was removed, and no directory has been admitted with that id since.
+    #[must_use]
+    pub fn is_vacated(&self, id: BrokerId) -> bool {
+        let is_in_use = self.brokers.contains_key(&id) || self.membership.admitted.contains_key(&id);
+        !is_in_use && self.membership.removed.iter().any(|removed| removed.broker == id)
+    }
+
     /// The registered brokers that no operation is removing, by id.
     pub fn staying_brokers(&self) -> impl Iterator<Item = &Broker> {
         self.brokers.values().filter(|broker| !self.membership.is_leaving(broker.id))

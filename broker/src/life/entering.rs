@@ -116,6 +116,9 @@ async fn give_up_false_start(
             let (path, own) = (config.absolute_data_dir(), cluster_id.clone());
             Err(StartError::SeedOfOtherCluster { path, own, seed: seed.to_string(), other })
         }
+        LonerDecision::RefuseCopy(seed) => {
+            Err(StartError::CopiedDirectory { path: config.absolute_data_dir(), seed: seed.to_string() })
+        }
         LonerDecision::Start | LonerDecision::Wait(_) => Ok(None),
     }
 }

@@ -1,11 +1,14 @@
 //! The start of a broker that has founded a cluster alone and is now given seeds (membership J9).
 
+use std::cmp::Ordering;
+
 use millrace_metadata::{Image, PeerAddress};
 use millrace_mutation::mutation;
-use millrace_types::DirectoryId;
+use millrace_types::{BrokerId, DirectoryId};
 
 use super::message::{Answer, Answers, BoundAnswer, Knock, Purpose, Verdict};
 use super::wait::Wait;
+use crate::directory::Contact;
 
 /// A broker whose metadata log names no other broker. Before it starts, it knocks at all seeds in rounds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +28,8 @@ pub enum LonerDecision {
     Yield,
     /// Refuse the start: the seed belongs to this other cluster, and the data directory has topics.
     Refuse(PeerAddress, String),
+    /// Refuse the start: the data directory has topics, and is a copy or an older state of one in the seed's cluster.
+    RefuseCopy(PeerAddress),
     /// Knock again after a pause.
     Wait(Wait),
 }
@@ -50,13 +55,16 @@ impl Loner {
     /// The answer to any knock, until the decision is made.
     #[must_use]
     pub fn answer(&self) -> Answer {
+        // Only the address matters: by it a broker tells its own answer from that of a copy of its disk.
+        let own =
+            Contact { broker: BrokerId(0), directory: self.directory, incarnation: 0, address: self.address.clone() };
         Answer::Bound(BoundAnswer {
             cluster_id: self.cluster_id.clone(),
             founder: DirectoryId(uuid::Uuid::nil()),
             directory: self.directory,
             may_yield: self.may_yield(),
             verdict: Verdict::Later("the member is starting".to_owned()),
-            contacts: Vec::new(),
+            contacts: vec![own],
         })
     }
 
@@ -66,12 +74,25 @@ impl Loner {
         !self.has_topics
     }
 
+    /// Whether `other` runs this broker's cluster in another process. This broker's log names no other broker, so its
+    /// disk is a copy or an older state. Of two empty copies that start together, the one with the lower address stays.
+    fn is_original(&self, other: &BoundAnswer) -> bool {
+        let has_priority = |theirs: &Contact| match theirs.address.cmp(&self.address) {
+            Ordering::Less => self.may_yield() || !other.may_yield,
+            Ordering::Equal => false,
+            Ordering::Greater => !other.may_yield,
+        };
+        other.cluster_id == self.cluster_id && other.contacts.first().is_none_or(has_priority)
+    }
+
     /// Decides on the results of one knock at each seed.
     #[must_use]
     pub fn decide(&self, results: &[(PeerAddress, Answers)]) -> LonerDecision {
         let answers = results.iter().flat_map(|(seed, all)| all.iter().flatten().map(move |answer| (seed, answer)));
-        let mut others = answers.filter(|(_, answer)| answer.directory() != self.directory);
-        let bound = others.clone().filter_map(|(seed, answer)| Some((seed, answer.bound()?)));
+        let bound = answers.filter_map(|(seed, answer)| Some((seed, answer.bound()?)));
+        if let Some((seed, _)) = bound.clone().find(|(_, other)| self.is_original(other)) {
+            return if self.may_yield() { LonerDecision::Yield } else { LonerDecision::RefuseCopy(seed.clone()) };
+        }
         let mut foreign = bound.filter(|(_, other)| other.cluster_id != self.cluster_id);
         let prevails =
             |other: &BoundAnswer| !other.may_yield || (self.may_yield() && other.cluster_id < self.cluster_id);
@@ -85,10 +106,10 @@ impl Loner {
         if let Some((seed, _)) = foreign.next() {
             return LonerDecision::Wait(Wait::Undecided(seed.clone()));
         }
-        // A client could create a topic as soon as the broker starts, and the two clusters could never become one.
+        // A silent seed may have a cluster too. Once this broker has a topic or a second member, the two cannot merge.
         let silent = results.iter().filter_map(|(seed, answers)| Some((seed.clone(), answers.clone().err()?)));
         let silent: Vec<_> = silent.collect();
-        if others.next().is_none() && !silent.is_empty() {
+        if !silent.is_empty() {
             return LonerDecision::Wait(Wait::EmptyCluster(silent));
         }
         LonerDecision::Start

@@ -59,6 +59,10 @@ impl Member {
                 let applicant = Applicant { directory: knock.directory, id: *id, peer: knock.address.clone() };
                 Reply::Submit(Box::new(Command::Membership(MembershipCommand::Admit(applicant))))
             }
+            // The verdict is not final, since this member may lack the entry that has admitted the id again.
+            &Purpose::Greet { broker, .. } if directory.image().is_vacated(broker) => plain(Verdict::Later(format!(
+                "broker {broker} was removed from the cluster: start it on an empty directory, with --join"
+            ))),
             &Purpose::Greet { broker, incarnation, .. } => {
                 let contact =
                     Contact { broker, directory: knock.directory, incarnation, address: knock.address.clone() };

@@ -49,7 +49,7 @@ pub(super) fn register(image: &Image, broker: Broker) -> Planned {
     if image.broker(broker.id).is_some_and(is_newer) {
         return Planned::refused(ErrorCode::StaleBrokerEpoch, "A later process of this broker has registered.");
     }
-    if is_removed(image, broker.directory) {
+    if is_removed(image, broker.directory) || image.is_vacated(broker.id) {
         return refused_as_removed();
     }
     let is_known = image.broker(broker.id) == Some(&broker);
@@ -82,7 +82,10 @@ fn finalize(image: &Image) -> Planned {
     let outdated = outdated_brokers(image);
     if !outdated.is_empty() {
         let list = outdated.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let text = format!("These brokers have not started with this release yet: {list}. Upgrade them first.");
+        let text = format!(
+            "These brokers have not started with this release yet: {list}. Upgrade them first. Start one that is lost \
+             for good with its id, the cluster file and an empty data directory."
+        );
         return Planned::refused(ErrorCode::FeatureUpdateFailed, &text);
     }
     let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));

@@ -11,7 +11,9 @@ use millrace_replica::Core;
 use millrace_replica::testing::at_ms;
 use millrace_types::{BrokerId, ErrorCode};
 
-use super::super::{Answer, Greeted, Greeter, Knock, Loner, LonerDecision, Member, Purpose, Reply, Verdict, Wait};
+use super::super::{
+    Answer, BlankAnswer, Greeted, Greeter, Knock, Loner, LonerDecision, Member, Purpose, Reply, Verdict, Wait,
+};
 use super::{address, directory, founded, member, registration};
 use crate::directory::{Contact, Directory};
 use crate::mutation::{Mutation, assert_noticed};
@@ -67,6 +69,8 @@ fn strangers_and_removed_brokers_learn_no_address() {
     assert!(matches!(ask(&stranger), (Verdict::Later(_), 0)));
     assert_eq!(ask(&Knock { purpose: Purpose::Ask, ..stranger }), (Verdict::Noted, 0));
     assert_eq!(ask(&member(3).greeting()), (Verdict::Removed, 0));
+    let earlier_disk = Knock { directory: directory(9), ..member(3).greeting() };
+    assert!(matches!(ask(&earlier_disk), (Verdict::Later(why), 0) if why.contains("was removed")));
     assert_eq!(known.contacts().all(), [member(1).contact, member(2).contact]);
 }
 
@@ -173,8 +177,33 @@ fn of_two_empty_clusters_the_greater_id_yields_and_one_with_topics_never_does() 
     assert_eq!(decide(&low, &[Some(full.answer())]), LonerDecision::Yield);
     assert_eq!(decide(&low, &[None, running]), LonerDecision::Yield);
     assert!(matches!(decide(&low, &[None]), LonerDecision::Wait(Wait::EmptyCluster(_))));
-    assert_eq!(decide(&low, &[]), LonerDecision::Start);
+    let blank = BlankAnswer { directory: directory(5), address: address(5), names: None, seeds: Vec::new() };
+    let blank = Some(Answer::Blank(blank));
+    assert!(matches!(decide(&low, &[blank.clone(), None]), LonerDecision::Wait(Wait::EmptyCluster(_))));
+    assert_eq!(decide(&low, &[blank]), LonerDecision::Start);
     assert_eq!(Loner::of(&knowing(2, Vec::new()).image(), "c", directory(1), address(1)), None);
+}
+
+#[test]
+fn a_copy_of_a_broker_that_is_alone_yields_or_is_refused() {
+    let decide = |me: &Loner, other: Answer| me.decide(&[(address(7), Ok(vec![me.answer(), other]))]);
+    let answer_at = |place, loner: &Loner| {
+        let mut other = loner.answer().bound().cloned().unwrap();
+        other.contacts[0].address = address(place);
+        Answer::Bound(other)
+    };
+    let (empty, full, refused) = (loner(2, false), loner(2, true), LonerDecision::RefuseCopy(address(7)));
+    let cluster_id = empty.answer().bound().unwrap().cluster_id.clone();
+    for running in [2, 4] {
+        let running =
+            Answer::Bound(Member { cluster_id: cluster_id.clone(), ..member(running) }.stated(Verdict::Noted));
+        assert_eq!([decide(&empty, running.clone()), decide(&full, running)], [LonerDecision::Yield, refused.clone()]);
+    }
+    assert_eq!(decide(&empty, answer_at(1, &empty)), LonerDecision::Yield);
+    assert_eq!(decide(&empty, answer_at(3, &empty)), LonerDecision::Start);
+    assert_eq!(decide(&empty, answer_at(3, &full)), LonerDecision::Yield);
+    assert_eq!(decide(&full, answer_at(1, &empty)), LonerDecision::Start);
+    assert_eq!(decide(&full, answer_at(3, &full)), refused);
 }
 
 #[test]

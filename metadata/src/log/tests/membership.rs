@@ -180,10 +180,17 @@ fn a_broker_with_a_duty_is_not_removed_and_a_removed_one_does_not_return() {
     notices(Mutation::RegisterRemoved, || {
         let mut fleet = Fleet::grown(2);
         assert_eq!(fleet.ask(1, forget(2)), DONE);
+        assert_eq!(fleet.ask(1, admit(7, Some(2))), admitted(2));
         fleet.start(broker(2), Members::joined());
         fleet.pass(2);
         fleet.image(1).broker(BrokerId(2)).is_none()
     });
+    let mut fleet = Fleet::grown(2);
+    fleet.ask(1, forget(2));
+    let earlier_disk = Command::RegisterBroker(Broker { directory: DirectoryId::from_u128(7), ..broker(2) });
+    assert_eq!(code(&fleet.ask(1, earlier_disk.clone())), Some(ErrorCode::BrokerIdNotRegistered));
+    fleet.ask(1, admit(7, Some(2)));
+    assert_eq!(fleet.ask(1, earlier_disk), CommandResult::Registered);
     assert_eq!(code(&Fleet::grown(1).ask(1, forget(2))), Some(ErrorCode::BrokerIdNotRegistered));
 }
 

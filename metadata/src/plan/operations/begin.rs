@@ -75,7 +75,8 @@ fn changes(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) ->
     if let Some(subject) = kind.leaving() {
         let mut after = image.clone();
         for change in &changes {
-            apply_change(&mut after, &Change::Membership(change.clone())).or_else(|error| invalid(error.to_string()))?;
+            apply_change(&mut after, &Change::Membership(change.clone()))
+                .or_else(|error| invalid(error.to_string()))?;
         }
         check_departure(&after, kind, subject)?;
     } else if image.brokers().len() == 1 {
