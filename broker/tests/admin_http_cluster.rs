@@ -232,6 +232,8 @@ fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker()
 
     // One partition has to move to broker 3, so the operation cannot end while that is away.
     cluster.kill(3);
+    run(cluster.broker(1), "cluster decommission 4 44", 4, &["broker 44 is not registered, so no broker"]);
+    run(cluster.broker(1), "cluster decommission 1 2 3 4 --reduce-replicas", 5, &["no broker would hold data"]);
     let mut first = Background::start(cluster.broker(1), "cluster decommission 4 --rate 50MB/s");
     first.says("operation 2 (decommission broker 4) has begun");
     signal(first.0.id(), Signal::INT);

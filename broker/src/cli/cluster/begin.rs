@@ -5,13 +5,13 @@ use serde_json::json;
 use super::display::{Display, title, verdict};
 use super::follow::Follower;
 use crate::cli::admin::AdminFlags;
-use crate::cli::connect::{CliError, EXIT_REFUSED, print, run_to_end};
+use crate::cli::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, print, run_to_end};
 use crate::cli::{CliResult, complain};
 use crate::http::operation::{NewOperation, Operation, OperationState};
 use crate::http::status::ClusterStatus;
 use crate::signals::Signals;
 
-/// Begins an operation for each request. A refusal is printed at once, and does not keep the others from running.
+/// Begins an operation for each request. After a refusal no further one begins, and those before it go on.
 ///
 /// # Errors
 /// A request was refused, an operation was cancelled, or no broker answers any more.
@@ -20,13 +20,17 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
     // A broker without partitions exits at once when it is removed, so the broker that is asked goes last.
     wanted.sort_by_key(|one| (one.broker == Some(status.broker_id), one.broker));
     wanted.dedup();
+    if wanted.len() > 1 {
+        check_list(&status, &wanted)?;
+    }
     let (mut operations, mut refusal) = (Vec::new(), None);
     for one in wanted {
         match flags.ask::<Operation>("POST", "cluster/operations", Some(&json!(one))) {
             Ok(operation) => operations.push(operation),
             Err(error) => {
                 complain(&error.to_string());
-                refusal = refusal.or(Some(error.code));
+                refusal = Some(error.code);
+                break;
             }
         }
     }
@@ -49,6 +53,23 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
         let cancellation = is_cancelled.then_some(EXIT_REFUSED);
         refusal.or(cancellation).map_or(Ok(()), |code| Err(CliError::with_code(code, "")))
     })
+}
+
+/// Refuses a list of brokers to remove before the first of them leaves, since a removal cannot be undone.
+fn check_list(status: &ClusterStatus, wanted: &[NewOperation]) -> Result<(), CliError> {
+    let is_known = |id: &i32| {
+        status.brokers.iter().any(|broker| broker.id == *id)
+            || status.ended_operations.iter().any(|ended| ended.broker == Some(*id))
+    };
+    if let Some(unknown) = wanted.iter().filter_map(|one| one.broker).find(|id| !is_known(id)) {
+        let text = format!("broker {unknown} is not registered, so no broker was decommissioned");
+        return Err(CliError::with_code(EXIT_MISSING, text));
+    }
+    let mut data = status.brokers.iter().filter(|one| one.role.as_deref() == Some("data") && one.state != "leaving");
+    if data.all(|broker| wanted.iter().any(|one| one.broker == Some(broker.id))) {
+        return Err(CliError::with_code(EXIT_REFUSED, "no broker would hold data, so no broker was decommissioned"));
+    }
+    Ok(())
 }
 
 fn announce(status: &ClusterStatus, operations: &[Operation]) {
