@@ -4,7 +4,8 @@
 mod common;
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
@@ -156,6 +157,26 @@ fn an_empty_cluster_is_given_up_and_one_with_topics_is_not() {
     refused(joined.command(4, &[1], &[]), "Two clusters cannot be merged");
     joined.run(4, &[], &[]);
     assert!(has_topic(joined.broker(4), "own"));
+}
+
+#[test]
+fn a_broker_answers_its_supervisor_while_it_waits_for_a_seed() {
+    let mut joined = Joined::places(2, &[]);
+    let admin = common::lasting_address();
+    let waiting = joined.begin(2, &[1], &["--set", &format!("admin.listener={admin}")]);
+    let get = |path: &str| {
+        let mut stream = common::until("the port is bound", || TcpStream::connect(&admin).ok());
+        stream.set_read_timeout(Some(common::DEADLINE)).expect("set");
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n").expect("sent");
+        std::io::read_to_string(stream).expect("an answer")
+    };
+    assert!(get("/health/live").starts_with("HTTP/1.1 200"));
+    for answer in [get("/health/ready"), get("/api/v1/topics")] {
+        assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("waits to join"), "{answer}");
+    }
+    joined.run(1, &[], &[]);
+    joined.ready(2, waiting);
+    assert!(get("/api/v1/topics").starts_with("HTTP/1.1 200"));
 }
 
 #[test]

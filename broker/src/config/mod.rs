@@ -5,8 +5,8 @@
 mod cluster_file;
 mod environment;
 mod file;
-mod kafka;
 mod id;
+mod kafka;
 mod keys;
 mod layers;
 mod listeners;

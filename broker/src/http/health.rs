@@ -32,6 +32,10 @@ pub(crate) async fn ready(state: Data<State>) -> HttpResponse {
     let starting = (!state.shared.is_ready()).then(|| "starting or stopping".to_owned());
     match starting.or_else(|| state.shared.without_majority()) {
         None => HttpResponse::Ok().json(Health { status: "ready", reason: None }),
-        reason => HttpResponse::ServiceUnavailable().json(Health { status: "not ready", reason }),
+        Some(reason) => not_ready(reason),
     }
+}
+
+pub(super) fn not_ready(reason: String) -> HttpResponse {
+    HttpResponse::ServiceUnavailable().json(Health { status: "not ready", reason: Some(reason) })
 }

@@ -29,6 +29,7 @@ pub(crate) mod status;
 #[cfg(test)]
 mod tests;
 mod topics;
+pub(crate) mod waiting;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;

@@ -115,7 +115,8 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let listeners = config.listeners.iter().cloned().map(Listener::bind).collect::<Result<Vec<_>, _>>()?;
     let admin = config.admin.map(http::bind).transpose()?;
     let bound: Vec<ListenerAddress> = listeners.iter().map(|listener| listener.address.clone()).collect();
-    let entered = entering::enter(&mut config, locked, &bound).await?;
+    let entering = entering::enter(&mut config, locked, &bound);
+    let entered = http::waiting::answer_during(admin.as_ref().map(|(listener, _)| listener), entering).await?;
     let (mut wal, mut remembered) = open(&entered.data_dir)?;
     let (store, journal) = metadata::open(&config, &entered, &wal, &bound)?;
     let Entered { data_dir, port, contacts, .. } = entered;

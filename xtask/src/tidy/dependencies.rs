@@ -37,7 +37,18 @@ const RULES: &[Rule] = &[
     Rule {
         folder: "metadata",
         uses: &["types", "mutation"],
-        others: Some(&["bolero", "bytes", "foca", "rand", "serde", "serde_json", "sha2", "thiserror", "uuid", "proptest"]),
+        others: Some(&[
+            "bolero",
+            "bytes",
+            "foca",
+            "rand",
+            "serde",
+            "serde_json",
+            "sha2",
+            "thiserror",
+            "uuid",
+            "proptest",
+        ]),
     },
     Rule { folder: "coordinator", uses: &["types"], others: Some(&["bytes", "thiserror", "uuid", "proptest"]) },
     Rule {
