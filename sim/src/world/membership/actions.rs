@@ -205,7 +205,11 @@ impl World {
         let is_certain = !self.members_where(|machine| !machine.is_upgraded && !machine.was_upgraded).is_empty();
         let upgraded = self.members_where(|machine| machine.is_upgraded && machine.entry == Entry::File);
         let goes_back = is_certain && self.fault_dice.chance(15);
-        if let Some(at) = self.draw(if goes_back { &upgraded } else { &old }) {
+        // It stays certain only if that broker is upgraded last. The real previous release stops at a finalization
+        // (membership U6), but its stand-in here would read on.
+        let set_back = self.members_where(|machine| !machine.is_upgraded && machine.was_upgraded);
+        let next = if old.len() == set_back.len() + 1 && !set_back.is_empty() { &set_back } else { &old };
+        if let Some(at) = self.draw(if goes_back { &upgraded } else { next }) {
             self.change_release(at, !goes_back);
         }
     }
