@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use millrace_metadata::membership::{Operation, OperationKind};
-use millrace_metadata::{Image, Topic};
+use millrace_metadata::{Assignment, Image, Topic};
 use millrace_types::{BrokerId, Offset};
 
 /// The state of a partition when an operation began to move it.
@@ -37,16 +37,17 @@ pub fn check(found: Found, ends: &[Offset]) -> Result<(), String> {
     Err(format!("the logs of the voters end at {ends:?}, but an operation began with {found:?}"))
 }
 
-/// Checks the target `to` that an operation of `kind` has set in place of `from`, in a partition of `topic`.
+/// Checks the target `to` that an operation of `kind` has set for the assignment `before` of a partition of `topic`.
 ///
 /// # Errors
 /// The target has fewer replicas although no operator has allowed that, or a rebalance loses a rack.
 pub fn check_target(
     image: &Image,
     topic: &Topic,
-    (from, to): (&[BrokerId], &[BrokerId]),
+    (before, to): (&Assignment, &[BrokerId]),
     kind: OperationKind,
 ) -> Result<(), String> {
+    let from = before.target_replicas();
     // The permission of one decommission holds for all operations, since they share the remaining brokers. The offsets
     // of groups follow the size of the cluster by themselves.
     let permits = |one: &Operation| matches!(one.kind, OperationKind::Decommission { reduce_replicas: true, .. });
@@ -59,7 +60,9 @@ pub fn check_target(
     let racks = |brokers: &[BrokerId]| {
         brokers.iter().filter_map(|id| image.broker(*id)?.rack.as_deref()).collect::<BTreeSet<_>>().len()
     };
-    let staying: Vec<BrokerId> = from.iter().copied().filter(|id| !image.membership().is_leaving(*id)).collect();
+    // The receiver of an unfinished move may be lost too, so only brokers that already have a replica count.
+    let stays = |id: &BrokerId| before.replicas.contains(id) && !image.membership().is_leaving(*id);
+    let staying: Vec<BrokerId> = from.iter().copied().filter(stays).collect();
     if matches!(kind, OperationKind::Rebalance { .. }) && racks(to) < racks(&staying) {
         return Err(format!("{kind:?} loses a rack by the move from {from:?} to {to:?}"));
     }

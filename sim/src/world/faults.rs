@@ -14,6 +14,10 @@ const KINDS: usize = 14;
 /// The largest wall-clock jump in either direction, in milliseconds.
 const JUMP: u64 = 600_000;
 
+/// The most that a broker's wall clock falls behind that of the clients, in milliseconds. At an hour, the broker would
+/// rightly refuse all their timestamps.
+const MOST_BEHIND: i64 = 3_000_000;
+
 /// Shortest and longest time for which a disk is full, in microseconds.
 const FULL: (u64, u64) = (10_000, 1_000_000);
 /// The minimum and maximum duration of a long disk-full fault, in microseconds. A leader hands over leadership after
@@ -177,6 +181,8 @@ impl World {
         self.brokers[at].clock.ahead += jump;
         if self.brokers.len() == 1 {
             self.ahead += jump;
+        } else {
+            self.brokers[at].clock.ahead = self.brokers[at].clock.ahead.max(-MOST_BEHIND);
         }
     }
 

@@ -19,12 +19,13 @@ impl World {
             return;
         }
         self.operator.next_care = self.micros() + CARE;
+        // A slow start can get a broker healed away before the topics exist.
+        self.retire_removed();
         let Some(image) = self.newest.clone().filter(|_| self.phase != Phase::Setup) else {
             return self.wipe_abandoned();
         };
         self.expel_intruders();
-        self.retire_removed();
-        self.renew_seeds();
+        self.renew_seeds(&image);
         let has_had_clone = self.operator.changes.intruders > 0;
         for at in
             self.members_where(|machine| has_had_clone && machine.process.as_deref().is_some_and(Process::is_cloned))
@@ -34,7 +35,7 @@ impl World {
         for at in self.members_where(|machine| !machine.is_upgraded) {
             self.change_release(at, true);
         }
-        if self.awaits_answer() {
+        if self.awaits_answer() || self.members().any(|machine| !machine.is_upgraded) {
             return;
         }
         if !image.membership().is_finalized() {
@@ -73,11 +74,12 @@ impl World {
         }
     }
 
-    /// Restarts a blank broker with other seeds if none of its seeds is a bound broker any more.
-    fn renew_seeds(&mut self) {
-        for at in self.members_where(|machine| machine.key.is_none()) {
+    /// Restarts an unregistered broker with other seeds if none of its seeds is a registered broker any more.
+    fn renew_seeds(&mut self, image: &Image) {
+        let is_registered = |machine: &Machine| machine.key.is_some_and(|key| image.broker(key.broker).is_some());
+        for at in self.members_where(|machine| !is_registered(machine)) {
             let Entry::Join { seeds, id } = self.brokers[at].entry.clone() else { continue };
-            if self.members_where(|machine| machine.key.is_some() && seeds.contains(&machine.peer)).is_empty() {
+            if self.members_where(|machine| is_registered(machine) && seeds.contains(&machine.peer)).is_empty() {
                 self.brokers[at].entry = Entry::Join { seeds: self.draw_seeds(), id };
                 self.crash(at, false);
             }

@@ -82,7 +82,7 @@ impl World {
         let previous = before.topic_by_id(topic.id).filter(|_| before.epoch() + 1 == image.epoch());
         let previous = previous.and_then(|topic| topic.assignment(number));
         if let (Some(operation), Some(previous)) = (image.membership().operations.get(&operation), previous) {
-            let targets = (previous.target_replicas(), assignment.target_replicas());
+            let targets = (previous, assignment.target_replicas());
             self.judge("in_sync", partition, in_sync::check_target(image, topic, targets, operation.kind));
         }
         // A power loss or corruption takes records from a replica without any move.

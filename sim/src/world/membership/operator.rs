@@ -85,7 +85,9 @@ impl World {
         self.trace.line(self.micros(), format_args!("command {} gets {result:?}", call.token));
         self.operator.pending.remove(&call.token);
         self.answer_applicant(at, call.token, result);
-        if self.operator.probes.remove(&call.token) && matches!(result, CommandResult::Failed(_)) {
+        // With a short tail, a snapshot can skip the slot of a probe, whose outcome is then unknown (M12).
+        let has_tail = self.cluster.log.tail_entries >= self.brokers.len();
+        if self.operator.probes.remove(&call.token) && has_tail && matches!(result, CommandResult::Failed(_)) {
             let broker = self.brokers[at].broker;
             self.history.violated("decided", format!("a command through {broker} fails without faults: {result:?}"));
         }
