@@ -36,10 +36,13 @@ impl State {
         let (high_watermark, flushed) = (self.high_watermark(), log.flushed_offset());
         let is_running = self.lifecycle.is_running();
         let is_truncating = before.is_truncating || self.log.is_truncating();
-        // The high watermark may fall only after a forced configuration, which can truncate committed records.
-        let is_forced = raft.configuration().id.generation > 0;
+        // The high watermark may fall only if committed records are truncated. A forced configuration can cause that. So
+        // can a sole voter that loses its page cache after a learner has copied the records.
+        let members = raft.configuration();
+        let follows_sole_voter = !members.is_data_voter(raft.me().key) && members.data_voters().count() == 1;
+        let may_fall = members.id.generation > 0 || follows_sole_voter;
         let before = before.high_watermark;
-        debug_assert!(before <= high_watermark || is_forced, "the high watermark falls: {before} <= {high_watermark}");
+        debug_assert!(before <= high_watermark || may_fall, "the high watermark falls: {before} <= {high_watermark}");
         debug_assert!(flushed <= end, "flushed <= log end: {flushed} <= {end}");
         if is_running {
             debug_assert!(start <= high_watermark, "log start <= high watermark: {start} <= {high_watermark}");
