@@ -191,6 +191,13 @@ impl Process {
         self.services.reachable.contains_key(&broker)
     }
 
+    /// Whether a session lacks one of its connections. It ends if the connection stays away for too long.
+    #[must_use]
+    pub fn has_incomplete_session(&self) -> bool {
+        let mut peers = self.sessions.iter().flat_map(|sessions| sessions.core().status());
+        peers.any(|(_, peer)| peer.session.is_some() && peer.missing > 0)
+    }
+
     /// Returns the views of the replicas, in the order of their partitions.
     pub fn views(&self) -> impl Iterator<Item = &Arc<PartitionView>> {
         self.partitions.values().filter_map(HostedPartition::view)

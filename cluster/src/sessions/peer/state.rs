@@ -32,6 +32,8 @@ pub struct PeerStatus {
     pub session: Option<ReplicaInstance>,
     /// The number of connections that have completed their handshake and are open.
     pub open: usize,
+    /// The number of connections that are not open.
+    pub missing: usize,
     /// The number of messages in the send queues.
     pub queued_messages: usize,
     /// The bytes of the queued messages, including records.
@@ -178,6 +180,7 @@ impl Peer {
         PeerStatus {
             session: self.session(),
             open: self.links.iter().filter(|link| link.open().is_some()).count(),
+            missing: self.links.iter().filter(|link| link.open().is_none()).count(),
             queued_messages: self.links.iter().map(|link| link.queue.len()).sum(),
             queued_bytes: self.links.iter().map(|link| link.queue.bytes()).sum(),
             ..self.counters

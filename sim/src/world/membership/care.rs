@@ -48,9 +48,20 @@ impl World {
         }
         match lost.first() {
             Some(lost) => self.replace_lost(&image, *lost),
+            None if self.lacks_brokers_for_groups(&image) => {
+                self.spare().into_iter().for_each(|at| self.enlist(at, Duty::Member, None));
+            }
             None if operations.is_empty() => self.pursue_ending(&image),
             None => self.add_receiver(&image),
         }
+    }
+
+    /// Whether `__consumer_offsets` does not exist yet, and has more replicas than there are brokers. A single broker
+    /// creates it with one replica.
+    fn lacks_brokers_for_groups(&self, image: &Image) -> bool {
+        let staying = self.members_where(|machine| !image.membership().is_leaving(machine.broker)).len();
+        let needed = usize::try_from(image.defaults().offsets_topic_replication_factor).unwrap_or(0);
+        image.topic("__consumer_offsets").is_none() && (2..needed).contains(&staying)
     }
 
     /// Adds a broker if those that stay cannot take over from those that leave. That happens if the operator has
@@ -173,6 +184,7 @@ impl World {
         let is_registered = |id, directory| image.broker(id).is_some_and(|broker| broker.directory == directory);
         let has_acceptors = acceptors.len() == acceptor_count(image.brokers().len())
             && acceptors.iter().all(|acceptor| is_registered(acceptor.broker, acceptor.directory));
+        let mut processes = self.members().filter_map(|machine| machine.process.as_deref());
         let causes = [
             (!membership.is_finalized(), "the upgrade is not finalized"),
             (!self.lost(image).is_empty(), "a lost broker is registered"),
@@ -180,6 +192,7 @@ impl World {
             (!has_acceptors, "the acceptors do not suit the brokers"),
             (!self.leaving_at_the_end(image).is_empty(), "brokers have yet to leave"),
             (self.has_intruder() || self.awaits_answer(), "the operator is busy"),
+            (processes.any(Process::has_incomplete_session), "a session lacks a connection"),
             (self.gossip_waits().next().is_some(), "gossip differs from the members"),
         ];
         let (_, cause) = causes.into_iter().find(|(holds, _)| *holds)?;
