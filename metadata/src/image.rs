@@ -160,7 +160,7 @@ impl Image {
     #[must_use]
     pub fn is_vacated(&self, id: BrokerId) -> bool {
         let is_in_use = self.brokers.contains_key(&id) || self.membership.admitted.contains_key(&id);
-        !is_in_use && self.membership.removed.iter().any(|removed| removed.broker == id)
+        !is_in_use && self.membership.has_removed_id(id)
     }
 
     /// The registered brokers that no operation is removing, by id.

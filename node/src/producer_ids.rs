@@ -4,6 +4,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use millrace_metadata::membership::MAX_BROKER_ID;
 use millrace_types::{BrokerId, ErrorCode, ProducerId};
 
 /// Width of the counter field: a broker can hand out 16,777,216 ids between restarts.
@@ -30,7 +31,10 @@ pub struct ProducerIds {
 
 impl ProducerIds {
     /// The highest broker id allowed in a cluster.
-    pub const MAX_BROKER: i32 = (1 << BROKER_BITS) - 1;
+    pub const MAX_BROKER: i32 = {
+        assert!(MAX_BROKER_ID.0 == (1 << BROKER_BITS) - 1, "a broker id fills its bits of a producer id");
+        MAX_BROKER_ID.0
+    };
 
     /// Creates the id generator for `broker`. [`ProducerIds::next`] fails until [`ProducerIds::begin`] is called. A
     /// broker id above `MAX_BROKER`, which only a standalone broker can have, is truncated to its low bits.

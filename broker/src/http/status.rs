@@ -109,7 +109,7 @@ pub(crate) async fn cluster_status(state: Data<State>) -> Json<ClusterStatus> {
     let counts = counts(&image, directory);
     // A broker of the cluster file has a session, or attempts at one, before the log names it.
     let report = shared.peer_report();
-    let dialed = report.sessions.iter().map(|(id, _)| *id).filter(|id| !was_removed(&image, *id));
+    let dialed = report.sessions.iter().map(|(id, _)| *id).filter(|id| !image.membership().has_removed_id(*id));
     let named = image.brokers().keys().chain(membership.admitted.keys()).copied();
     let ids: BTreeSet<BrokerId> = named.chain(acceptors.iter().map(|one| one.broker)).chain(dialed).collect();
     let describe = |id: BrokerId| broker(shared, &image, id, counts.get(&id).copied().unwrap_or_default());
@@ -127,10 +127,6 @@ pub(crate) async fn cluster_status(state: Data<State>) -> Json<ClusterStatus> {
         operations: Operation::running(&image, directory).collect(),
         ended_operations: Operation::ended(&image).collect(),
     })
-}
-
-fn was_removed(image: &Image, id: BrokerId) -> bool {
-    image.membership().removed.iter().any(|removed| removed.broker == id)
 }
 
 /// Whether this broker reaches a majority of the acceptors. A broker on another data directory is not the acceptor.

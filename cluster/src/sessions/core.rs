@@ -67,8 +67,8 @@ impl Sessions {
     /// The brokers to keep sessions with: those with a contact, and those of the cluster file that were not removed.
     fn wanted(&self) -> BTreeSet<BrokerId> {
         let image = self.directory.image();
-        let was_removed = |id: &BrokerId| image.membership().removed.iter().any(|removed| removed.broker == *id);
-        let listed = self.listed.iter().filter(|id| image.broker(**id).is_some() || !was_removed(id));
+        let listed =
+            self.listed.iter().filter(|id| image.broker(**id).is_some() || !image.membership().has_removed_id(**id));
         let mut wanted = self.directory.contacts().brokers();
         wanted.extend(listed);
         wanted.remove(&self.local.broker);

@@ -92,9 +92,9 @@ impl Log {
         keep_since(&mut self.upkeep.unreachable, unreachable, self.now);
         let is_dead = |since: &Instant| since.after(self.settings.acceptor_timeout) <= self.now;
         let dead = self.upkeep.unreachable.iter().filter(|(_, since)| is_dead(since)).map(|(id, _)| *id).collect();
-        let was_removed = |id: BrokerId| image.membership().removed.iter().any(|removed| removed.broker == id);
         let listed = self.members.brokers().keys();
-        let awaited = listed.filter(|id| image.broker(**id).is_none() && !was_removed(**id)).count();
+        let awaited =
+            listed.filter(|id| image.broker(**id).is_none() && !image.membership().has_removed_id(**id)).count();
         Health { current, dead, awaited }
     }
 

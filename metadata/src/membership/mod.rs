@@ -90,6 +90,12 @@ impl Membership {
         self.removed.iter().any(|removed| removed.directory == directory)
     }
 
+    /// Whether a broker with this id was ever removed. Another data directory may have the id now.
+    #[must_use]
+    pub fn has_removed_id(&self, id: BrokerId) -> bool {
+        self.removed.iter().any(|removed| removed.broker == id)
+    }
+
     /// The operation whose subject is `broker`. A broker is the subject of at most one.
     #[must_use]
     pub fn operation_of(&self, broker: BrokerId) -> Option<&Operation> {

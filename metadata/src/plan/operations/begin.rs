@@ -112,7 +112,7 @@ fn check_registered(image: &Image, id: BrokerId) -> Outcome<()> {
     if image.broker(id).is_some() {
         return Ok(());
     }
-    let text = if image.membership().removed.iter().any(|removed| removed.broker == id) {
+    let text = if image.membership().has_removed_id(id) {
         format!("Broker {id} was already removed from the cluster.")
     } else {
         format!("Broker {id} is not registered. `millrace cluster status` lists the brokers.")
