@@ -12,7 +12,10 @@ use std::process::{Child, ChildStderr, Command, Stdio};
 use common::cluster::{Cluster, SharedTopic};
 use common::proxy::Proxy;
 use common::{Broker, commit, program, signal, text, until, wait, with_signals};
-use kafka_protocol::messages::{FindCoordinatorRequest, UnregisterBrokerRequest};
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use kafka_protocol::messages::{
+    BrokerId, CreateTopicsRequest, FindCoordinatorRequest, TopicName, UnregisterBrokerRequest,
+};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -282,6 +285,45 @@ fn a_broker_without_a_majority_refuses_administration_clearly_and_serves_clients
     assert_eq!(client.fetch_all("single", own).len(), 3);
     commit(&mut client, &group, "single", own, 2);
     assert_eq!(get(&cluster, 1, &format!("groups/{group}")).1["total_lag"], 1);
+}
+
+#[test]
+fn partitions_elect_and_members_join_groups_without_a_majority_of_acceptors() {
+    let settings = ["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=4"];
+    let mut cluster = Cluster::start(4, &[], &settings);
+    let ids = |list: &Value| -> Vec<usize> { serde_json::from_value(list.clone()).expect("broker ids") };
+    let acceptors = until("three acceptors of four brokers", || {
+        let status = get(&cluster, 1, "cluster/status").1;
+        Some(ids(&status["acceptors"])).filter(|acceptors| acceptors.len() == 3 && status["finalized"] == true)
+    });
+    let (first, second, third) = (acceptors[0], acceptors[1], acceptors[2]);
+    let other = (1..=4).find(|id| !acceptors.contains(id)).expect("one is no acceptor");
+    let brokers = [first, third, other].map(|id| BrokerId(i32::try_from(id).expect("small"))).to_vec();
+    let topic = CreatableTopic::default()
+        .with_name(TopicName(text("t")))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments(vec![CreatableReplicaAssignment::default().with_broker_ids(brokers)]);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+    assert_eq!(cluster.broker(other).connect().call(&request, 7).topics[0].error_code, 0);
+    let mut names = (0..100).map(|number| format!("g{number}"));
+    let group = names.find(|group| coordinator(&cluster, group) == other).expect("four brokers coordinate");
+    until("the preferred leader", || cluster.broker(first).connect().produce("t", 0, &["before"]).ok());
+    cluster.await_in_sync(other, "t", 3);
+
+    cluster.kill(second);
+    cluster.kill(first);
+    until("a new leader", || {
+        cluster.broker(cluster.leader("t", 0, Some(first))).connect().produce("t", 0, &["after"]).ok()
+    });
+    let broker = cluster.broker(other);
+    run(broker, "cluster status", 0, &["no majority is reachable"]);
+    let line = format!("consume t --group {group} --from-beginning --exit-at-end");
+    let mut consume = program();
+    let output = consume.args(line.split(' ')).args(["--bootstrap", &broker.address.to_string()]).output();
+    let printed = String::from_utf8(output.expect("the binary runs").stdout).expect("text");
+    assert!(printed.starts_with("before\n") && printed.ends_with("after\n"), "{printed}");
+    assert_eq!(get(&cluster, other, &format!("groups/{group}")).1["total_lag"], 0);
 }
 
 #[test]
