@@ -122,6 +122,15 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
+    /// The cluster has accepted a newer process on a copy of the data directory.
+    #[error(
+        "data directory {}: a newer broker process runs on a copy of it, and the cluster has accepted that one. Only one \
+         of the two may run; start the other on an empty directory", path.display()
+    )]
+    Superseded {
+        /// The directory.
+        path: PathBuf,
+    },
     /// A configuration key is unknown.
     #[error("{place}: there is no configuration key `{key}`{}", hint(.similar.as_deref()))]
     UnknownKey {

@@ -27,6 +27,15 @@ use crate::peer::handoff::{Arrivals, SocketQueue};
 use crate::pulse::Pulse;
 use crate::workers::Workers;
 
+/// The reason why the cluster no longer accepts this process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Expulsion {
+    /// The cluster has removed this broker.
+    Removed,
+    /// A newer process has started on a copy of this broker's data directory.
+    Superseded,
+}
+
 /// The state that all threads of one broker process share: arbiters, storage threads, peer sockets and the HTTP
 /// interface.
 #[derive(Debug)]
@@ -85,8 +94,10 @@ pub(crate) struct ServerState {
     counted: Vec<Counted>,
     peer_report: ArcSwap<PeerReport>,
     ready: AtomicBool,
-    /// Whether the cluster has removed this broker.
-    removed: watch::Sender<bool>,
+    /// The reason why this broker must stop, once the cluster has given one.
+    expulsion: watch::Sender<Option<Expulsion>>,
+    /// Whether another broker has refused this one because it knows a different process with the same broker id.
+    refused_as_duplicate: AtomicBool,
     /// Whether a log was closed with records that may not be durable.
     unflushed: AtomicBool,
 }
@@ -240,7 +251,8 @@ impl ServerState {
             loads: (0..placement.arbiters()).map(|_| AtomicUsize::new(0)).collect(),
             counted: (0..placement.arbiters()).map(|_| Counted::default()).collect(),
             ready: AtomicBool::new(false),
-            removed: watch::Sender::new(false),
+            expulsion: watch::Sender::new(None),
+            refused_as_duplicate: AtomicBool::new(false),
             unflushed: AtomicBool::new(false),
         })
     }
@@ -286,20 +298,33 @@ impl ServerState {
         !self.peer_report.load().sessions.is_empty()
     }
 
-    /// Records that the cluster has removed this broker, which then stops.
-    pub(crate) fn set_removed(&self) {
-        self.removed.send_replace(true);
+    /// Whether this broker decides the metadata without any other.
+    pub(crate) fn is_only_acceptor(&self) -> bool {
+        matches!(self.node.directory.image().acceptors(), [only] if only.directory == self.directory_id)
     }
 
-    /// Whether the cluster has removed this broker.
-    pub(crate) fn is_removed(&self) -> bool {
-        *self.removed.borrow()
+    /// Makes this broker stop.
+    pub(crate) fn expel(&self, why: Expulsion) {
+        self.expulsion.send_replace(Some(why));
     }
 
-    /// Waits until the cluster has removed this broker.
-    pub(crate) async fn until_removed(&self) {
+    /// The reason why this broker must stop, if there is one.
+    pub(crate) fn expulsion(&self) -> Option<Expulsion> {
+        *self.expulsion.borrow()
+    }
+
+    /// Waits for a call of [`Self::expel`].
+    pub(crate) async fn until_expelled(&self) {
         // The wait cannot fail, since `self` holds the sender.
-        let _removed = self.removed.subscribe().wait_for(|removed| *removed).await.is_ok();
+        let _expelled = self.expulsion.subscribe().wait_for(Option::is_some).await.is_ok();
+    }
+
+    pub(crate) fn set_refused_as_duplicate(&self) {
+        self.refused_as_duplicate.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn was_refused_as_duplicate(&self) -> bool {
+        self.refused_as_duplicate.load(Ordering::Acquire)
     }
 
     /// Finds brokers whose connections have ended, although the sessions still treat them as reachable. Client requests

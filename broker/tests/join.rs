@@ -141,6 +141,30 @@ fn a_copy_of_a_directory_does_not_displace_its_original() {
 }
 
 #[test]
+fn a_copy_of_the_only_acceptor_serves_no_client() {
+    let mut joined = Joined::start(2, &[]);
+    joined.add_place();
+    joined.take(1).kill();
+    copy(&joined.directory(1), &joined.directory(3));
+    joined.run(1, &[], &[]);
+    joined.await_sessions();
+    let copy = joined.begin(3, &[], &[]);
+    copy.logged("not serving clients");
+    create(joined.broker(1), "served", 1);
+    copy.stop();
+
+    // After two more starts of the original, the copy is also older than the process that the other broker knows.
+    joined.take(1).kill();
+    joined.run(1, &[], &[]);
+    joined.await_sessions();
+    joined.take(1).kill();
+    joined.run(1, &[], &[]);
+    joined.await_sessions();
+    refused(joined.command(3, &[], &[]), "a newer broker process runs on a copy of it");
+    create(joined.broker(2), "undisturbed", 2);
+}
+
+#[test]
 fn an_empty_cluster_is_given_up_and_one_with_topics_is_not() {
     let mut joined = Joined::places(4, &[]);
     for place in 1..=4 {

@@ -21,6 +21,7 @@ use super::arbiter::Local;
 use super::storage_queue::Work;
 use super::timers::Fire;
 use super::{group_coordinator, open_logs, partition};
+use crate::server_state::Expulsion;
 
 /// Implements the host traits for the arbiter of the calling thread.
 pub(super) struct ArbiterHost<'a>(pub(super) &'a Rc<Local>);
@@ -170,8 +171,14 @@ impl Observer for ArbiterHost<'_> {
 
     fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal) {
         self.0.shared.meters.peers.hellos_refused(reason).increment(1);
-        if by_remote && reason == Refusal::Removed {
-            return self.0.shared.set_removed();
+        let shared = &self.0.shared;
+        match reason {
+            _ if !by_remote => {}
+            Refusal::Removed => return shared.expel(Expulsion::Removed),
+            // Any other broker loses its quorums when it is refused. The only acceptor would go on serving clients.
+            Refusal::Stale { .. } if shared.is_only_acceptor() => return shared.expel(Expulsion::Superseded),
+            Refusal::History { .. } | Refusal::Cloned => shared.set_refused_as_duplicate(),
+            _ => {}
         }
         if let Some(sessions) = self.0.sessions.get() {
             sessions.log_refusal(broker, by_remote, reason);

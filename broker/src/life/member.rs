@@ -18,7 +18,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use crate::config::Keys;
 use crate::own_client::metadata::submit;
 use crate::peer::knock::{self, ADMISSION, Knocking, MAX_KNOCKS};
-use crate::server_state::ServerState;
+use crate::server_state::{Expulsion, ServerState};
 
 /// How often the broker checks for missing sessions and for its removal.
 const TICK: Duration = Duration::from_millis(100);
@@ -91,11 +91,11 @@ impl Door {
         let mut knocks = FuturesUnordered::new();
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while !shared.is_removed() {
+        while shared.expulsion().is_none() {
             tokio::select! {
                 _ = ticks.tick() => {
                     if directory.image().membership().has_removed(shared.directory_id) {
-                        return shared.set_removed();
+                        return shared.expel(Expulsion::Removed);
                     }
                     for to in greeter.due(shared.clock.instant(), directory) {
                         knocks.push(async move { (knock::knock(keys, &to, greeting).await, to) });
@@ -107,8 +107,11 @@ impl Door {
                     if let Some(why) = greeted.refusal {
                         tracing::warn!(at = %to, why, "another broker refuses this one");
                     }
+                    if greeted.is_duplicate {
+                        shared.set_refused_as_duplicate();
+                    }
                     if greeted.is_removed {
-                        shared.set_removed();
+                        shared.expel(Expulsion::Removed);
                     }
                 }
             }
@@ -126,7 +129,7 @@ fn log(from: &PeerAddress, answer: &BoundAnswer) {
     match &answer.verdict {
         Verdict::Noted => {}
         Verdict::Admitted(id) => tracing::info!(%id, peer = %from, "admitted a broker"),
-        Verdict::Later(why) | Verdict::Refused(why) => {
+        Verdict::Later(why) | Verdict::Duplicate(why) | Verdict::Refused(why) => {
             tracing::warn!(%from, why, "refused the knock of another broker")
         }
         Verdict::Removed => tracing::warn!(%from, "refused the knock of a broker that was removed from the cluster"),

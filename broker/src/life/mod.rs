@@ -1,6 +1,7 @@
 //! Broker startup, periodic background tasks, and shutdown.
 
 pub(crate) mod banner;
+mod duplicate;
 mod entering;
 pub(crate) mod janitor;
 mod knocking;

@@ -27,7 +27,7 @@ use millrace_types::{Incarnation, TopicPartition};
 
 use super::entering::{self, Entered};
 use super::shutdown::Running;
-use super::{banner, janitor, majority, metadata, orphans, peers};
+use super::{banner, duplicate, janitor, majority, metadata, orphans, peers};
 use crate::actor::journal_thread::JournalThread;
 use crate::actor::threads::Arbiters;
 use crate::clock::Clock;
@@ -36,7 +36,7 @@ use crate::error::StartError;
 use crate::listener::Listener;
 use crate::logging::{self, Filter};
 use crate::net::address::ListenerAddress;
-use crate::server_state::{Parts, ServerState};
+use crate::server_state::{Expulsion, Parts, ServerState};
 use crate::signals::Signals;
 use crate::{descriptors, http, metrics, random};
 
@@ -51,7 +51,7 @@ const CLUSTER_LEADERS: Duration = Duration::from_secs(5);
 /// Runs a broker until a signal ends it, or its cluster removes it.
 ///
 /// # Errors
-/// When it cannot start.
+/// When it cannot start, or a copy of its data directory has taken its place.
 pub(crate) fn run(config: Config) -> Result<(), StartError> {
     let filter = logging::start(&config.broker, &config.notices)?;
     logging::abort_on_panic();
@@ -63,6 +63,7 @@ pub(crate) fn run(config: Config) -> Result<(), StartError> {
 
 async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
+    let path = config.absolute_data_dir();
     let (running, banner) = tokio::select! {
         started = start(config, filter) => started?,
         signal = signals.wait() => {
@@ -71,12 +72,16 @@ async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
             return Ok(());
         }
     };
-    if !running.shared.is_removed() {
+    if running.shared.expulsion().is_none() {
         print(banner);
     }
     tokio::select! {
         signal = signals.wait() => tracing::info!(%signal, "stopping; press Ctrl-C again after a second to end at once"),
-        () = running.shared.until_removed() => note_removal(&running.data_dir),
+        () = running.shared.until_expelled() => {}
+    }
+    let expulsion = running.shared.expulsion();
+    if expulsion == Some(Expulsion::Removed) {
+        note_removal(&running.data_dir);
     }
     let clean = tokio::select! {
         clean = running.stop() => clean,
@@ -87,7 +92,7 @@ async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
         }
     };
     tracing::info!(clean, "stopped");
-    Ok(())
+    if expulsion == Some(Expulsion::Superseded) { Err(StartError::Superseded { path }) } else { Ok(()) }
 }
 
 /// Marks the data directory, so that a later start is refused even if the journal lacks the removal.
@@ -168,10 +173,11 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     };
     tokio::select! {
         () = led(&shared, data_dir.identity().joined.is_some()) => {}
-        () = shared.until_removed() => {}
+        () = shared.until_expelled() => {}
     }
-    let accepting = listeners.into_iter().flat_map(|listener| listener.accept(&shared)).collect();
-    shared.set_ready(true);
+    let may_serve = shared.expulsion().is_none();
+    let accepting = listeners.into_iter().filter(|_| may_serve).flat_map(|one| one.accept(&shared)).collect();
+    shared.set_ready(may_serve);
     let banner = banner::text(&config, data_dir.identity(), &bound, admin_address, peer.as_ref());
     Ok((Running { shared, accepting, http, arbiters, storage, peers, data_dir }, banner))
 }
@@ -195,6 +201,7 @@ async fn led(shared: &ServerState, has_joined: bool) {
     if has_joined {
         majority::until_open(shared).await;
     }
+    duplicate::until_accepted(shared).await;
     let patience = if shared.has_other_brokers() { CLUSTER_LEADERS } else { LEADERS };
     if tokio::time::timeout(patience, shared.starting.wait()).await.is_err() {
         let missing = shared.starting.missing();

@@ -69,7 +69,7 @@ impl Running {
     /// Stops the broker; returns whether the stop was clean.
     pub(crate) async fn stop(self) -> bool {
         self.shared.set_ready(false);
-        if self.shared.has_other_brokers() && !self.shared.is_removed() {
+        if self.shared.has_other_brokers() && self.shared.expulsion().is_none() {
             if !everywhere(&self.shared, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
                 tracing::warn!("not all partitions were handed over to other leaders");
             }

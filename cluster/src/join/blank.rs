@@ -174,7 +174,9 @@ impl Blank {
                 }
                 Verdict::Refused(why) => return Decision::GiveUp(format!("the member at {name} refuses: {why}")),
                 Verdict::Removed => return Decision::GiveUp(format!("the member at {name} has removed this broker")),
-                Verdict::Later(why) => wait = Some(Wait::Admission(name.clone(), why.clone())),
+                Verdict::Later(why) | Verdict::Duplicate(why) => {
+                    wait = Some(Wait::Admission(name.clone(), why.clone()))
+                }
                 Verdict::Noted => wait = wait.or_else(|| Some(Wait::Admission(name.clone(), "no answer yet".into()))),
             }
         }

@@ -32,6 +32,8 @@ pub struct Greeted {
     pub has_news: bool,
     /// Whether this broker was removed from the cluster, and must stop.
     pub is_removed: bool,
+    /// Whether a member has a session with another process that has this broker's id.
+    pub is_duplicate: bool,
     /// A refusal that the operator should know of.
     pub refusal: Option<String>,
 }
@@ -115,6 +117,7 @@ impl Greeter {
                     greeted.refusal = Some(format!("it belongs to cluster {other}, and this broker to {own}"));
                 }
                 Verdict::Removed => greeted.is_removed = true,
+                Verdict::Duplicate(why) => (greeted.is_duplicate, greeted.refusal) = (true, Some(why.clone())),
                 Verdict::Later(why) | Verdict::Refused(why) => greeted.refusal = Some(why.clone()),
                 Verdict::Noted | Verdict::Admitted(_) => greeted.has_news |= self.note_contacts(directory, member),
             }

@@ -68,7 +68,7 @@ impl Member {
                     Contact { broker, directory: knock.directory, incarnation, address: knock.address.clone() };
                 match self.meet(directory, contact) {
                     Ok(has_news) => Reply::Answer { answer: self.with_contacts(directory, Verdict::Noted), has_news },
-                    Err(why) => plain(Verdict::Later(why)),
+                    Err(why) => plain(Verdict::Duplicate(why)),
                 }
             }
         }

@@ -114,6 +114,8 @@ pub enum Verdict {
     Admitted(BrokerId),
     /// The member refuses for a reason that may pass.
     Later(String),
+    /// The member refuses because another process runs with the sender's broker id.
+    Duplicate(String),
     /// The member refuses until the sender's configuration changes.
     Refused(String),
     /// The sender was removed from the cluster.

@@ -52,7 +52,7 @@ fn only_an_unreachable_broker_moves() {
     let known = knowing(2, Vec::new());
     known.hints().set_reachable(BrokerId(2), true);
     let (refused, has_news) = answer(&member(1), &known, &moved(2, 7).greeting());
-    assert!(!has_news && matches!(verdict(&refused), (Verdict::Later(why), 0) if why.contains("is a copy")));
+    assert!(!has_news && matches!(verdict(&refused), (Verdict::Duplicate(why), 0) if why.contains("is a copy")));
     assert_eq!(verdict(&answer(&member(1), &known, &member(2).greeting()).0), (Verdict::Noted, 2));
     assert!(!answer(&member(1), &known, &moved(1, 7).greeting()).1, "a copy of the receiver");
 
