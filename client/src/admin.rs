@@ -85,8 +85,8 @@ impl Admin {
     /// Creates a client, and waits up to `patience` until it has reached the cluster.
     ///
     /// # Errors
-    /// The configuration is invalid, or the cluster cannot be reached. The error describes what the client found at the
-    /// address.
+    /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
+    /// connection was refused or that the server does not speak the Kafka protocol.
     pub async fn connect_within(config: ClientConfig, patience: Duration) -> Result<Self> {
         let admin = Self::start(config)?;
         admin.host.find(Goal::Cluster, patience).await?;
@@ -141,7 +141,8 @@ impl Admin {
         read::topics(self.call(Target::Any, AdminRequest::CreatePartitions(topics, validate_only)).await?)
     }
 
-    /// Deletes the records below an offset in each partition; -1 deletes all. Returns the new log start offsets.
+    /// In each partition, deletes the records below the given offset. The offset -1 deletes all records. Returns the
+    /// new log start offsets.
     ///
     /// # Errors
     /// The client is closed, or the cluster cannot be reached. Per-partition errors are returned in the outcomes.
@@ -203,8 +204,8 @@ impl Admin {
         let mut groups = Vec::new();
         for broker in brokers {
             let listed = self.call(Target::Broker(broker), AdminRequest::ListGroups).await;
-            // The metadata request above succeeded, so the cluster is up and only `broker` is unreachable. Replace the
-            // misleading `NoBroker` by an error that says that this broker's groups are unknown.
+            // `NoBroker` would suggest that the whole cluster is down, but the metadata request above has just
+            // succeeded. Report instead that only `broker` is unreachable, so its groups are unknown.
             let listed = listed.map_err(|error| match error {
                 ClientError::NoBroker { reason, .. } => {
                     let message = format!(
@@ -294,8 +295,8 @@ impl Admin {
         Ok(self.lookup(|core, now| core.offsets(now, specs)).await?.into_iter().collect())
     }
 
-    /// Connects to the leaders of `partitions`, and waits up to `patience` for that. Returns the partitions whose
-    /// leader is missing or not connected by then, each with the reason.
+    /// Connects to the leaders of `partitions`, waiting up to `patience`. Returns the partitions that then still have
+    /// no leader or no connection to it, each with the error that explains why.
     pub async fn reach_leaders(
         &self,
         partitions: &[TopicPartition],

@@ -16,9 +16,11 @@ pub struct ClientConfig {
     pub client_id: String,
     /// `request.timeout.ms`: time after which a request without a response fails and its connection is closed.
     pub request_timeout: Duration,
-    /// How long a response may be overdue before the broker counts as silent (unresponsive). Time that the request is
-    /// allowed to wait at the broker does not count. The client then asks another broker for the current leaders. If
-    /// there is a new leader, the client closes the connection to the silent broker.
+    /// How long a response may be overdue before the broker counts as silent (unresponsive).
+    ///
+    /// A response is due once the wait that its request allows, such as `fetch.max.wait.ms`, has passed. When a broker
+    /// is silent, the client asks another broker for the current leaders. If there is a new leader, the client closes
+    /// the connection to the silent broker.
     pub silence_timeout: Duration,
     /// `default.api.timeout.ms`: time limit for one call of the application, including retries.
     pub api_timeout: Duration,
@@ -171,9 +173,10 @@ pub struct ProducerConfig {
 const MAX_REQUEST_SIZE: usize = 100 << 20;
 
 impl ProducerConfig {
-    /// Returns the maximum size of a record, including the batch overhead. With [`Acks::None`] the limit is lower by
-    /// default: a broker that refuses an oversized record closes the connection, and the valid records after it are
-    /// lost.
+    /// Returns the maximum size of a record, including the batch overhead.
+    ///
+    /// With [`Acks::None`] the limit is lower by default. In that mode a broker refuses an oversized record by closing
+    /// the connection, so the valid records after it are lost too.
     pub(crate) fn record_limit(&self) -> usize {
         let is_unconfirmed = self.acks == Acks::None && self.max_request_size == MAX_REQUEST_SIZE;
         let limit = if is_unconfirmed { 1 << 20 } else { self.max_request_size };
@@ -276,7 +279,8 @@ pub struct ConsumerConfig {
     pub offset_reset: OffsetReset,
     /// `isolation.level`: whether the consumer also gets records of open and aborted transactions.
     pub isolation: Isolation,
-    /// `enable.auto.commit`: regularly commit the offsets of the records that earlier calls of `poll` have returned.
+    /// `enable.auto.commit`: whether to regularly commit the offsets of the records that earlier calls of `poll` have
+    /// returned.
     pub auto_commit: bool,
     /// `auto.commit.interval.ms`: time between automatic commits.
     pub auto_commit_interval: Duration,
@@ -297,7 +301,7 @@ pub struct ConsumerConfig {
     /// `max.partition.fetch.bytes`: maximum bytes per partition in one response.
     pub max_partition_fetch_bytes: i32,
     /// Limit on the bytes that have been fetched but not yet returned by `poll`. Above the limit, the consumer stops
-    /// fetching. Paused partitions do not count; each paused partition buffers at most two responses' worth of records.
+    /// fetching. Paused partitions do not count; each of them buffers at most two responses.
     pub prefetch_max_bytes: usize,
     /// `check.crcs`: whether to verify the checksum of each fetched batch.
     pub check_crcs: bool,

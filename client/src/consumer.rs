@@ -92,8 +92,8 @@ pub struct Consumer {
     changed: Arc<Notify>,
     listener: Arc<Mutex<Option<Arc<dyn RebalanceListener>>>>,
     max_poll_records: usize,
-    /// Interval at which a blocked `poll` tells the core that the application is still polling, so that the consumer
-    /// stays in its group.
+    /// Interval at which a blocked `poll` tells `ConsumerCore` that the application is still polling, so that the
+    /// consumer stays in its group.
     patience: Duration,
     api_timeout: Duration,
 }
@@ -111,8 +111,8 @@ impl Consumer {
     /// [`Consumer::connect_within`] takes a custom timeout. [`Consumer::connect_lazy`] does not wait.
     ///
     /// # Errors
-    /// The configuration is invalid, or the cluster cannot be reached. The error describes what the client found at the
-    /// address.
+    /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
+    /// connection was refused or that the server does not speak the Kafka protocol.
     pub async fn connect(config: ConsumerConfig) -> Result<Self> {
         Self::connect_within(config, PATIENCE).await
     }
@@ -207,8 +207,8 @@ impl Consumer {
         })
     }
 
-    /// Connects to the leaders of `partitions`, and waits up to `patience` for that. Returns the partitions whose
-    /// leader is missing or not connected by then, each with the reason.
+    /// Connects to the leaders of `partitions`, waiting up to `patience`. Returns the partitions that then still have
+    /// no leader or no connection to it, each with the error that explains why.
     pub async fn reach_leaders(
         &self,
         partitions: &[TopicPartition],
@@ -217,8 +217,8 @@ impl Consumer {
         self.host.reach_leaders(partitions, patience).await
     }
 
-    /// Returns the reason if the consumer is connected to no broker, or not to its group's coordinator. The consumer
-    /// keeps trying, so the reason may be gone a moment later.
+    /// Returns the connection error if the consumer can reach no broker, or cannot reach its group's coordinator. The
+    /// consumer keeps reconnecting, so the error may be gone a moment later.
     #[must_use]
     pub fn obstacle(&self) -> Option<ClientError> {
         self.host.peek(|front, _| {
@@ -227,14 +227,17 @@ impl Consumer {
         })
     }
 
-    /// Leaves these partitions without a position when the group assigns them, until [`Consumer::release`]. Positions
-    /// are looked up together, so a partition with an unreachable leader would otherwise delay the others.
+    /// Postpones looking up the start positions of these partitions until [`Consumer::release`]. If the group assigns
+    /// them before that, they are not read yet.
+    ///
+    /// Use this for partitions whose leader is unreachable. The positions of all partitions are looked up together, so
+    /// one such partition would delay the others.
     pub fn hold(&self, partitions: &[TopicPartition]) {
         self.host.peek(|front, _| front.core.hold(partitions));
     }
 
-    /// Ends [`Consumer::hold`] for these partitions. Each starts at the group's committed offset, or else at its offset
-    /// in `fallbacks`. If it has neither, `offset_reset` applies.
+    /// Undoes [`Consumer::hold`] for these partitions. Each is read starting at the group's committed offset, or else
+    /// at its offset in `fallbacks`. If it has neither, `offset_reset` applies.
     pub fn release(&self, partitions: &[TopicPartition], fallbacks: &BTreeMap<TopicPartition, Offset>) {
         self.host.with(|front, _| {
             for partition in partitions {
@@ -265,8 +268,9 @@ impl Consumer {
         };
         let mut report = begin();
         loop {
-            // Once the `report` deadline has passed, tell the core that the application is still polling. Check in
-            // every iteration, because empty fetch responses can keep waking this task before its timer fires.
+            // At the time `report`, tell `ConsumerCore` that the application is still polling. The timer below is not
+            // enough: empty fetch responses can keep waking this task before the timer fires. So check in every
+            // iteration.
             if report <= Instant::now() {
                 report = begin();
             }
@@ -308,7 +312,7 @@ impl Consumer {
     ///
     /// The stream polls internally. A poll's records count as processed once the application has taken them all and
     /// asks for another record. Records that the stream has not yielded are never committed. If the stream is dropped,
-    /// the next poll or stream returns them.
+    /// the next poll or stream returns those records.
     pub fn stream(&self) -> impl Stream<Item = Result<ConsumerRecord>> + Send + use<> {
         futures_util::stream::unfold((self.clone(), false), |(consumer, ended)| async move {
             if ended {

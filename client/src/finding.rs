@@ -24,7 +24,7 @@ const FIRST_PROBE: Duration = Duration::from_millis(1500);
 /// Time limit for identifying the protocol at an address.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// The interval at which a wait for connections to leaders checks them.
+/// How often `reach_leaders` checks whether the leaders are connected.
 const LEADER_CHECK: Duration = Duration::from_millis(5);
 
 /// Upper bound for waits, since the runtime's clock overflows with [`Duration::MAX`].
@@ -44,8 +44,8 @@ impl<F: Front> Host<F> {
         let start = Instant::now();
         let end = start + patience;
         let last_probe = end - PROBE_TIMEOUT.min(patience / 2);
-        // Probe the protocol of unresponsive servers up to twice. Only the last probe closes the pending connections
-        // (`hang_up`), since they may lead to a broker that is merely slow.
+        // If a server accepts the connection but does not respond, test up to twice which protocol it speaks. The
+        // server may be a broker that is merely slow, so only the last test closes the pending connections (`hang_up`).
         for (at, hang_up) in [(start + FIRST_PROBE, false), (last_probe, true)] {
             if !hang_up && at + PROBE_TIMEOUT > last_probe {
                 continue;
@@ -62,8 +62,8 @@ impl<F: Front> Host<F> {
         outcome.unwrap_or_else(|| Err(self.with(|front, _| front.machine().cluster().obstacle())))
     }
 
-    /// Waits up to `patience` for connections to the leaders of `partitions`. Returns the partitions that have none,
-    /// each with the reason.
+    /// Waits up to `patience` for connections to the leaders of `partitions`. Returns the partitions whose leader is
+    /// still not connected, each with the error that explains why.
     pub(crate) async fn reach_leaders(
         self: &Arc<Self>,
         partitions: &[TopicPartition],
@@ -83,13 +83,13 @@ impl<F: Front> Host<F> {
         }
     }
 
-    /// Waits until the attempt to reach `goal` has succeeded or failed for good. Returns `None` if the deadline `end`
-    /// passes first.
+    /// Waits until the client has reached the kind of broker that `goal` requires, or until retrying is pointless.
+    /// Returns `None` if the deadline `end` passes first.
     async fn found_by(self: &Arc<Self>, goal: Goal, end: Instant) -> Option<Result<()>> {
         loop {
             let moved = self.moved.notified();
             tokio::pin!(moved);
-            // Register for notifications before calling the core, so that no change in between is missed.
+            // Register for notifications before checking the progress, so that no change in between is missed.
             moved.as_mut().enable();
             match self.peek(|front, _| front.machine().cluster().find(goal)) {
                 Finding::Found => return Some(Ok(())),

@@ -1,7 +1,7 @@
 //! Drives the clients' state machines (cores) on tokio, and provides their sockets, clock and random seed.
 //!
-//! The core is behind a mutex. Each thread that has called the core also executes the resulting effects: it passes
-//! frames to the writer tasks of their connections, and events to the client. A separate task calls the core at its
+//! The core is behind a mutex. A thread that calls the core also carries out its output: it hands outgoing frames to
+//! the connections' writer tasks, and delivers events to the application. A separate task calls the core at its
 //! deadlines. The tasks that read sockets pass their frames directly to the core.
 
 use std::collections::BTreeMap;
@@ -32,14 +32,14 @@ pub(crate) trait Front: Send + 'static {
     /// The type of the client state machine.
     type Machine: Machine + Send + 'static;
 
-    /// Returns the core.
+    /// Returns the state machine.
     fn machine(&mut self) -> &mut Self::Machine;
 
     /// Delivers one event.
     fn deliver(&mut self, event: <Self::Machine as Machine>::Event);
 }
 
-/// A core with its event receiver and connections.
+/// The state behind the mutex: the state machine, the code that delivers its events, and its connections.
 struct Inner<F> {
     front: F,
     connections: BTreeMap<ConnectionId, Link>,
@@ -52,8 +52,10 @@ struct Link {
     tasks: Vec<AbortHandle>,
 }
 
-/// The host of a running client state machine, shared by the application's handle and the connection tasks. The tasks
-/// hold weak references, so they end when the application drops its handle.
+/// Runs one client state machine (the core) and owns its connections.
+///
+/// The application's handle holds a strong reference. The timer and connection tasks hold weak ones, so they end when
+/// the application drops its handle.
 pub(crate) struct Host<F: Front> {
     inner: Mutex<Inner<F>>,
     clock: Clock,
@@ -84,8 +86,8 @@ impl Clock {
     }
 
     fn tokio(self, at: Instant) -> tokio::time::Instant {
-        // The clock would overflow with a time in the far future. So the timer sleeps for a day at most, finds nothing
-        // due and sleeps again.
+        // A time in the far future would overflow the clock, so cap it at one day from now. The timer then wakes up,
+        // finds nothing due and sleeps again.
         let after = Duration::from_micros(at.as_micros().min(self.now().instant.as_micros() + 86_400_000_000));
         tokio::time::Instant::from_std(self.start + after)
     }
@@ -99,7 +101,7 @@ pub(crate) fn seed() -> u64 {
 }
 
 impl<F: Front> Host<F> {
-    /// Starts the host in the running tokio runtime.
+    /// Starts to drive the state machine in `front` on the current tokio runtime.
     pub(crate) fn start(mut front: F, config: &ClientConfig) -> Arc<Self> {
         front.machine().cluster().check_cluster_id();
         let counts_writes = front.machine().counts_writes();

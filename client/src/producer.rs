@@ -26,7 +26,7 @@ use crate::net::{Front, Host, seed};
 enum BatchOutcome {
     /// All records have the same outcome.
     Whole(Result<Written>),
-    /// The batch was split, and each part has its own outcome.
+    /// A broker refused the batch, and it was resent in smaller parts. Each part has its own outcome.
     Parts(Arc<[Part]>),
 }
 
@@ -47,7 +47,7 @@ impl BatchOutcome {
     }
 }
 
-/// The future outcome of a batch, which the deliveries of its records share.
+/// A future for the outcome of a batch. Each record's `Delivery` holds a clone of it.
 type Outcome = Shared<oneshot::Receiver<BatchOutcome>>;
 
 /// The client's state machine, and the application calls that wait for its results.
@@ -99,7 +99,7 @@ impl ProducerFront {
     }
 }
 
-/// A future for the outcome of one record. It is ready when the record is acknowledged or given up. Dropping it does
+/// A future for the outcome of one record. It is ready when the record is acknowledged or has failed. Dropping it does
 /// not cancel the record.
 #[derive(Debug)]
 pub struct Delivery {
@@ -147,8 +147,8 @@ impl Producer {
     /// [`Producer::connect_within`] takes a custom timeout. [`Producer::connect_lazy`] does not wait.
     ///
     /// # Errors
-    /// The configuration is invalid, or the cluster cannot be reached. The error describes what the client found at the
-    /// address.
+    /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
+    /// connection was refused or that the server does not speak the Kafka protocol.
     pub async fn connect(config: ProducerConfig) -> Result<Self> {
         Self::connect_within(config, PATIENCE).await
     }
@@ -163,8 +163,10 @@ impl Producer {
         Ok(producer)
     }
 
-    /// Creates a producer that connects in the background. While the cluster is unreachable, `send` waits up to
-    /// `max_block`, and buffered records up to `delivery_timeout`. Must be called inside a tokio runtime.
+    /// Creates a producer that connects in the background.
+    ///
+    /// While the cluster is unreachable, `send` waits up to `max_block`, and buffered records wait up to
+    /// `delivery_timeout`. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// The configuration is invalid. If no broker can be reached, the first record fails with that error.
@@ -212,7 +214,8 @@ impl Producer {
                 Ok(None) | Err(ClientError::BufferFull) => {}
                 Err(error) => return Err(error),
             }
-            // An empty call advances the core, which sends the waiting batches and requests the metadata.
+            // `with` runs the state machine even with an empty closure. That sends the waiting batches and requests the
+            // metadata.
             self.host.with(|_, _| ());
             changed.await;
         }
@@ -244,7 +247,7 @@ impl Producer {
         Ok(Some(Delivery { outcome, topic: Arc::clone(&record.topic), partition, position, timestamp }))
     }
 
-    /// Sends all buffered records without further delay, and waits until each is acknowledged or given up.
+    /// Sends all buffered records without further delay, and waits until each is acknowledged or has failed.
     ///
     /// # Errors
     /// The producer is closed. The outcome of each record is in its [`Delivery`].
@@ -284,8 +287,8 @@ impl Producer {
         }
     }
 
-    /// Returns the reason if buffered records wait for a leader or a connection. The producer keeps trying, so the
-    /// reason may be gone a moment later.
+    /// Returns the error that keeps buffered records from being sent: a partition has no leader, or a connection is
+    /// missing. The producer keeps trying, so the error may be gone a moment later.
     #[must_use]
     pub fn obstacle(&self) -> Option<ClientError> {
         self.host.peek(|front, _| front.core.obstacle())

@@ -1,5 +1,7 @@
-//! Identifies what kind of server listens at an address where a Kafka broker was expected, from the first byte of its
-//! response. A server that ignores Kafka requests is probed with a TLS handshake and an HTTP request.
+//! Identifies the kind of server at an address where a Kafka broker was expected.
+//!
+//! The first byte of its response decides. A server that ignores Kafka requests is probed with a TLS handshake and an
+//! HTTP request.
 
 use std::sync::Arc;
 use std::time::Duration;

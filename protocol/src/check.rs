@@ -1,12 +1,12 @@
-//! Validates a produced batch before a log may store it. Validation runs on the connection's side, not in the replica.
+//! Validates a produced batch before a log may store it. It runs before the batch is handed to the replica.
 //!
 //! The rules are those of Apache Kafka's `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords` and
 //! `LogValidator`. Kafka reads the records of every batch. This check reads them as follows:
 //!
 //! - Uncompressed records are always read. The checksum has just brought their bytes into the cache, so that costs
 //!   nearly nothing.
-//! - Compressed records are decompressed only if a rule needs them: another `compression.type`, required keys, or a
-//!   lower bound for timestamps. Decompressing every batch would cost more than all other work on it together.
+//! - Compressed records are decompressed only if the topic has a different `compression.type`, requires keys, or limits
+//!   the age of timestamps. Decompressing every batch would cost more than all other work on it together.
 //!
 //! A batch with a valid checksum may therefore be accepted although its records cannot be decompressed. This harms only
 //! the producer that sent it, since every reader bounds and validates what it decompresses.
@@ -64,8 +64,8 @@ impl ValidBatches {
         let is_needed = codec == Codec::None || codec != target || limits.concern_records();
         if is_needed || limits.distrust_max_timestamp(&header, now) {
             let body = match decompressed(&header, &records, limits.max_decompressed()) {
-                // The records exceed the decompression limit. They were decompressed only to find their greatest
-                // timestamp, so fall back to the timestamps in the batch header.
+                // The records exceed the decompression limit. No rule needs them: the only aim was to find their
+                // greatest timestamp. So accept them, and check the timestamps in the batch header instead.
                 Err(RecordError::Codec(CodecError::TooLarge { .. })) if !is_needed => {
                     return Self::by_header(header, payload, limits, now);
                 }

@@ -53,7 +53,7 @@ pub struct BatchHeader {
     pub attributes: i16,
     /// Offset of the last record, relative to the first.
     pub last_offset_delta: i32,
-    /// Timestamp of the first record, or the delete horizon.
+    /// Timestamp of the first record. If attribute bit 6 is set, this is instead the delete horizon of compaction.
     pub base_timestamp: Timestamp,
     /// The greatest timestamp of the batch.
     pub max_timestamp: Timestamp,
@@ -244,7 +244,8 @@ impl BatchHeader {
         is_set || self.records <= 0 || self.timestamp_type() == TimestampType::LogAppendTime
     }
 
-    /// Returns the header's max timestamp. If that field is implausible, returns at least the first record's timestamp.
+    /// Returns the header's max timestamp. If that field is implausible, returns the greater of it and the first
+    /// record's timestamp.
     #[must_use]
     pub fn latest_timestamp(&self) -> Timestamp {
         if self.has_max_timestamp() { self.max_timestamp } else { self.max_timestamp.max(self.base_timestamp) }
@@ -289,7 +290,7 @@ pub(crate) fn increment_sequence(sequence: i32, delta: i32) -> i32 {
     i32::try_from(sum).unwrap_or_else(|_| i32::try_from(sum - (i64::from(i32::MAX) + 1)).unwrap_or(0))
 }
 
-/// Returns the `N` bytes from `at`. Every call has a constant range inside the header, so it cannot panic.
+/// Returns the `N` bytes from `at`. The indexing cannot panic: every caller passes a constant range inside the header.
 #[inline]
 fn field<const N: usize>(raw: &RawHeader, at: usize) -> [u8; N] {
     let mut bytes = [0; N];

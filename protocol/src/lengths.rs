@@ -1,8 +1,9 @@
 //! Validates the length fields of a message against the message's size before it is decoded.
 //!
 //! The codec (the crate `kafka-protocol`) trusts the length of an array: it first allocates memory for all elements. So
-//! a frame of twenty bytes could request hundreds of gigabytes. The check follows the layout of the message, reads only
-//! lengths, allocates nothing, and visits each field once. The broker checks requests, the client responses.
+//! a frame of twenty bytes could request hundreds of gigabytes. This module's check follows the message's layout (its
+//! list of fields and types), reads only lengths, allocates nothing, and visits each field once. The broker checks
+//! requests, the client responses.
 
 mod layout;
 #[cfg(any(test, feature = "testing"))]
@@ -17,16 +18,18 @@ use layout::{Layout, REQUESTS, RESPONSES};
 pub use walk::InvalidText;
 use walk::{Limits, Walk};
 
-/// Maximum total number of array elements and tagged fields in a request. The size limit alone is not enough, since
-/// decoded elements take more space than on the wire. A request for 200,000 partitions fits; a much larger request
-/// would noticeably block the other actors on its thread.
+/// Maximum total number of array elements and tagged fields in a request.
+///
+/// The size limit alone is not enough, since decoded elements take more space than on the wire. A request for 200,000
+/// partitions fits. Handling a much larger one would noticeably delay all other work on the same thread.
 pub const MAX_ELEMENTS: usize = 1 << 18;
 
 /// Maximum tagged fields of one struct in a request. Kafka's own messages have fewer than ten.
 const MAX_TAGGED_FIELDS: u32 = 64;
 
 const REQUEST_LIMITS: Limits = Limits { elements: MAX_ELEMENTS, tagged_fields: MAX_TAGGED_FIELDS };
-/// Limits for responses. The client asked for the response, so only the message size limits the number of elements.
+/// Limits for responses. Only the message size limits their number of elements, since the client itself has asked for
+/// the data.
 const RESPONSE_LIMITS: Limits = Limits { elements: usize::MAX, tagged_fields: u32::MAX };
 
 /// The reason why a message's lengths are refused.
@@ -66,7 +69,7 @@ pub fn check_request(api: i16, version: i16, body: &[u8]) -> Result<usize, Lengt
     Walk::new(layout_of(&REQUESTS, api)?, version, body, REQUEST_LIMITS).read_message()
 }
 
-/// Checks the body of a response and returns its length.
+/// Validates the length fields of a response body. Returns how many bytes of `body` the response occupies.
 ///
 /// # Errors
 /// See [`LengthError`].

@@ -1,7 +1,7 @@
 //! The parts of the Kafka protocol that the broker and the client of Millrace share:
 //!
 //! - record batches of format v2 (KIP-98), with their header, records, compression and checks;
-//! - [`lengths`], a check of every other message before the codec reads it.
+//! - [`lengths`], which checks the length fields of requests and responses before `kafka-protocol` decodes them.
 //!
 //! The crate never trusts a length. It checks every read against the available bytes, and decompression stops at a
 //! limit. The crate has no clock, thread, file or socket.

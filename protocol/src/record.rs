@@ -68,8 +68,8 @@ pub enum RecordError {
     },
 }
 
-/// The records of one batch in the order of their offsets. A compressed batch is decompressed as a whole at the start.
-/// The records of an uncompressed batch share its memory.
+/// The records of one batch in the order of their offsets. A compressed batch is fully decompressed when the iterator
+/// is created. The records of an uncompressed batch share its memory.
 #[derive(Debug, Clone)]
 pub struct RecordIter {
     header: BatchHeader,

@@ -51,7 +51,8 @@ fn step(name: &str, work: impl FnOnce() -> Result<(), String>) -> Result<(), Str
     result
 }
 
-/// Checks that no core depends on a runtime, an actor framework or a socket, directly or through another crate.
+/// Checks that no crate in `PURE_CRATES` depends on a runtime, an actor framework or a socket, directly or through
+/// another crate.
 fn purity(root: &Path) -> Result<(), String> {
     for package in PURE_CRATES {
         let tree = cargo::output(root, &["tree", "--locked", "-p", package, "-e", "normal", "--prefix", "none"])?;

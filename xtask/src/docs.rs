@@ -1,4 +1,5 @@
-//! Generates parts of the documents. The binary itself prints these tables, so they always match the code.
+//! Generates parts of the documents. These parts are tables that the `millrace` binary prints, so they always match the
+//! code.
 //!
 //! Two marker lines enclose a generated part. The text around it is written by hand:
 //!

@@ -1,4 +1,5 @@
-//! The project's own commands. `cargo xtask ci` is the gate before a commit; most of the others run one part of it.
+//! The project's own commands. `cargo xtask ci` runs all checks that a commit must pass; most other commands run one of
+//! these checks.
 
 mod api;
 mod cargo;

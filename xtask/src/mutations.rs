@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use crate::cargo;
 
-/// Crates with mutations, and the files that list them.
+/// The components with mutations: a label for the output, and the file with the component's `enum Mutation`.
 const RULES: &[(&str, &str)] = &[
     ("raft", "raft/src/mutation.rs"),
     ("sessions", "cluster/src/mutation.rs"),

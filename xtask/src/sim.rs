@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::cargo;
 
-/// First seed and number of seeds of the training run for profile-guided optimisation. These seeds differ from those of
-/// normal runs, and are enough for a stable profile.
+/// First seed and number of seeds of the training run for profile-guided optimisation. Normal runs use other seeds.
+/// This many seeds are enough for a stable profile.
 const PROFILE_SEEDS: (u64, u64) = (10_000_000, 40);
 
 /// Options of a sweep: a simulator run over a range of seeds.
@@ -21,7 +21,7 @@ pub(crate) struct Sweep {
     pub(crate) membership: bool,
     /// Number of threads.
     pub(crate) threads: usize,
-    /// Whether violations are listed instead of ending the sweep.
+    /// Whether to list all invariant violations instead of stopping at the first.
     pub(crate) go_on: bool,
     /// Whether to build the simulator with profile-guided optimisation first, which makes it faster.
     pub(crate) trained: bool,

@@ -191,7 +191,8 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
         ResponseKind::CreateTopics(response) => first(uniform(response.topics.iter().map(|topic| topic.error_code))),
         ResponseKind::DeleteTopics(response) => {
             let codes = response.responses.iter().map(|topic| topic.error_code);
-            // Retry only after NOT_CONTROLLER. After other errors, the first attempt may have deleted the topics.
+            // Retry only after NOT_CONTROLLER. After other errors, the first attempt may have deleted the topics, and a
+            // retry would report them as unknown.
             first(uniform(codes).filter(|code| *code == ErrorCode::NotController.code()))
         }
         ResponseKind::CreatePartitions(response) => first(
@@ -205,7 +206,8 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
     (code != ErrorCode::None && code != ErrorCode::RebalanceInProgress && code_is_retriable(code)).then_some(code)
 }
 
-/// The broker's explanation of an error that is retried. It becomes the cause if the call times out.
+/// Returns the broker's error message from a response that leads to a retry. If the call times out, the message is
+/// reported as the cause.
 fn message(response: &ResponseKind) -> Option<&str> {
     match response {
         ResponseKind::CreateTopics(response) => response.topics.first()?.error_message.as_deref(),

@@ -70,7 +70,7 @@ pub(crate) struct Connection {
     client_id: StrBytes,
     state: State,
     in_flight: VecDeque<InFlight>,
-    /// Requests that expect no response (acks=0). They are in flight until the host has written them.
+    /// Requests that expect no response (acks=0). They count as in flight until they have been written to the socket.
     unwritten: VecDeque<InFlight>,
     next_correlation_id: i32,
     /// Deadline for connecting and negotiating.
@@ -271,8 +271,10 @@ impl Connection {
         self.in_flight.drain(..).chain(self.unwritten.drain(..)).filter_map(|in_flight| in_flight.request).collect()
     }
 
-    /// Returns when the broker will count as unresponsive, unless it sends something first. This is `patience` after
-    /// the response to the oldest request is due, or after the connection attempt began if the connection is not ready.
+    /// Returns when the broker will count as unresponsive, unless it sends something first.
+    ///
+    /// On a ready connection, that is `patience` after the oldest request's response is due. Otherwise it is `patience`
+    /// after the connection attempt began.
     pub(crate) fn silent_at(&self, patience: Duration) -> Instant {
         match self.first() {
             _ if !self.is_ready() => self.begun.after(patience),

@@ -22,7 +22,8 @@ use crate::error::{ClientError, Result};
 use crate::model::{FoundOffset, TopicPartition};
 use crate::wire::text;
 
-/// A lookup reports a missing topic or partition as nonexistent only after this many metadata refreshes.
+/// Metadata may be stale, so a lookup waits for this many refreshes before it reports that a topic or partition does
+/// not exist.
 const DENIALS: u64 = 3;
 
 /// Identity of a lookup within one client.
@@ -300,8 +301,10 @@ impl Lookup {
     }
 }
 
-/// Returns the leader of `partition`, or `None` while the leader is unknown. If the metadata says that the topic or
-/// partition does not exist, the metadata may just be stale, so this is an error only if `believe_denial` is set.
+/// Returns the leader of `partition`, or `None` while the leader is unknown.
+///
+/// Metadata that lacks the topic or partition may just be stale. So that case is an error only if `believe_denial` is
+/// set, and `None` otherwise.
 pub(crate) fn locate(cluster: &Cluster, partition: &TopicPartition, believe_denial: bool) -> Result<Option<i32>> {
     let Some(topic) = cluster.metadata.topics.get(&partition.topic) else { return Ok(None) };
     match topic.error {

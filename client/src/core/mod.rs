@@ -3,10 +3,11 @@
 //!
 //! # The loop of a host
 //! 1. Report events: call [`Machine::opened`], [`Machine::frame`] and [`Machine::closed`], and also
-//!    [`Machine::written`] if [`Machine::counts_writes`]. For requests of the application, call the methods of the
-//!    client's own type. All of them take the time as an argument.
+//!    [`Machine::written`] if [`Machine::counts_writes`] is true. Pass the application's requests to the methods of
+//!    `ProducerCore`, `ConsumerCore` or `AdminCore`. All of them take the time as an argument.
 //! 2. Call [`Machine::advance`]. It does the work that is due, including time-outs.
-//! 3. Execute all tasks of [`Machine::poll_output`] in order, then deliver all events of [`Machine::poll_event`].
+//! 3. Perform all network operations from [`Machine::poll_output`] in order, then deliver all events of
+//!    [`Machine::poll_event`].
 //! 4. Sleep until [`Machine::deadline`], or until something happens.
 //!
 //! [`FrameReader`](crate::FrameReader) splits received bytes into frames. The behaviour depends only on the seed and on

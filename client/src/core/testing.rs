@@ -46,7 +46,7 @@ pub(crate) struct Net {
     /// Topics in Metadata responses: the name, and for each partition the leader and its epoch. A topic without
     /// partitions is reported as unknown.
     pub(crate) topics: Vec<(&'static str, Vec<(i32, i32)>)>,
-    /// Number of times that the topics were deleted and created again. Each time changes their ids.
+    /// Number of times that the topics were deleted and created again. The number is part of every topic id.
     pub(crate) recreated: u64,
     /// Whether the test provides the responses to Metadata and FindCoordinator.
     pub(crate) manual: bool,
@@ -78,7 +78,7 @@ impl Net {
         panic!("the machine never becomes idle");
     }
 
-    /// Advances the time, and runs the client at each of its deadlines, as a host would.
+    /// Advances the clock by `time`, and runs the client at each of its deadlines on the way.
     pub(crate) fn pass<M: Machine>(&mut self, machine: &mut M, time: Duration) {
         let end = self.now.instant.after(time);
         for _ in 0..10_000 {

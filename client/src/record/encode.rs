@@ -87,7 +87,8 @@ impl BatchBuilder {
     }
 }
 
-/// A batch whose records are final. Its producer stamp may still change between attempts to send it.
+/// A batch whose records are final. The producer id, epoch and sequence in its header may still change between attempts
+/// to send it.
 #[derive(Debug)]
 pub struct SealedBatch(protocol::SealedBatch);
 
@@ -98,7 +99,7 @@ impl SealedBatch {
         self.0.size()
     }
 
-    /// Reads the records of a stamped batch.
+    /// Decodes the batch's records. `stamp` must have written the header first.
     ///
     /// # Errors
     /// The codec cannot read its own output.

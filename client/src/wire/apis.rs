@@ -1,4 +1,4 @@
-//! Dispatches encoding and decoding for only the APIs that this client uses. The dispatch in `kafka-protocol` would
+//! Encodes and decodes the APIs that this client uses, and no others. The generic functions of `kafka-protocol` would
 //! link the code of every Kafka API into the program.
 
 use bytes::{Bytes, BytesMut};

@@ -7,8 +7,10 @@ use crate::error::{ClientError, Result};
 /// Minimum free space in the buffer before a read.
 const READ_BYTES: usize = 64 << 10;
 
-/// Splits a byte stream into frames. The host appends received bytes to [`FrameReader::buffer`], and takes frames with
-/// [`FrameReader::next_frame`] until there are none. A frame shares the buffer's memory.
+/// Splits a byte stream into frames.
+///
+/// The caller appends received bytes to [`FrameReader::buffer`], and takes frames with [`FrameReader::next_frame`]
+/// until there are none. A frame shares the buffer's memory.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,

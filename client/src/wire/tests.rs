@@ -1,5 +1,5 @@
-//! Tests that the length check of responses agrees with the codec, that requests can be encoded in every version, and
-//! that malformed bytes are refused.
+//! Tests that `lengths::check_response` accepts the responses that `kafka-protocol` encodes, that requests can be
+//! encoded in every version, and that malformed bytes are refused.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{

@@ -19,8 +19,8 @@ fn unused_port() -> (TcpSocket, SocketAddr) {
     (socket, address)
 }
 
-/// Returns the response to the bytes received so far, or `None` to wait for more. An empty response closes the
-/// connection.
+/// The behaviour of a test server: given the bytes received so far, returns the response, or `None` to wait for more.
+/// An empty response closes the connection.
 type Respond = fn(&[u8]) -> Option<&'static [u8]>;
 
 async fn serve(mut stream: TcpStream, respond: Respond) {
@@ -201,8 +201,8 @@ async fn an_advertised_address_of_another_cluster_is_reported_and_gets_no_record
 
 #[tokio::test]
 async fn the_client_follows_a_cluster_that_was_created_again() {
-    // With "localhost", the advertised address differs from the bootstrap address, so the client checks the cluster id
-    // there.
+    // The broker advertises 127.0.0.1. The client checks the cluster id only at addresses that are not bootstrap
+    // addresses, so only the "localhost" run exercises that check.
     for host in ["127.0.0.1", "localhost"] {
         within(async {
             let broker = Broker::start().await;

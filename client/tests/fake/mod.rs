@@ -60,7 +60,8 @@ pub struct Broker {
     advertised: u16,
     state: Mutex<State>,
     appended: Notify,
-    /// Store the records of the next Produce request, but close the connection instead of responding.
+    /// If set, the broker stores the records of the next Produce request, but closes the connection instead of
+    /// responding.
     pub lose_next_response: AtomicBool,
     /// While this is true, Produce requests wait.
     pub held: watch::Sender<bool>,

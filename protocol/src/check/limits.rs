@@ -25,16 +25,16 @@ pub struct BatchLimits {
     pub levels: Levels,
     /// Whether every record must have a key, as in compacted topics.
     pub require_key: bool,
-    /// Whether control batches and producer ids without a sequence are allowed. Only the broker's own writes allow
-    /// them.
+    /// Whether to accept control batches, and batches that have a producer id but no sequence number. Set only for the
+    /// broker's own writes.
     pub allow_control: bool,
     /// Whether the request's version allows Zstandard (Produce 7 and later, KIP-110).
     pub allow_zstd: bool,
 }
 
 impl BatchLimits {
-    /// Whether the check must read every record, even of a compressed batch: the topic requires keys, or limits the age
-    /// of the producer's timestamps.
+    /// Whether the check must read every record, even in a compressed batch. This is so if the topic requires keys, or
+    /// limits the age of the producer's timestamps.
     pub(super) fn concern_records(&self) -> bool {
         let bounded_below = self.timestamp_type == TimestampType::CreateTime && self.before_max_ms != i64::MAX;
         self.require_key || bounded_below

@@ -189,7 +189,8 @@ fn a_wrong_max_timestamp_is_corrected() {
     assert!(valid.header().is_checksum_valid(&stored));
 }
 
-/// Some producers leave the greatest timestamp of compressed records out of the header, or write a wrong one.
+/// Some producers leave the header's max timestamp unset in compressed batches, or write a wrong one. The check must
+/// compute it from the records and correct the header.
 #[test]
 fn an_impossible_greatest_timestamp_is_computed_from_the_records() {
     let limits = BatchLimits::default();

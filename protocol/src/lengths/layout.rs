@@ -1,4 +1,4 @@
-//! Layouts of messages, parsed once from `requests.txt` and `responses.txt`.
+//! Layouts of messages (their fields, types and versions), parsed once from `requests.txt` and `responses.txt`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -1,4 +1,5 @@
-//! The layouts agree with the codec, and hostile lengths are refused before anything is allocated for them.
+//! Tests that our message layouts agree with the codec (the crate `kafka-protocol`), and that hostile lengths are
+//! refused before anything is allocated for them.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
@@ -23,7 +24,8 @@ fn is_unsupported(error: &impl std::fmt::Debug) -> bool {
 }
 
 proptest! {
-    /// A request generated from our layout is decoded by the codec to its last byte, for every version of every API.
+    /// Generates a request from our layout for every version of every API. The codec must decode it with no bytes left
+    /// over.
     #[test]
     fn request_layouts_agree_with_the_codec(bits in proptest::collection::vec(any::<u8>(), 0..200)) {
         for (key, versions) in apis(&REQUESTS) {
@@ -38,7 +40,7 @@ proptest! {
         }
     }
 
-    /// A response generated from our layout is decoded by the codec to its last byte.
+    /// Generates responses from our layouts. The codec must decode each with no bytes left over.
     #[test]
     fn response_layouts_agree_with_the_codec(bits in proptest::collection::vec(any::<u8>(), 0..200)) {
         for (key, versions) in apis(&RESPONSES) {
@@ -53,7 +55,8 @@ proptest! {
         }
     }
 
-    /// Random bytes cause no panic and no huge allocation, neither in the check nor in the codec after it.
+    /// Random bytes must not cause a panic or a huge allocation in the length check. If they pass the check, the same
+    /// holds for decoding them.
     #[test]
     fn random_bodies_do_not_panic(api in 0..80i16, version in 0..20i16, body in proptest::collection::vec(any::<u8>(), 0..300)) {
         let Ok(key) = ApiKey::try_from(api) else { return Ok(()) };
@@ -80,7 +83,7 @@ fn every_truncation_is_refused() {
 
 #[test]
 fn hostile_lengths_are_refused() {
-    // Metadata version 1: an array of 2^31 - 1 topics in four bytes.
+    // A Metadata request of version 1 that is four bytes long, but claims 2^31 - 1 topics.
     let error = check_request(3, 1, &i32::MAX.to_be_bytes()).expect_err("refused");
     assert_eq!(error, LengthError::TooManyElements);
     let error = check_request(3, 1, &1000i32.to_be_bytes()).expect_err("refused");

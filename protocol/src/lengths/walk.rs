@@ -4,7 +4,8 @@ use super::LengthError;
 use super::layout::{Layout, Struct, Type};
 use crate::varint::take_unsigned;
 
-/// The marker byte that precedes an optional struct if it is present. The codec treats any other value as absent.
+/// The marker byte that precedes an optional struct if it is present. The decoder of `kafka-protocol` treats any other
+/// value as absent.
 const PRESENT: u8 = 1;
 
 /// Maximum nesting of structs. Layouts are not recursive, so this only guards against a mistake in the tables.
@@ -90,8 +91,8 @@ impl<'a> Walk<'a> {
             let tag = self.varint(&name)?;
             let size = self.varint(&name)?;
             match shape.tagged.get(&tag) {
-                // For a known tag, the codec ignores the declared `size` and decodes the value by its type. Do the
-                // same, so that this check sees the same lengths as the codec.
+                // For a known tag, `kafka-protocol` ignores the declared `size` and decodes the value by its type. Do
+                // the same, so that this check sees the lengths that the decoder will see.
                 Some(field) if field.versions.contain(self.version) => {
                     self.read_value(&field.kind, true, depth, &name)?;
                 }

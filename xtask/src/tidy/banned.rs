@@ -3,11 +3,14 @@
 use super::Violation;
 use super::source::Source;
 
-/// Folders that hold deterministic cores: no clock, random source, thread, file or socket.
+/// Folders that hold deterministic state machines (cores). They may use no clock, random source, thread, file or
+/// socket.
 const CORES: &[&str] =
     &["types/", "protocol/", "raft/", "metadata/", "coordinator/", "replica/", "cluster/", "node/", "client/src/core/"];
-/// Paths whose code may read the clock: code that drives the cores, and the storage threads, which measure disk
-/// latency. `CORES` takes precedence over this list. All other code gets the time as an argument.
+/// Paths whose code may read the clock: the code that drives the state machines, and the storage threads, which measure
+/// disk latency.
+///
+/// A path that is also in `CORES` may not read it. All other code gets the time as an argument.
 const CLOCKS: &[&str] =
     &["broker/src/clock.rs", "storage/src/flusher/", "client/src/", "bench/", "sim/src/main.rs", "xtask/"];
 /// Paths whose code may print to the terminal.
@@ -45,7 +48,8 @@ const BANS: &[Ban] = &[
     ban("SystemTime::now", Place::Below(CORES), true, "the `now` argument"),
     ban("thread::sleep", Place::Except(POLLS), true, "waiting for the event itself with a deadline"),
     ban("thread_rng", Place::Everywhere, true, "randomness from the host, in tests from a seed"),
-    // Gossip gives foca a seeded generator of `rand`. Only the generators that the operating system seeds are banned.
+    // The `rand` crate itself is allowed, because the gossip library foca needs a seeded generator from it. Only the
+    // generators that the operating system seeds are banned.
     ban("rand::rng(", Place::Below(CORES), true, "randomness as an argument"),
     ban("rand::random", Place::Below(CORES), true, "randomness as an argument"),
     ban("make_rng", Place::Below(CORES), true, "randomness as an argument"),

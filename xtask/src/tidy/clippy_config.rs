@@ -1,5 +1,5 @@
-//! Checks that each deterministic crate (core) has a `clippy.toml` that bans clocks, threads, files and sockets, and
-//! repeats the workspace's settings.
+//! Checks that each deterministic crate (core) has a `clippy.toml` that bans clocks, threads, files and sockets. That
+//! file must also repeat the workspace's settings.
 //!
 //! The settings must be repeated because clippy reads a crate's own `clippy.toml` instead of the workspace's, without
 //! merging the two.

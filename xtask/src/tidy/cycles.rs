@@ -19,7 +19,7 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
     crates.into_iter().filter_map(|(folder, sources)| violation(folder, &imports(folder, &sources))).collect()
 }
 
-/// Maps an importing module, then an imported module, to the `file:line` locations of the imports.
+/// The imports of a crate: `imports[a][b]` lists the `file:line` locations at which module `a` imports module `b`.
 type Imports = BTreeMap<String, BTreeMap<String, Vec<String>>>;
 
 fn violation(folder: &str, imports: &Imports) -> Option<Violation> {
@@ -135,7 +135,7 @@ fn reexports(tokens: &[Token]) -> Vec<(String, String)> {
 }
 
 /// Returns the top-level names that a module refers to, such as `a` in `crate::a::b`. `depth` is the module's nesting
-/// level, so a chain of `depth` `super`s also reaches the crate root.
+/// level: a path that starts with that many `super::` also starts at the crate root.
 fn names_from_root(tokens: &[Token], depth: usize) -> Vec<Token> {
     let mut found = Vec::new();
     let mut supers = 0;

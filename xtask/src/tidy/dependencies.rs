@@ -1,5 +1,5 @@
-//! Checks each crate's dependencies against an allow list. The list covers workspace crates, and for a deterministic
-//! core also external crates.
+//! Checks each crate's dependencies against an allow list. The list always restricts workspace crates. For the
+//! deterministic crates and `storage`, it also restricts external crates.
 
 use std::collections::BTreeMap;
 

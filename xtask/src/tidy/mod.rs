@@ -31,7 +31,8 @@ pub(crate) struct Violation {
     pub(crate) subject: String,
     /// 1-based line number of the violation, or 0 if it concerns the whole file.
     pub(crate) line: usize,
-    /// The measured length, for checks with a limit. A waiver records this length, which may then only shrink.
+    /// The measured length, for checks with a limit. An exception in `xtask/waivers.txt` records this length, and the
+    /// item may then only shrink.
     pub(crate) measure: Option<usize>,
     /// The violation and how to fix it.
     pub(crate) message: String,

@@ -1,5 +1,7 @@
-//! Checks the mutation table in `docs/internals/rules.md`. It must cover every `Mutation` variant, by name or by source
-//! file, and must not name a variant that does not exist.
+//! Checks the mutation table in `docs/internals/rules.md`.
+//!
+//! A mutation is a deliberate bug that a test can switch on. The table must name every `Mutation` variant or the file
+//! that defines it. It must not name a variant that does not exist.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The admin client as a state machine. Its state consists of pending calls and lookups.
+//! The admin client as a state machine. Its state consists of pending calls (single requests) and lookups
+//! (per-partition requests to the partitions' leaders).
 
 pub(crate) mod read;
 pub(crate) mod request;
@@ -133,7 +134,7 @@ impl Machine for AdminCore {
     }
 }
 
-/// Returns the target of requests about `group`.
+/// Returns the `Target` that routes a request to the coordinator of `group`.
 pub(crate) fn coordinator_of(group: &str) -> Target {
     Target::Coordinator(Arc::from(group))
 }

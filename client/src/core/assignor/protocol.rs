@@ -12,9 +12,11 @@ use crate::model::TopicPartition;
 /// (KIP-429, KIP-792). Readers of an older version ignore the additional fields.
 const VERSION: i16 = 2;
 
-/// Magic bytes that precede this client's own extension of the user data: the initial partition count of each topic.
-/// The extension follows the generation, which Java's cooperative-sticky assignor puts first in the user data. Other
-/// clients ignore extra user data, whereas some reject bytes after the last field of the message.
+/// Magic bytes that mark this client's own extension of the user data: the initial partition count of each topic.
+///
+/// Java's cooperative-sticky assignor puts the generation first in the user data, so the extension comes after it. The
+/// extension is in the user data because other clients ignore extra bytes there. Some reject extra bytes at the end of
+/// the message.
 const SEEN: [u8; 4] = *b"seen";
 
 /// Number of partitions that each topic had when a member of the group first subscribed to it.
@@ -239,8 +241,8 @@ mod tests {
         let bytes = write_subscription_and_seen(&subscription(), true, &seen);
         assert_eq!(read_subscription_and_seen(bytes.clone()), Ok((subscription(), seen.clone())));
         assert_eq!(read_subscription(bytes.clone()), Ok(subscription()));
-        // Removing one byte must break decoding. This shows that nothing follows the last field, the generation: the Go
-        // client sarama refuses trailing bytes.
+        // The Go client sarama refuses bytes after the last field, the generation. Check that there are none: removing
+        // the last byte must break decoding.
         assert!(read_subscription(bytes.slice(..bytes.len() - 1)).is_err());
         let owned = subscription().owned;
         let bytes = write_assignment_and_seen(&owned, &seen);

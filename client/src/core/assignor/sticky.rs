@@ -2,11 +2,11 @@
 //! rebalances: the first revokes the partition from its old owner, and the second assigns it to the new owner.
 //!
 //! 1. Each member keeps the partitions that it owns and still subscribes to. If two members claim a partition, the one
-//!    with the later generation keeps it. With equal generations neither does, since one of them has lost it without
-//!    knowing.
+//!    with the later generation keeps it. With equal generations neither keeps it, since only one of the two claims can
+//!    be right.
 //! 2. Each free partition goes to the subscribed member with the fewest partitions.
-//! 3. While a member has at least two partitions more than another one that subscribes to one of them, that partition
-//!    moves. Each move lowers the sum of the squares of the members' counts, so this ends.
+//! 3. If member A has at least two partitions more than member B, one of A's partitions that B subscribes to moves to
+//!    B. This repeats until no move is left. It ends, because each move lowers the sum of the squared counts.
 //! 4. A partition that would move directly from its owner to another member is not assigned. Its owner gives it up, the
 //!    group rebalances again, and step 2 finds the partition free (KIP-429).
 

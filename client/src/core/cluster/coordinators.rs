@@ -38,7 +38,8 @@ struct Group {
 #[derive(Debug, Default)]
 pub(super) struct Coordinators {
     groups: BTreeMap<Arc<str>, Group>,
-    /// The groups with waiting requests. Each step checks only these, not the thousands of other cached groups.
+    /// The groups with waiting requests. Checks for timeouts and due lookups visit only these, since the cache may hold
+    /// thousands of groups.
     waited_for: BTreeSet<Arc<str>>,
     /// Unhandled responses to internal Metadata and FindCoordinator requests.
     pub(super) answered: VecDeque<(Own, Result<ResponseKind>)>,
@@ -115,8 +116,8 @@ impl Coordinators {
         times.min().unwrap_or(Instant::NEVER)
     }
 
-    /// Removes the waiting requests that have timed out. Returns each request's id and, as the cause, the broker error
-    /// from its group's last FindCoordinator response, if any.
+    /// Removes the waiting requests that have timed out. Returns each request's id and the cause of the timeout. The
+    /// cause is the broker's error in the group's last FindCoordinator response, if any.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<(RequestId, Option<ClientError>)> {
         let (groups, mut late) = (&mut self.groups, Vec::new());
         self.waited_for.retain(|name| {

@@ -33,9 +33,11 @@ impl Cluster {
         connection.silent_at(self.config.silence_timeout) <= now
     }
 
-    /// Whether `connection` can take a request addressed to any broker. The connection must have room and must not lead
-    /// to an unresponsive broker, unless no other broker is known. While any broker is unresponsive, bootstrap
-    /// connections are a last resort, because they could lead to that same broker.
+    /// Whether `connection` can take a request addressed to any broker.
+    ///
+    /// The connection must be below its in-flight limit. It must not lead to an unresponsive broker, unless no other
+    /// broker is known. While a broker is unresponsive, connections to bootstrap addresses are a last resort, because
+    /// such an address could belong to that broker.
     pub(super) fn may_answer(&self, now: Instant, key: LinkKey, connection: &Connection) -> bool {
         if !connection.has_room(now, self.max_in_flight) {
             return false;
@@ -88,7 +90,8 @@ impl Cluster {
             self.doubt = Doubt::default();
             return;
         }
-        // Internal requests that are stuck at an unresponsive broker are retried on another broker.
+        // If the client's own Metadata or FindCoordinator requests are stuck at an unresponsive broker, retry them on
+        // another broker.
         let stuck = silent.iter().filter_map(|(id, _)| self.connections.get(id));
         let stuck: Vec<RequestId> = stuck.flat_map(|(_, connection)| connection.unanswered()).collect();
         for id in stuck {
@@ -127,8 +130,10 @@ impl Cluster {
         }
     }
 
-    /// Handles the FindCoordinator response for a group whose cached coordinator is unresponsive. If the coordinator
-    /// has moved, forgets the old coordinator and closes its connection if it is still unresponsive.
+    /// Handles the FindCoordinator response for a group whose cached coordinator is unresponsive.
+    ///
+    /// If the response names another broker, removes the old coordinator from the cache. The connection to the old
+    /// coordinator is closed too, if that broker is still unresponsive.
     pub(super) fn probe_answer(&mut self, now: Instant, group: &str, result: Result<ResponseKind>) {
         let (Ok(found), Some(known)) = (coordinators::read(result), self.coordinators.known(group)) else { return };
         if found.id != known {

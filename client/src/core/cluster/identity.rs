@@ -1,8 +1,8 @@
 //! Keeps the client away from advertised addresses that lead to another cluster.
 //!
 //! The bootstrap addresses define the cluster, so they are never checked. If the cluster is created again with a new
-//! id, the connections to all other addresses fail. The client then falls back to a bootstrap address, and learns the
-//! new id there.
+//! id, every connection to an advertised address fails the id check. The client then falls back to a bootstrap address,
+//! and learns the new id there.
 
 use std::sync::Arc;
 

@@ -72,8 +72,10 @@ impl Link {
         }
     }
 
-    /// Records why the connection closed. `is_mute` means that the server never responded. Such a failure does not
-    /// overwrite an earlier `NotKafka` error, which names the server's protocol.
+    /// Records why the connection closed.
+    ///
+    /// `is_mute` means that the server never responded. Such a failure does not overwrite an earlier `NotKafka` error,
+    /// which is more useful because it names the server's protocol.
     pub(super) fn failed(&mut self, reason: &ClientError, is_mute: bool) {
         if matches!(reason, ClientError::OtherCluster { .. }) && self.error.as_ref() != Some(reason) {
             tracing::warn!(%reason, "ignoring a broker of another cluster: check the advertised address");
@@ -84,8 +86,8 @@ impl Link {
         }
     }
 
-    /// Returns the time of the next timeout or retry. An expired backoff sets no deadline, since the next request
-    /// triggers the reconnect.
+    /// Returns the time of the next timeout or retry. A reconnect backoff that has already ended is ignored: the link
+    /// reconnects when the next request needs it.
     pub(super) fn deadline(&self, now: Instant) -> Instant {
         let expiry = self.queue.iter().map(Queued::deadline).min().unwrap_or(Instant::NEVER);
         if self.connection.is_none() && self.retry_at > now { expiry.min(self.retry_at) } else { expiry }
@@ -161,8 +163,9 @@ impl Cluster {
     }
 
     /// Sends the requests that any broker can answer, each on the ready connection with the fewest requests in flight.
-    /// Ties are broken at random, because an isolated broker would respond fastest, but with stale data. Connects to
-    /// another broker if no connection is ready.
+    ///
+    /// Ties are broken at random. Preferring the fastest broker would favour one that is cut off from the cluster and
+    /// responds at once with stale data. Connects to another broker if no connection is ready.
     pub(super) fn route_any(&mut self, now: Instant) {
         while !self.any.is_empty() {
             let ready = self.connections.iter().filter(|(_, (key, connection))| self.may_answer(now, *key, connection));

@@ -45,7 +45,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates a cluster without connections. `max_in_flight` limits the requests in flight per connection, and
+    /// Creates the state, with no connections yet. `max_in_flight` limits the requests in flight per connection, and
     /// `auto_create` lets metadata requests create missing topics.
     #[must_use]
     pub fn new(config: ClientConfig, random: Random, max_in_flight: usize, auto_create: bool) -> Self {
@@ -160,7 +160,7 @@ impl Cluster {
         self.answers.pop_front()
     }
 
-    /// Returns the next network operation for the host to perform.
+    /// Returns the next network operation for the host (the code that owns the sockets) to perform.
     pub(crate) fn poll_output(&mut self) -> Option<NetOutput> {
         self.outputs.pop_front()
     }

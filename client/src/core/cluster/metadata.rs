@@ -18,12 +18,12 @@ use crate::wire::text;
 /// Time without use after which a producer removes a topic from the cache (`metadata.max.idle.ms`).
 const INTEREST_MAX_IDLE: Duration = Duration::from_secs(300);
 
-/// Number of refreshes with a shorter backoff while a leader is missing, since an election takes only a few hundred
+/// While a leader is missing, this many refreshes use a shorter backoff, since an election takes only a few hundred
 /// milliseconds.
 const ELECTION_ATTEMPTS: u32 = 10;
 
-/// Number of refreshes for a missing leader or topic before the backoff starts to grow exponentially (KIP-580). A
-/// leader or topic that is still missing by then may be missing for hours.
+/// While a leader or topic is missing, the refresh backoff starts to grow exponentially after this many refreshes
+/// (KIP-580). A leader or topic that is still missing by then may be missing for hours.
 const STEADY_ATTEMPTS: u32 = 30;
 
 /// Address of a broker.
@@ -243,8 +243,10 @@ impl Metadata {
         self.next_try = self.soonest.max(now.after(pause));
     }
 
-    /// Applies a Metadata response. The next refresh is due after `max_age` at the latest. It is allowed after `pause`,
-    /// or after a quarter of `pause` while a leader election seems to be under way.
+    /// Applies a Metadata response.
+    ///
+    /// The next refresh is due after `max_age` at the latest. The earliest refresh is after `pause`, or after a quarter
+    /// of `pause` if a partition has only recently lost its leader.
     pub(crate) fn apply(&mut self, now: Instant, response: MetadataResponse, pause: Duration, max_age: Duration) {
         self.asking = None;
         self.failures = 0;

@@ -31,7 +31,7 @@ const QUEUE_MAX: usize = 1024;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
-/// A network operation for the host to perform.
+/// A network operation for the host (the code that owns the sockets) to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NetOutput {
     /// Connect, then call [`Machine::opened`](super::Machine::opened) or [`Machine::closed`](super::Machine::closed).
@@ -50,7 +50,7 @@ pub enum NetOutput {
         /// A complete frame.
         frame: Bytes,
     },
-    /// Close the connection. The host reports nothing more about it.
+    /// Close the connection. The host must not report any further events for it.
     Close {
         /// The connection.
         connection: ConnectionId,

@@ -19,8 +19,8 @@ use crate::model::TopicPartition;
 /// Maximum number of simultaneous connection attempts to advertised addresses.
 const AT_ONCE: usize = 3;
 
-/// Reconnect delay after the client hangs up on a server that does not respond. It leaves time to probe which protocol
-/// the server speaks.
+/// Reconnect delay after the client hangs up on a server that does not respond. During this delay, a separate
+/// connection can test which protocol the server speaks.
 const REST: Duration = Duration::from_secs(1);
 
 /// The brokers that a client must reach before it can work.
@@ -89,9 +89,10 @@ impl Cluster {
         }
     }
 
-    /// Returns the addresses that accept connections but send no Kafka response, so that the caller can probe their
-    /// protocol. If `hang_up` is set, also closes the connections to these addresses, because a server that handles one
-    /// connection at a time could not answer the probe otherwise.
+    /// Returns the addresses that accept connections but send no Kafka response.
+    ///
+    /// The caller then connects to them to test which protocol they speak. If `hang_up` is set, the client's own
+    /// connections to them are closed first, because some servers handle only one connection at a time.
     pub(crate) fn mutes(&mut self, now: Instant, hang_up: bool) -> Vec<(Arc<str>, u16)> {
         let silent = self.connections.iter().filter(|(_, (_, connection))| connection.is_negotiating());
         let silent: Vec<(ConnectionId, LinkKey)> = silent.map(|(id, (key, _))| (*id, *key)).collect();
@@ -113,8 +114,8 @@ impl Cluster {
         addresses
     }
 
-    /// Records that the server at `address` speaks `protocol` instead of Kafka, as the error of every link to that
-    /// address.
+    /// Records that the server at `address` speaks `protocol` instead of Kafka. Every link to that address gets this as
+    /// its error.
     pub(crate) fn recognised(&mut self, address: &(Arc<str>, u16), protocol: OtherProtocol) {
         let has_address = |key: &LinkKey| self.address(*key).as_ref() == Some(address);
         let keys: Vec<LinkKey> = self.links.keys().copied().filter(has_address).collect();
@@ -176,7 +177,7 @@ impl Cluster {
         }
     }
 
-    /// Returns an error if the partition has no leader, or if the client has tried to connect to it without success.
+    /// Returns an error if the partition has no leader, or if the client has tried and failed to connect to the leader.
     pub(crate) fn leader_error(&self, topic: &Arc<str>, partition: i32) -> Option<ClientError> {
         match self.metadata.leader(topic, partition) {
             Some((leader, _)) => self.link_error(LinkKey::Data(leader)),
@@ -184,7 +185,8 @@ impl Cluster {
         }
     }
 
-    /// Starts connecting to the partition's leader. Returns `None` once it is connected, and until then the reason.
+    /// Starts connecting to the partition's leader. Returns `None` once the leader is connected. Until then, returns an
+    /// error that says why it is not.
     pub(crate) fn reach_leader(&mut self, now: Instant, partition: &TopicPartition) -> Option<ClientError> {
         self.metadata.want(now, &partition.topic);
         match self.metadata.leader(&partition.topic, partition.partition) {

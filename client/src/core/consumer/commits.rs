@@ -1,9 +1,9 @@
 //! Offset commits. Only one is in flight at a time, so that a retried commit cannot overwrite a later one.
 //!
 //! Further commits are queued and merged into one request, with the latest offset of each partition. Commits also stay
-//! queued while the consumer joins the group: the coordinator would handle them only after the join, when their
-//! generation has ended. If the consumer keeps the partitions across the rebalance, their offsets are committed under
-//! the new generation.
+//! queued while the consumer joins the group. The coordinator would handle them only after the join, and by then their
+//! generation would be outdated. If the consumer keeps the partitions across the rebalance, their offsets are committed
+//! under the new generation.
 
 use std::collections::BTreeMap;
 
@@ -118,7 +118,7 @@ impl ConsumerCore {
         Ok(id)
     }
 
-    /// The generation for a commit, -1 for a consumer with manually assigned partitions.
+    /// Returns the generation to send with a commit, or -1 for a consumer with manually assigned partitions.
     fn commit_generation(&self) -> i32 {
         let member = matches!(self.selection, Selection::Topics(_));
         self.group.as_ref().filter(|_| member).map_or(-1, |group| group.generation)
@@ -216,7 +216,7 @@ impl ConsumerCore {
 
     fn commit_ended(&mut self, commit: PendingCommit, result: &Result<()>) {
         for Waiter { id, reason, .. } in commit.waiters {
-            // A revocation that waits for this commit goes ahead even if the commit failed.
+            // Partitions may be waiting for this commit before they are revoked. They are revoked even if it failed.
             self.committed_before_revoking(id);
             match (reason, result) {
                 (Reason::Requested, _) => self.events.push_back(ConsumerEvent::Committed(id, result.clone())),

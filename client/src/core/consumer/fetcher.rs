@@ -18,8 +18,10 @@ use crate::error::{ClientError, Result};
 use crate::model::{OffsetSpec, TopicPartition};
 use crate::wire::text;
 
-/// How long the consumer reads from a follower before it asks the leader again for the best replica. The limit is
-/// needed because a follower that has stopped replicating, for example on a full disk, still answers without an error.
+/// How long the consumer reads from a follower before it asks the leader again for the best replica.
+///
+/// A follower that has stopped replicating, for example on a full disk, still answers without an error. Without this
+/// limit, the consumer would not notice and would get no new records.
 const FOLLOWER_STAY: Duration = Duration::from_secs(10);
 
 /// A fetch in flight.
@@ -115,8 +117,8 @@ impl ConsumerCore {
                 topic.partitions.push(row);
             }
         }
-        // Omit the rack if any partition must be read from its leader for now. Without a rack, the leader answers the
-        // fetch itself and recommends no follower.
+        // Omit the rack if any partition is temporarily pinned to its leader, for example after an error from a
+        // follower. Without a rack, the leader answers the fetch itself and recommends no follower.
         let stays = |partition| self.readers.get(partition).is_some_and(|reader| reader.stays_at_leader(now));
         let rack = self.config.client_rack.as_deref().filter(|_| !partitions.iter().any(stays));
         let wait = self.config.fetch_max_wait;
@@ -278,7 +280,8 @@ impl ConsumerCore {
     }
 }
 
-/// Returns the reader stage that applies the `reset` policy to a partition without a valid position.
+/// Returns the `Stage` for a partition without a valid position: an offset lookup as the `reset` policy demands, or an
+/// error if the policy is `None`.
 pub(super) fn reset_stage(reset: OffsetReset, partition: &TopicPartition) -> Stage {
     match reset {
         OffsetReset::Earliest => Stage::Reset(OffsetSpec::Earliest, None),

@@ -83,7 +83,8 @@ pub(super) struct Group {
     pub(super) rejoin: Option<&'static str>,
     pub(super) rejoin_at: Instant,
     pub(super) failures: u32,
-    /// Whether the application has polled since it last received records, which means that it has processed them all.
+    /// Whether the application has polled again since it last received records. If so, all those records count as
+    /// processed.
     pub(super) polling: bool,
     pub(super) last_poll: Option<Instant>,
     pub(super) heartbeat: Option<RequestId>,
@@ -255,7 +256,7 @@ impl ConsumerCore {
         }
     }
 
-    /// Takes the next step of the membership, if one is due.
+    /// Does the group work that is due: sends a heartbeat, joins, or continues a rebalance.
     pub(super) fn group_advance(&mut self, now: Instant) {
         self.check_poll_interval(now);
         self.send_heartbeat(now);
@@ -303,9 +304,10 @@ impl ConsumerCore {
         beat.min(session).min(join).min(patience)
     }
 
-    /// Starts to revoke `partitions`; `then` is the step that follows. The revocation first waits for an automatic
-    /// commit, if enabled, and for the application's pending commits. The coordinator would refuse these commits after
-    /// the next join.
+    /// Starts to revoke `partitions`; `then` is the step that follows.
+    ///
+    /// The revocation first waits for the automatic commit (if enabled) and for the application's pending commits,
+    /// because the coordinator would refuse them after the next join.
     fn revoke(&mut self, now: Instant, partitions: Vec<TopicPartition>, then: AfterRevocation) {
         let call = self.commit_processed(now).or_else(|| self.commits.last());
         let Some(group) = &mut self.group else { return };
@@ -343,8 +345,8 @@ impl ConsumerCore {
         self.changed = true;
     }
 
-    /// Resets the last seen metadata version, so that the next step checks whether topics or partition counts have
-    /// changed since the group's assignment was computed.
+    /// Makes the next `advance` treat the cached metadata as new. It then checks whether topics or partition counts
+    /// have changed since the group's assignment was computed.
     fn compare_topics_again(&mut self) {
         self.metadata_version = 0;
     }

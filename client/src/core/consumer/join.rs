@@ -161,8 +161,9 @@ impl ConsumerCore {
             return self.join_failed(now, &error);
         }
         if let Selection::Topics(topics) = &self.selection {
-            // Keep only the partition counts of this consumer's own topics; the rest may come from members that have
-            // left. The loop below adds the counts of the current members.
+            // `topics_seen` holds each topic's initial partition count. Keep only the counts of this consumer's own
+            // topics, since the others may come from members that have left. The loop below adds the counts that the
+            // current members have sent.
             self.topics_seen.keep(topics);
         }
         let mut members = Vec::with_capacity(response.members.len());

@@ -1,7 +1,7 @@
 //! Leaves the group, if there is one, and gives up all partitions.
 //!
-//! The consumer finishes its pending commits before it leaves. Afterwards the coordinator would refuse them, and the
-//! connections may already be closed.
+//! The consumer finishes its pending commits before it leaves. After it has left, the coordinator would refuse them.
+//! The connections may also be closed by then.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl ConsumerCore {
             self.events.push_back(ConsumerEvent::Left);
             return;
         };
-        // A LeaveGroup request is already in flight, and its response completes this call too.
+        // A LeaveGroup request is already in flight. Its response emits `Left`, which also completes this call.
         if matches!(group.phase, Phase::Leaving(_)) {
             return;
         }

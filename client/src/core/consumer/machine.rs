@@ -30,9 +30,10 @@ pub struct ConsumerCore {
     pub(super) lookups: Lookups,
     pub(super) selection: Selection,
     pub(super) readers: BTreeMap<TopicPartition, Reader>,
-    /// Partitions that get no position until the application releases them.
+    /// Partitions for which the application has postponed the lookup of the start position, from `hold` until
+    /// `release`.
     pub(super) held: BTreeSet<TopicPartition>,
-    /// Where released partitions start if the group has no committed offset.
+    /// Start offsets that the application has passed to `release`. Each applies if the group has no committed offset.
     pub(super) fallbacks: BTreeMap<TopicPartition, Offset>,
     pub(super) topics_seen: TopicsSeen,
     pub(super) fetches: BTreeMap<RequestId, Fetch>,
@@ -44,11 +45,11 @@ pub struct ConsumerCore {
     /// Lookups of committed offsets that the application has requested.
     pub(super) committed_lookups: BTreeSet<CallId>,
     pub(super) next_commit: Instant,
-    /// While the consumer is leaving: the deadline for its pending commits.
+    /// Set while the consumer is leaving: the time until which it waits for its pending commits.
     pub(super) leaving: Option<Instant>,
     /// Records that were polled but not returned yet, because the application takes them one by one.
     pub(super) ahead: VecDeque<ConsumerRecord>,
-    /// The partition that the previous poll read last, so that partitions take turns.
+    /// The partition that the previous poll read last. The next poll starts after it, so that partitions take turns.
     pub(super) turn: Option<TopicPartition>,
     pub(super) metadata_version: u64,
     pub(super) changed: bool,

@@ -1,7 +1,7 @@
 //! The consumer as a state machine. Its inputs are subscriptions and polls, its outputs records and rebalances.
 //!
-//! Records count as processed when the application polls again. So the consumer revokes partitions and commits
-//! automatically only during a poll.
+//! Records count as processed when the application polls again. So automatic commits and revocations of partitions
+//! happen only during a poll.
 
 mod ahead;
 mod commits;

@@ -22,12 +22,13 @@ use crate::error::{ClientError, Result};
 use crate::model::{FoundOffset, OffsetSpec, TopicPartition};
 
 impl ConsumerCore {
-    /// Keeps newly assigned readers of these partitions from asking for their committed offsets.
+    /// Postpones the lookup of the committed offsets of these partitions until `release` is called.
     pub(crate) fn hold(&mut self, partitions: &[TopicPartition]) {
         self.held.extend(partitions.iter().cloned());
     }
 
-    /// Lets a held partition find its position. It starts at `fallback` if the group has no committed offset.
+    /// Undoes `hold`, so that the partition's start position is looked up. Reading starts at `fallback` if the group
+    /// has no committed offset.
     pub(crate) fn release(&mut self, partition: &TopicPartition, fallback: Option<Offset>) {
         if self.held.remove(partition) {
             self.fallbacks.extend(fallback.map(|offset| (partition.clone(), offset)));
@@ -168,17 +169,17 @@ impl ConsumerCore {
         }
     }
 
-    /// After a leader change, asks the new leader where each position's leader epoch ends. This detects log truncation
-    /// before the consumer fetches again.
+    /// After a leader change, asks the new leader for the end offset of the epoch of the last record read. This detects
+    /// log truncation before the consumer fetches again.
     fn validate(&mut self, now: Instant) {
         let mut asks = BTreeMap::new();
         let version = self.cluster.metadata.version;
         for (partition, reader) in &mut self.readers {
             let leader = self.cluster.metadata.leader(&partition.topic, partition.partition);
             if reader.switched_back && leader.is_some_and(|(_, epoch)| epoch < reader.leader_epoch) {
-                // The metadata is stale: its leader epoch is older than that of records already read. The broker that
-                // it names as leader may lack those records and report the position as out of range, so wait for newer
-                // metadata.
+                // The metadata is stale: its leader epoch is older than the epoch of records already read. The leader
+                // that it names may lack those records, and would then report the position as out of range. So wait for
+                // newer metadata.
                 if reader.wrong_metadata.is_none_or(|wrong| wrong < version) {
                     reader.wrong_metadata = Some(version);
                     self.cluster.metadata.invalidate();
@@ -189,7 +190,8 @@ impl ConsumerCore {
             if reader.stage != Stage::Reading || reader.fetching.is_some() || reader.retry_at > now {
                 continue;
             }
-            // Skip the validation if the position has no leader epoch to check (-1), or already has the current one.
+            // There is nothing to validate if the last record read has no leader epoch (-1), or is from the current
+            // epoch.
             if reader.leader_epoch < 0 || reader.leader_epoch >= epoch {
                 reader.checked_epoch = epoch;
                 // Without an epoch, records buffered from the old leader cannot be validated, so fetch them again.

@@ -22,7 +22,7 @@ pub(super) enum Stage {
     Committed,
     /// The position must be reset to this `OffsetSpec`. The id is set while the lookup is in flight.
     Reset(OffsetSpec, Option<LookupId>),
-    /// After a leader change, the reader checks for truncation by looking up where the position's leader epoch ends
+    /// After a leader change, the reader checks for truncation: it asks where the epoch of its last record ends
     /// (KIP-320).
     Validating(LookupId),
     /// The reader has a valid position and can fetch records.
@@ -60,9 +60,10 @@ pub(super) struct Reader {
     pub(super) topic_id: Uuid,
     /// The reader's positions in deleted topics of the same name.
     former: VecDeque<FormerTopic>,
-    /// Whether stale metadata has switched the reader from a recreated topic back to this older one.
+    /// Whether the reader has returned to an earlier topic id. This happens if the topic was recreated, and stale
+    /// metadata then reports the old id again.
     pub(super) switched_back: bool,
-    /// Whether neither a committed offset nor a seek has set a position in this log yet.
+    /// True if the reader is new to this partition: no committed offset and no seek has given it a position.
     pub(super) unread: bool,
     /// The offset of the next record for the application.
     pub(super) position: Offset,
@@ -81,11 +82,12 @@ pub(super) struct Reader {
     pub(super) preferred: Option<(i32, Instant)>,
     /// Until this time, the reader fetches from the leader even if the leader recommends a follower.
     at_leader_until: Instant,
-    /// The metadata version that is known to name a wrong leader. The reader fetches nothing until there is a newer
-    /// version.
+    /// A version of the metadata cache that is known to name the wrong leader. The reader fetches nothing until the
+    /// cache has a newer version.
     pub(super) wrong_metadata: Option<u64>,
     pub(super) failures: u32,
-    /// The offset of a corrupt batch. Until the position has passed it, a successful fetch does not reset the backoff.
+    /// The offset of a corrupt batch. The backoff keeps growing, even across successful fetches, until the position has
+    /// passed this offset.
     corrupt_at: Option<Offset>,
     /// Whether a corrupt batch was found and the next fetch has to wait.
     found_corruption: bool,
@@ -194,7 +196,8 @@ impl Reader {
         self.found_corruption = false;
     }
 
-    /// Resets the backoff after a fetch with valid batches, unless the position has yet to pass a corrupt batch.
+    /// Resets the backoff after a fetch with valid batches. If a corrupt batch was found earlier, the backoff is reset
+    /// only once the position has passed that batch.
     pub(super) fn fetch_succeeded(&mut self) {
         self.corrupt_at = self.corrupt_at.filter(|at| self.position <= *at);
         if self.corrupt_at.is_none() {
@@ -294,9 +297,9 @@ impl Reader {
     /// Returns `batch` if its offsets are plausible, and an error otherwise. This check is needed because the checksum
     /// does not cover the base offset.
     ///
-    /// A batch that starts after a gap and reaches the high watermark counts as corrupt. Accepting it would make the
-    /// consumer skip all records in the gap. A batch without a gap is valid even beyond the high watermark, because
-    /// Kafka determines the high watermark before it reads the log.
+    /// A batch counts as corrupt if it starts after the fetch offset and also reaches the high watermark. Accepting it
+    /// would skip all records between the fetch offset and the batch. Without such a gap, a batch may extend beyond the
+    /// high watermark: Kafka determines the high watermark first, and the log can grow before Kafka reads it.
     fn in_place(&self, batch: Batch) -> std::result::Result<Batch, RecordError> {
         let last = batch.header.last_offset();
         let follows = batch.header.base_offset <= self.next_fetch;
@@ -340,7 +343,8 @@ impl Reader {
                 Some(Err(error)) => return Err(self.corrupt(partition, &error)),
                 None => {
                     self.records = None;
-                    // Move past the last offset in the batch's header: compaction may have removed the last records.
+                    // Compaction may have removed the batch's last records. So take the next position from the last
+                    // offset in the batch's header, not from the last record.
                     self.position = self.position.max(last_offset.saturating_add(1));
                     self.leader_epoch = leader_epoch;
                 }

@@ -34,7 +34,7 @@ pub struct Appended {
     pub partition: i32,
     /// The record's timestamp in milliseconds.
     pub timestamp: Timestamp,
-    /// Whether the host has to call `advance`, because the record has started a batch or filled it.
+    /// Whether the caller has to call `advance`, because the record has started a batch or filled it.
     pub wake: bool,
     /// Whether the record has started the batch.
     pub first: bool,
@@ -225,8 +225,7 @@ impl Accumulator {
         self.topics.get(place.0)?.partitions.get(usize::try_from(place.1).ok()?)
     }
 
-    /// Returns the memory charged to `batch` to the buffer's budget, once the batch has been acknowledged or has
-    /// failed.
+    /// Frees the buffer memory that `batch` has used. Called once the batch has been acknowledged or has failed.
     pub(super) fn release(&mut self, batch: &Batch) {
         self.used = self.used.saturating_sub(batch.charge);
     }

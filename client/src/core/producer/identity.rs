@@ -32,8 +32,10 @@ impl Identities {
         self.enabled
     }
 
-    /// Bumps the producer epoch because a partition can no longer use the id and epoch in `spent`. Does nothing unless
-    /// `spent` is the current identity. If the epochs are exhausted, drops the id so that a new id is requested.
+    /// Bumps the producer epoch.
+    ///
+    /// `spent` is the producer id and epoch that a partition can no longer use; nothing happens if they are not the
+    /// current ones. If the epochs are exhausted, drops the id so that a new id is requested.
     pub(super) fn raise(&mut self, spent: Option<Identity>) {
         if spent.is_none() || self.current != spent {
             return;

@@ -28,7 +28,7 @@ pub struct ProducerCore {
     pub(super) identities: Identities,
     /// Broker and partitions of each request in flight.
     pub(super) requests: BTreeMap<RequestId, (i32, Vec<Place>)>,
-    /// The pending flushes. Each waits for all batches below the given id.
+    /// The pending flushes, as `(flush id, batch id)`. A flush waits for all batches with a lower id than its batch id.
     pub(super) flushes: Vec<(u64, BatchId)>,
     pub(super) next_flush: u64,
     /// Batches below this id are sent without waiting for more records.
@@ -41,8 +41,8 @@ pub struct ProducerCore {
     pub(super) events: VecDeque<ProducerEvent>,
     /// Batches that were split, until all their records have an outcome.
     pub(super) splits: BTreeMap<BatchId, Split>,
-    /// Per-part results of completed split batches. An entry is dropped by the first `poll_event` call after the
-    /// batch's event was returned.
+    /// For each completed batch that had to be split, the results of its parts. An entry lives until `poll_event` has
+    /// returned the batch's event and is called once more.
     pub(super) finished_splits: BTreeMap<BatchId, Vec<Part>>,
     last_split: Option<BatchId>,
 }
@@ -126,7 +126,8 @@ impl ProducerCore {
         self.next_flush
     }
 
-    /// Returns the results for the parts of a split batch. Call it right after polling the batch's event.
+    /// If a broker refused `batch` and the producer resent it in smaller parts, returns the result of each part. Call
+    /// it right after polling the batch's event.
     #[must_use]
     pub fn parts(&self, batch: BatchId) -> &[Part] {
         self.finished_splits.get(&batch).map_or(&[], Vec::as_slice)

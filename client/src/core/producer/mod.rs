@@ -24,7 +24,7 @@ pub struct Written {
     pub log_append_time: Timestamp,
 }
 
-/// Outcome of a part of a batch that was split.
+/// Outcome of one part of a batch. The producer splits a batch that is refused as too large or for invalid records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
     /// Index of the part's first record in the original batch.

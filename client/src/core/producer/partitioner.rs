@@ -1,6 +1,7 @@
-//! Chooses the partition of a record. Records with a key use the same hash as the Java client. Keyless records stick to
-//! one partition for a batch's worth of bytes, and the choice favours partitions with shorter queues (KIP-480,
-//! KIP-794).
+//! Chooses the partition of a record.
+//!
+//! Records with a key use the same hash as the Java client. Keyless records stick to one partition until they would
+//! fill a batch. The next partition is then chosen at random, favouring shorter queues (KIP-480, KIP-794).
 
 use crate::core::Random;
 

@@ -9,8 +9,8 @@
 //!   OUT_OF_ORDER_SEQUENCE_NUMBER, queue behind it and are resent one at a time.
 //! - When a stamped batch is given up, the leader may or may not have consumed its sequence numbers. The partition
 //!   waits until nothing is in flight, then restarts at sequence 0 with a new producer epoch (KIP-360). A batch that
-//!   may have been written keeps its stamp until the leader's response shows whether it was: restamping could duplicate
-//!   it.
+//!   may have been written keeps its stamp until a response shows whether the leader has it. With a new stamp, the
+//!   leader could write it twice.
 
 use std::collections::VecDeque;
 
@@ -188,8 +188,8 @@ pub(super) struct PartitionQueue {
     pub(super) known_to_leader: bool,
     /// Whether the sequence numbers must restart before anything is sent.
     pub(super) needs_reset: bool,
-    /// The newest batch that was still unanswered when the topic was recreated. This batch and earlier ones may be in
-    /// the old log or in the new one.
+    /// Set if the topic was deleted and recreated: the newest batch that was sent but still unanswered at that time.
+    /// This batch and earlier ones may be in the old log or in the new one.
     last_unsettled: Option<BatchId>,
 }
 
@@ -269,9 +269,10 @@ impl PartitionQueue {
         self.waiting.insert(at, batch);
     }
 
-    /// Updates the sequence state after `batch` has failed permanently. If it was the last batch numbered and was
-    /// certainly not written, the next batch reuses its sequence numbers. Otherwise the partition's sequence must
-    /// restart.
+    /// Updates the sequence state after `batch` has failed permanently.
+    ///
+    /// The next batch reuses its sequence numbers if no later batch has sequence numbers yet and `batch` was certainly
+    /// not written. Otherwise the partition's sequence must restart.
     pub(super) fn gave_up(&mut self, batch: &Batch) {
         let Some((identity, sequence)) = batch.stamp else { return };
         if self.identity != Some(identity) {
@@ -290,18 +291,20 @@ impl PartitionQueue {
         self.waiting.iter().any(|batch| batch.possibly_written)
     }
 
-    /// Marks `first` and all waiting batches as not written, and schedules a restart of their sequence numbers. Called
-    /// when the leader has rejected the producer id, epoch or sequence of `first`, which means that later batches were
-    /// not written either.
+    /// Called when the leader has rejected the producer id, epoch or sequence of `first`.
+    ///
+    /// The leader has then written neither `first` nor any later batch. So this marks `first` and all waiting batches
+    /// as not written, and schedules a restart of their sequence numbers.
     pub(super) fn settle(&mut self, first: &mut Batch) {
         first.possibly_written = false;
         self.waiting.iter_mut().for_each(|batch| batch.possibly_written = false);
         self.needs_reset = true;
     }
 
-    /// Performs a pending restart of the sequence numbers, provided that nothing is in flight and no waiting batch is
-    /// possibly written. Returns the producer id and epoch that this partition must stop using, or `None` if it did not
-    /// restart.
+    /// Restarts the sequence numbers at 0 if `needs_reset` is set.
+    ///
+    /// The restart waits until nothing is in flight and no waiting batch might already be in the log. Returns the
+    /// producer id and epoch that this partition must stop using, or `None` if it did not restart.
     pub(super) fn reset(&mut self) -> Option<Identity> {
         if !self.needs_reset || !self.in_flight.is_empty() || self.is_unsettled() {
             return None;
@@ -325,8 +328,10 @@ impl PartitionQueue {
     }
 
     /// Requeues all in-flight batches after the topic was deleted and recreated; the new leader does not know this
-    /// producer. The batches keep their sequence numbers, because a request that identified the topic by name may have
-    /// reached the new log.
+    /// producer.
+    ///
+    /// A request that gave the topic by name, not by id, may have reached the new log. So the batches keep their
+    /// sequence numbers, which lets the leader detect duplicates.
     pub(super) fn topic_recreated(&mut self) {
         let in_flight = self.in_flight.iter().filter_map(|sent| sent.batch.as_ref());
         let unsettled = in_flight.chain(self.waiting.iter().filter(|batch| batch.possibly_written));
@@ -336,9 +341,10 @@ impl PartitionQueue {
         self.retry_at = Instant::ZERO;
     }
 
-    /// Handles OUT_OF_ORDER_SEQUENCE_NUMBER for `first`, the oldest unacknowledged batch. Returns `None` if an earlier,
-    /// given-up batch explains the gap. Then neither `first` nor any later batch was written, and all can be retried
-    /// with new sequence numbers.
+    /// Handles OUT_OF_ORDER_SEQUENCE_NUMBER for `first`, the oldest unacknowledged batch.
+    ///
+    /// Returns `None` if the gap in the sequence comes from an earlier batch that the producer has given up. Then
+    /// neither `first` nor any later batch was written, and all can be retried with new sequence numbers.
     ///
     /// Otherwise the leader has lost acknowledged records, or the topic was recreated. In that case, removes and
     /// returns the waiting batches that may have been written. The caller must fail them, because resending could

@@ -246,7 +246,8 @@ impl ProducerCore {
                 }
             }
             ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch if idempotent => {
-                // The leader has no state of the producer or knows a later epoch, so it has not written the batch.
+                // The leader has not written the batch: either it does not know this producer, or it knows a later
+                // producer epoch.
                 if code == ErrorCode::InvalidProducerEpoch {
                     self.identities.renew();
                 }
@@ -256,8 +257,8 @@ impl ProducerCore {
                 self.retry(now, place, batch, error);
             }
             _ if error.is_retriable() => {
-                // Despite these errors the batch may be in the log: a resigning leader may already have appended it,
-                // and the next leader may keep it.
+                // After the errors listed here, the batch may still be in the log. For example, a leader can append it
+                // and then resign, and the next leader can keep it.
                 batch.possibly_written |= matches!(
                     code,
                     ErrorCode::NotLeaderOrFollower

@@ -114,9 +114,10 @@ fn join(parts: &[Part]) -> Result<Written> {
     Ok(Written { base_offset, ..first })
 }
 
-/// Returns the record index ranges into which to split a batch, given the `sizes` of its records. Each index in
-/// `named`, a record that the broker reported as invalid, gets its own range. Without such records, the batch is halved
-/// by bytes.
+/// Returns the record index ranges into which to split a batch, given the `sizes` of its records.
+///
+/// `named` holds the indexes of the records that the broker reported as invalid; each gets its own range. If there are
+/// none, the batch is split into two halves of similar size in bytes.
 fn split_ranges(sizes: &[usize], named: &[usize]) -> Vec<Range<usize>> {
     let mut bounds: Vec<usize> = named.iter().flat_map(|at| [*at, at + 1]).filter(|at| *at < sizes.len()).collect();
     if bounds.iter().all(|at| *at == 0) {

@@ -419,7 +419,8 @@ fn a_member_without_partitions_or_polls_leaves_and_stays_idle() {
     let mut core = subscribed(config, &mut net);
     join(&mut core, &mut net, 1, &[]);
     assert_eq!(poll(&mut core, &mut net), Ok(Polled::Nothing));
-    // Exceed `max_poll_interval` (2 s). `pass` also catches a busy loop: it fails on a deadline that is already due.
+    // Let more than `max_poll_interval` (2 s) pass. This also checks for a busy loop: `pass` panics if the consumer
+    // asks to be woken at a time that has already come.
     net.pass(&mut core, Duration::from_secs(4));
     assert!(net.next_of(ApiKey::LeaveGroup).is_some() && net.next_of(ApiKey::JoinGroup).is_none());
     poll(&mut core, &mut net).expect("no error");

@@ -72,8 +72,8 @@ fn join_one_that_saw(seen: usize, leader: bool) -> Vec<(i32, i64)> {
     let sent = net.next_of(ApiKey::SyncGroup).expect("a sync");
     let mut assignment = protocol::write_assignment_and_seen(&[partition(1)], &seen);
     if leader {
-        // As the group's leader, the consumer must send the partition counts to every member. The test omits the counts
-        // from the SyncGroup response, because the leader must have learned them from JoinGroup.
+        // As the group's leader, the consumer must send the partition counts to every member. The SyncGroup response
+        // then omits the counts, to check that the leader has learned them from JoinGroup.
         let RequestKind::SyncGroup(sync) = &sent.request else { panic!("{sent:?}") };
         let rows = sync.assignments.iter().map(|row| protocol::read_assignment_and_seen(row.assignment.clone()));
         assert!(rows.into_iter().all(|row| row.expect("readable").1 == seen), "all members get the same counts");

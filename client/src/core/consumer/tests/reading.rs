@@ -48,8 +48,8 @@ fn a_batch_with_an_impossible_offset_is_refused_and_earlier_ones_are_kept() {
 fn batches_before_the_position_are_an_error_and_fetched_again_with_a_backoff() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut core = reading(config(), &mut net);
-    // The broker answers each fetch at offset 10 with the corrupt base offset 3, which no checksum covers. Each `pause`
-    // is just above the backoff: 100, 200 and 400 ms, plus up to 20 % jitter.
+    // Each fetch at offset 10 gets a batch with the corrupt base offset 3; the checksum does not cover that field. The
+    // consumer must back off for 100, 200 and 400 ms, plus up to 20 % jitter. Each `pause` is slightly longer.
     for pause in [130, 250, 490] {
         let sent = net.next();
         assert_eq!(fetch_offsets(&sent), [(0, 10)]);
@@ -190,7 +190,8 @@ fn a_lookup_without_a_leader_waits_for_new_metadata() {
         .with_partitions(vec![row]);
     let response = ResponseKind::ListOffsets(m::ListOffsetsResponse::default().with_topics(vec![topic]));
     net.answer(&mut core, &sent, response);
-    // The partition has no leader for 3 s. `pass` catches a busy loop: it fails on a deadline that is already due.
+    // The partition has no leader for 3 s. The consumer must not spin meanwhile: `pass` panics if the consumer asks to
+    // be woken at a time that has already come.
     net.pass(&mut core, Duration::from_secs(3));
     net.topics = vec![("t", vec![(1, 2)])];
     net.pass(&mut core, Duration::from_secs(3));

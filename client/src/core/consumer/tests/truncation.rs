@@ -76,8 +76,10 @@ fn a_recreated_topic_is_read_from_its_beginning() {
     }
 }
 
-/// Returns a consumer that has read a topic up to offset 12, and then switched to a recreated topic of the same name.
-/// Stale metadata now shows the old topic id again, with the leader epoch `epoch`.
+/// Returns a consumer that has read a topic up to offset 12.
+///
+/// The topic was then recreated, and the consumer switched to the new one. Now stale metadata shows the old topic id
+/// again, with the leader epoch `epoch`.
 fn back_at_the_old_topic(epoch: i32) -> (Net, ConsumerCore) {
     let mut net = Net::new(&[("t", &[(1, 5)])]);
     let mut core = reading(config(), &mut net);
