@@ -10,7 +10,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The maximum number of file descriptors reserved for uses other than client connections and segment files.
 const RESERVE_MAX: u64 = 512;
-/// The cap on descriptors reserved for segment files. Up to this cap, an eighth of the limit is kept from clients.
+/// An eighth of the descriptor limit, but at most this many, is reserved for segment files and denied to clients.
 const FILES_MAX: u64 = 1_024;
 /// The maximum number of accepted connections that wait for their arbiter.
 const WAITING_MAX: u64 = 1_024;
@@ -60,8 +60,8 @@ impl Shares {
     }
 }
 
-/// Raises the soft limit on open files to the hard limit. The default soft limit of 1,024 only protects programs that
-/// call `select`.
+/// Raises the soft limit on open files to the hard limit. The usual soft limit of 1,024 exists for programs that call
+/// `select`, which the broker does not.
 pub(crate) fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current == limit.maximum {

@@ -84,7 +84,8 @@ pub enum StartError {
         /// The id in the configuration.
         configured: BrokerId,
     },
-    /// The broker has a cluster of its own with topics, and a seed belongs to another cluster.
+    /// The broker has a cluster of its own with topics, and a seed (a broker named in `--join`) belongs to another
+    /// cluster.
     #[error(
         "data directory {}: it holds the topics of cluster {own}, but the seed {seed} belongs to cluster {other}. Two \
          clusters cannot be merged: start without --join, or join on an empty directory", path.display()
@@ -99,7 +100,8 @@ pub enum StartError {
         /// The cluster id of the seed.
         other: String,
     },
-    /// The data directory has topics, and a seed runs its cluster without knowing this broker.
+    /// The data directory has topics and the same cluster id as a seed (a broker named in `--join`), but the seed does
+    /// not know this broker. So the directory is a copy, or an outdated state.
     #[error(
         "data directory {}: it is a copy or an older state of a directory in the cluster of the seed {seed}. Join on an \
          empty directory", path.display()
@@ -113,7 +115,7 @@ pub enum StartError {
     /// The cluster does not admit the broker with its configuration.
     #[error("cannot join the cluster: {0}")]
     NotAdmitted(String),
-    /// The cluster has removed the broker of the data directory.
+    /// The data directory belongs to a broker that was removed from the cluster.
     #[error(
         "data directory {}: its broker was removed from the cluster, so its records are outdated. Nothing was deleted; \
          start on an empty directory to join again", path.display()

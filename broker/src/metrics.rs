@@ -423,8 +423,8 @@ pub(crate) fn figure(count: usize) -> f64 {
     count as f64
 }
 
-/// The maximum number of request arrival times stored per connection. If a request gets no response, the response to a
-/// later request removes its entry.
+/// The maximum number of request arrival times stored per connection. The entry of a request that gets no response
+/// (acks=0) is removed when a later request is answered.
 const TIMED_REQUESTS: usize = 128;
 
 /// The arrival times of one connection's requests.

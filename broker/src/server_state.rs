@@ -54,7 +54,7 @@ pub(crate) struct ServerState {
     pub(crate) disk: Arc<dyn Disk>,
     /// The bound on open segment files.
     pub(crate) open_segments: OpenSegments,
-    /// The rate of the scrub, and the counts of corrupt and repaired records.
+    /// The rate of the scrub (the background check of old segments), and the counts of corrupt and repaired records.
     pub(crate) upkeep: Upkeep,
     /// The number of client connections, and its limits.
     pub(crate) limits: Arc<Limits>,
@@ -347,7 +347,10 @@ impl ServerState {
     }
 
     /// Returns an explanation if the reachable brokers, counting this broker, are not a majority. Returns `None` if
-    /// they are a majority. A broker that is still joining does not count, so a join never makes a member unready.
+    /// they are a majority.
+    ///
+    /// A broker that is still joining does not count, so adding a broker never makes the existing ones fail their
+    /// readiness check.
     pub(crate) fn without_majority(&self) -> Option<String> {
         let (image, report) = (self.node.directory.image(), self.peer_report.load());
         let is_listed = |id: BrokerId| self.members.as_ref().is_some_and(|file| file.load().address(id).is_some());

@@ -118,9 +118,11 @@ fn ignores(status: &str, signal: i32) -> bool {
     mask >> (signal - 1) & 1 == 1
 }
 
-/// Kills the process with SIGHUP, SIGINT or SIGTERM if `exit_code` is 128 plus that signal's number. A shell then also
-/// aborts the enclosing loop or script, and a supervisor sees no failure. Does nothing for other codes, or as PID 1 of
-/// a container, which these signals cannot kill.
+/// Kills the process with SIGHUP, SIGINT or SIGTERM if `exit_code` is 128 plus that signal's number. Does nothing for
+/// other codes, or as PID 1 of a container, which these signals cannot kill.
+///
+/// Dying from the signal differs from exiting with its code: a shell then also aborts the enclosing loop or script, and
+/// a supervisor sees no failure.
 pub(crate) fn end_by(exit_code: u8) {
     let signal = i32::from(exit_code) - 128;
     // SIGQUIT is left out, since it would write a core dump.

@@ -1,4 +1,4 @@
-//! The state that the actors of one arbiter share, and the delivery of their messages.
+//! The state shared by the actors of one arbiter (a thread that runs actors), and the delivery of their messages.
 //!
 //! A message to a core of the same arbiter goes straight into its [`Mail`], and wakes no other thread. Messages to
 //! other arbiters are collected during an actor's turn, and leave as one batch per arbiter.
@@ -29,7 +29,7 @@ use crate::inbox::countdown::Countdown;
 use crate::inbox::parcel::Parcel;
 use crate::server_state::ServerState;
 
-/// New calls to a core are refused while its event queue holds at least this many events.
+/// New calls (requests from another core) are refused while a core's event queue holds at least this many events.
 pub(crate) const CALL_BOUND: usize = 4_096;
 
 /// The state that the actors of one arbiter share. It never leaves the arbiter's thread.
@@ -43,9 +43,9 @@ pub(super) struct Local {
     pub(super) pace: Rc<Pace>,
     pub(super) storage: Rc<StorageQueue>,
     pub(super) connections: Connections,
-    /// The mail of this arbiter's replicas and witnesses.
+    /// The event queues of this arbiter's replicas and witnesses (voters that store no records).
     pub(super) replicas: RefCell<HashMap<TopicPartition, Rc<Mail<ReplicaEvent>>>>,
-    /// The mail of this arbiter's group coordinators, by partition of `__consumer_offsets`.
+    /// The event queues of this arbiter's group coordinators, by partition of `__consumer_offsets`.
     pub(super) groups: RefCell<BTreeMap<i32, Rc<Mail<GroupEvent>>>>,
     /// The event queue of the metadata store. This field and `journal` are set only on the arbiter that runs the store.
     pub(super) metadata: OnceCell<Rc<Mail<MetadataInput>>>,
@@ -109,8 +109,8 @@ impl Local {
             Address::Metadata => placement.metadata(),
             Address::Sessions | Address::Leaders | Address::Gossip if self.context.has_peers => placement.sessions(),
             Address::Sessions | Address::Leaders | Address::Gossip => self.number,
-            // A running coordinator must get its messages even after `__consumer_offsets` was removed from the metadata
-            // image.
+            // Check for a coordinator on this arbiter first. It must still get its messages after `__consumer_offsets`
+            // was removed from the metadata, when the lookup below would fail.
             Address::Group(number) if self.groups.borrow().contains_key(&number) => self.number,
             Address::Group(number) => {
                 let image = self.shared.node.directory.image();
@@ -120,8 +120,9 @@ impl Local {
     }
 
     /// Delivers a message to a core of this arbiter. If the core's queue is full, calls are refused, but other messages
-    /// are still accepted. The number of other messages is bounded by the jobs, calls and fetches that the cores have
-    /// in progress.
+    /// are still accepted.
+    ///
+    /// Those other messages cannot pile up: their number is bounded by the jobs, calls and fetches in progress.
     pub(super) fn deliver(self: &Rc<Self>, message: Message) {
         if message.caller().is_some() && self.is_busy(message.address()) {
             return self.refuse(message, Undeliverable::Busy);
@@ -172,7 +173,8 @@ impl Local {
         }
     }
 
-    /// Runs `act` on this arbiter's supervisor. If the current shutdown stage is then complete, drops its countdown.
+    /// Runs `act` on this arbiter's supervisor. If the supervisor has then finished the current shutdown stage, reports
+    /// this by dropping `stage_countdown`.
     pub(super) fn supervise(self: &Rc<Self>, act: impl FnOnce(&mut Supervisor, &mut ArbiterHost<'_>)) {
         let mut supervisor = self.supervisor.borrow_mut();
         act(&mut supervisor, &mut ArbiterHost(self));

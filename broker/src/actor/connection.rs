@@ -194,8 +194,9 @@ impl Client {
         self.counted.set(core.load());
         let drained = self.socket.is_drained();
         let has_more = std::mem::take(&mut self.has_more);
-        // If reading stopped early, at the turn's byte limit or for congestion, the bytes left in the socket cause no
-        // new wake-up. So `has_more` and `uncongested` make the actor take another turn.
+        // Reading may have stopped early, at the turn's byte limit or because the client left too many responses
+        // unread. The bytes still in the socket cause no new wake-up, so the actor itself must ask for another turn:
+        // see `has_more` and `uncongested`.
         let uncongested = self.congested && !self.socket.is_congested();
         let served = self.local.connections.is_stopping() && core.is_idle() && drained;
         if self.end == End::Open && (served || self.socket.is_broken()) {

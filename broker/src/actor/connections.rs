@@ -115,7 +115,7 @@ impl Connections {
         self.sweep_interval
     }
 
-    /// Whether a connection without traffic for this many sweeps has exceeded the idle timeout.
+    /// Whether a connection has exceeded the idle timeout if it had no traffic during the last `sweeps` idle checks.
     pub(crate) fn is_too_silent(&self, sweeps: u32) -> bool {
         self.idle_limit.is_some_and(|limit| self.sweep_interval.saturating_mul(sweeps) >= limit)
     }

@@ -1,4 +1,5 @@
-//! The HTTP requests that wait until a replica has forced a configuration (`docs/operating/cluster.md`).
+//! Pending HTTP requests to force a configuration, which makes a partition continue without its lost voters
+//! (`docs/operating/cluster.md`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ pub(super) struct Forcing {
 }
 
 impl Forcing {
-    /// Adds a request, and returns its token.
+    /// Stores the reply channel of a request. Returns the token that identifies the request in `answer`.
     pub(super) fn add(&self, reply: Reply) -> u64 {
         let token = self.last_token.get() + 1;
         self.last_token.set(token);

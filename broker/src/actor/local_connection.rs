@@ -62,8 +62,8 @@ impl Behaviour for LocalActor {
     const IS_PACED: bool = true;
 
     fn pull(&mut self, local: &Local) -> Option<ConnectionEvent> {
-        // Once the response is sent or the caller has given up, report a close so that the core cancels its watches on
-        // replicas.
+        // Once the response is sent or the caller has given up, tell the core that the connection has closed. The core
+        // then stops waiting for replicas to advance their high watermarks.
         let is_over =
             self.caller.reply.as_ref().is_none_or(oneshot::Sender::is_closed) || local.connections.is_killed();
         (is_over && !std::mem::replace(&mut self.caller.ended, true)).then_some(ConnectionEvent::Closed)

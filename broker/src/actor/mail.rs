@@ -1,9 +1,10 @@
 //! The queue of events for one actor.
 //!
-//! The actix mailbox carries only [`Wake`], because its capacity limit is unsuitable for events: every clone of an
-//! address adds a slot, and storage completions must never be refused. Instead, the arbiter refuses calls when this
-//! queue is long. Other events are always accepted, since a core gets at most one completion per job and one answer per
-//! call.
+//! The actix mailbox carries only [`Wake`], because its capacity limit is unsuitable for events. The limit grows with
+//! every clone of the actor's address, and it could refuse a storage completion, which must never happen.
+//!
+//! Instead, the arbiter refuses calls (requests from other cores) when this queue is long. Other events are always
+//! accepted. They cannot pile up, since a core gets at most one completion per job and one answer per call.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -86,8 +87,8 @@ impl<E> Mail<E> {
     pub(crate) fn schedule(&self) {
         let Some(actor) = self.actor.get() else { return };
         if !self.scheduled.replace(true) && actor.try_send(Wake).is_err() {
-            // The send failed, so the actor has stopped. Its mailbox cannot be full, since it holds at most one
-            // wake-up.
+            // The mailbox holds at most one wake-up, so it cannot be full. A failed send therefore means that the actor
+            // has stopped.
             self.scheduled.set(false);
             self.queue.borrow_mut().clear();
         }

@@ -11,8 +11,8 @@ use super::arbiter::Local;
 use super::storage_queue::Work;
 use crate::server_state::ServerState;
 
-/// The number of logs that one job opens. Fetches that read from disk share the storage threads, and wait for at most
-/// one such job.
+/// The number of logs that one job opens. Jobs are kept small because fetches that read from disk use the same storage
+/// threads, and may have to wait for one such job.
 const LOGS_PER_JOB: usize = 32;
 
 /// If more than this many logs are opened at once, temporary threads open them instead of the storage threads.

@@ -1,7 +1,7 @@
-//! The actor that waits for the result of one command from the broker's own code.
+//! The actor that waits for the result of one metadata command that the broker itself has issued.
 //!
-//! The metadata store answers only cores. So this actor takes a connection id, and the answer reaches it as it would
-//! reach a client's connection.
+//! The metadata store can address its answer only to a core, such as a client connection. So this actor registers under
+//! a connection id, and receives the answer as a connection would.
 
 use std::rc::Rc;
 

@@ -1,8 +1,10 @@
 //! Keeps connections with expensive requests from starving the timers, sockets and replicas of their arbiter.
 //!
-//! The runtime polls timers and sockets after a fixed number of turns, however long they take. With requests for
-//! thousands of partitions, sixty turns take seconds, during which no heartbeat is sent and no producer is answered. So
-//! once connections have run for a total of [`SHARE`], they all wait until the runtime has polled. Connections whose
+//! The runtime polls timers and sockets only after a fixed number of actor turns, however long those take. With
+//! requests for thousands of partitions, sixty turns take seconds, during which no heartbeat is sent and no producer is
+//! answered.
+//!
+//! So once connections have run for a total of [`SHARE`], they all wait until the runtime has polled. Connections whose
 //! last turn was long are queued, and only one of them runs between two polls.
 
 use std::cell::{Cell, RefCell};
@@ -43,8 +45,8 @@ impl Pace {
         if long { !self.resting.get() } else { self.spent.get() < SHARE }
     }
 
-    /// Postpones a connection's turn until `wake` is called. If its last turn was `long`, the connection may then run
-    /// right away. Otherwise it must check `admits` again.
+    /// Postpones a connection's turn, and calls `wake` later. Once woken, a connection whose last turn was `long` may
+    /// run right away. Any other connection must check `admits` again.
     pub(crate) fn postpone(&self, long: bool, wake: Wake) {
         debug_assert!(self.resting.get(), "a turn is postponed only while others have taken the time");
         if long {

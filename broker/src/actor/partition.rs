@@ -1,4 +1,4 @@
-//! The actor that runs a replica or a witness and reports its metrics.
+//! The actor that runs a replica or a witness (a voter that stores no records), and reports its metrics.
 
 use std::rc::Rc;
 

@@ -24,7 +24,7 @@ use crate::server_state::PeerReport;
 /// How often the session statistics for metrics and the HTTP interface are published while no session changes.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The minimum interval between log lines about a session that is refused for the same reason.
+/// The minimum interval between two log lines that report the same refusal of a session with a peer.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The reason why a peer session was refused, and the time at which the refusal was logged.
@@ -61,7 +61,8 @@ pub(super) struct SessionsHandle {
     refusals: RefCell<BTreeMap<(BrokerId, bool), Logged>>,
 }
 
-/// The timer of gossip. The actor handles it at the end of a turn, after the datagrams that have arrived.
+/// The timer of the gossip protocol. When it has fired, the actor handles it at the end of a turn, after first handling
+/// all received datagrams.
 struct GossipTimer {
     slot: TimerSlot,
     has_fired: Cell<bool>,
@@ -162,8 +163,11 @@ impl Fire for SessionsHandle {
         self.mail.slot()
     }
 
-    /// Queues the frames received so far, then the timer's lateness, and only then the timer event. Otherwise a busy
-    /// broker would mistake its own delay for the silence of its peers.
+    /// Queues the frames received so far, then a `Lag` event that says how late the timer fired, and only then the
+    /// timer event.
+    ///
+    /// The order matters: a busy broker that saw the timer first would conclude that its peers were silent, although
+    /// their frames were only waiting to be handled.
     fn fire(&self, at: Instant) {
         self.take_arrivals();
         let now = self.clock.instant().max(at);
@@ -222,7 +226,7 @@ impl Behaviour for SessionsActor {
             self.hosted.step_leaders(now, LeadersEvent::Timer, &mut ArbiterHost(local));
         }
         self.hosted.step(now, arrival.event, &mut ArbiterHost(local));
-        // Return the frame's memory to the connection's budget, so that its reader can continue.
+        // The frame counts against its peer connection's memory budget. Release it, so that reading can continue.
         drop(arrival.charge);
     }
 

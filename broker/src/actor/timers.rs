@@ -1,7 +1,7 @@
 //! The timers of one arbiter: one queue for all its actors, and one task that sleeps until the first is due.
 //!
-//! Each actor has one timer. Postponing it is cheap: its entry stays in the queue, and is requeued when the old
-//! deadline arrives. This matters because request deadlines move constantly, and always to later times.
+//! Each actor has one timer. Postponing it is cheap: its entry stays in the queue under the old deadline, and moves to
+//! the new one only when the old deadline arrives. This matters because request deadlines are postponed constantly.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

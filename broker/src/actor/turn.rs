@@ -66,7 +66,7 @@ struct CoreActor<B: Behaviour> {
     local: Rc<Local>,
     /// Whether the actor's last turn ran long enough for its next one to be throttled.
     long: bool,
-    /// Set when the pacer allows the actor's postponed long turn to begin.
+    /// Set when `Pace` wakes this actor after postponing it for a long turn. The next turn then runs unchecked.
     granted: Rc<Cell<bool>>,
 }
 

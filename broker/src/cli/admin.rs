@@ -36,8 +36,10 @@ impl AdminFlags {
         Self { timeout: self.timeout.min(seconds), ..self.clone() }
     }
 
-    /// Sends a request for `path` below `/api/v1/` to the first address that answers. Every change that these commands
-    /// request may be repeated, so a request that got no answer is sent to the next address too.
+    /// Sends a request for `path` below `/api/v1/` to the first address that answers.
+    ///
+    /// A request that got no answer may still have taken effect. Sending it to the next address is safe, because all
+    /// requests of these commands are idempotent.
     ///
     /// # Errors
     /// No address answers, or the broker refuses the request.

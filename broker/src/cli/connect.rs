@@ -24,8 +24,8 @@ pub(super) const EXIT_REFUSED: u8 = 5;
 const NO_LEADER: &str =
     "A majority of its replicas has to run: start their brokers. `millrace topic describe TOPIC` shows where they are.";
 
-/// How long a command waits for a leader that is missing or unreachable from the start, unless `--timeout` is given.
-/// Commands wait equally long for an unreachable cluster.
+/// How long a command waits for a partition leader that was already missing or unreachable when the command started.
+/// `--timeout` overrides it. Commands wait equally long for an unreachable cluster.
 pub(super) const LEADER_WAIT: Duration = Duration::from_millis(2500);
 
 /// The default of `--timeout`.
@@ -242,7 +242,7 @@ pub(super) fn run_to_end(command: impl Future<Output = Result<(), CliError>>) ->
     quietly(result)
 }
 
-/// Turns a command's result into a success if only the reader of its output has left.
+/// Passes on a command's result, but treats a closed output pipe (an error with exit code 0) as success.
 ///
 /// # Errors
 /// Any other error of the command.

@@ -9,7 +9,8 @@ use super::admin::AdminFlags;
 use super::connect::{print, quietly};
 use crate::http::explain::{Explanation, Health};
 
-/// The number of partitions that are explained in full. The others get one line, since a few causes explain them all.
+/// The number of partitions that are explained in full. The others get one line each, since they usually have the same
+/// causes.
 const DETAILED_MAX: usize = 5;
 
 /// Flags of `millrace explain`.
@@ -36,7 +37,7 @@ pub(super) fn run(args: &ExplainArgs) -> CliResult {
     quietly(print(args.flags.json, &json!(explanation), || text(&explanation)))
 }
 
-/// Escapes a name for a path, so that any argument reaches the broker as the name of a topic.
+/// Percent-encodes a topic name, so that characters such as `/` or `?` cannot change the URL's meaning.
 fn escaped(name: &str) -> String {
     let escape = |byte: u8| match byte {
         b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'_' | b'.' => char::from(byte).to_string(),

@@ -15,7 +15,8 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    /// Prints `obstacle` when the outage has lasted for [`NOTICE`]. `None` ends the outage.
+    /// Prints `obstacle`, the error that the command is blocked by, once the outage has lasted for [`NOTICE`]. `None`
+    /// means that the outage is over.
     pub(super) fn update(&mut self, now: Duration, obstacle: Option<&ClientError>) {
         let Some(obstacle) = obstacle else {
             *self = Self::default();

@@ -84,8 +84,8 @@ fn number(text: &str) -> Option<Result<Timestamp, String>> {
     Some(Timestamp::from_nanosecond(nanoseconds).map_err(|_| too_large()))
 }
 
-/// Reads `YYYYMMDDhhmm` or `YYYYMMDDhhmmss` in the years 1970 to 2099. As milliseconds, these numbers would be times in
-/// 1976 or centuries ahead.
+/// Parses `YYYYMMDDhhmm` or `YYYYMMDDhhmmss` in the years 1970 to 2099. Such a number is hardly meant as milliseconds
+/// since 1970, which would be a time in 1976 or centuries ahead.
 fn compact_date(text: &str) -> Option<DateTime> {
     let (day, time) =
         text.split_at_checked(8).filter(|(_, time)| matches!(time.len(), 4 | 6) && !time.contains('.'))?;

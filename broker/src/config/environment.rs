@@ -28,8 +28,8 @@ pub fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
-/// Applies the configuration keys that are set by environment variables. An unknown variable is reported and ignored,
-/// since the operator does not control the whole environment.
+/// Applies the configuration keys that are set by environment variables. An unknown `MILLRACE_` variable causes only a
+/// warning, since tools such as Kubernetes also add variables.
 pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: &mut Values) {
     let flags = FLAGS.map(|(name, key)| (name.to_owned(), key));
     let keys: BTreeMap<String, &'static str> =

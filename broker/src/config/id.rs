@@ -1,4 +1,5 @@
-//! The settings that identify a broker: its data directory, and the id and rack that it or the cluster file may supply.
+//! The settings that identify a broker: its data directory, id and rack. The id may come from the data directory, and
+//! the rack from the cluster file.
 
 use std::path::PathBuf;
 
@@ -19,7 +20,7 @@ impl Config {
         self.broker.get("node.id").or_else(|| self.broker.get("broker.id")).map(|_| own_id(&self.broker))
     }
 
-    /// Sets `node.id` to the id of the data directory, so that all cores and tools see that id.
+    /// Sets `node.id` to `id`, the broker id that belongs to the data directory, so that all cores and tools see it.
     pub(crate) fn set_id(&mut self, id: BrokerId) -> Result<(), StartError> {
         let id = id.to_string();
         self.broker = BrokerConfig::new(self.broker.iter().chain([("node.id", id.as_str())]))

@@ -61,8 +61,11 @@ pub(super) fn settle(values: &mut Values) {
     }
 }
 
-/// Returns an error text if `controllers` lists several Kafka controllers but no other broker is named. The broker
-/// would start standalone, and clients would spread their records over unconnected brokers.
+/// Returns an error text if `controllers` lists several Kafka controllers but neither `cluster.file` nor `cluster.join`
+/// is set.
+///
+/// Such a file was written for a cluster. Yet each broker would start standalone, and clients would spread their
+/// records over unconnected brokers.
 fn others(values: &Values, controllers: &str) -> Option<String> {
     let controllers: Vec<&str> = controllers.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
     if controllers.len() < 2 || ["cluster.file", "cluster.join"].iter().any(|key| values.known.contains_key(*key)) {

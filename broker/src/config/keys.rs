@@ -1,4 +1,4 @@
-//! Loads `cluster.key.file`, and follows its changes so that a key can be rotated without a restart (membership G4).
+//! Loads `cluster.key.file`, and rereads it periodically so that keys can be rotated without a restart (membership G4).
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
@@ -11,10 +11,11 @@ use millrace_metadata::config::BrokerConfig;
 
 use crate::error::StartError;
 
-/// How often the file is read again. Its contents are compared, since a mounted secret changes by a symbolic link.
+/// How often the file is read again. Changes are detected by comparing contents, because a mounted secret is updated by
+/// swapping a symbolic link.
 const REREAD: Duration = Duration::from_millis(500);
 
-/// The cluster keys of this process. All clones see the same ring.
+/// The cluster keys of this process. All clones share one `KeyRing`, the set of keys in the file.
 #[derive(Debug, Clone, Default)]
 pub struct Keys(Option<Arc<KeyFile>>);
 
@@ -27,7 +28,7 @@ struct KeyFile {
 }
 
 impl Keys {
-    /// Reads the file that `cluster.key.file` names, if the key is set.
+    /// Reads the key file, if `cluster.key.file` is configured.
     pub(super) fn of(config: &BrokerConfig) -> Result<Self, StartError> {
         let Some(path) = config.value("cluster.key.file").map(PathBuf::from) else { return Ok(Self(None)) };
         let refused =
@@ -36,13 +37,15 @@ impl Keys {
         Ok(Self(Some(Arc::new(KeyFile { path, ring, follower: OnceLock::new() }))))
     }
 
-    /// The current ring; `None` without a key file. This never blocks, so callers ask again for each use.
+    /// Returns the current keys; `None` without a key file. This never blocks, so call it for each use and do not cache
+    /// the result.
     #[must_use]
     pub fn current(&self) -> Option<Arc<KeyRing>> {
         self.0.as_ref().map(|file| file.ring.load_full())
     }
 
-    /// Starts the thread that rereads the file, unless it runs already. It ends with the last clone of these keys.
+    /// Starts the thread that rereads the file, unless it runs already. The thread ends when the last clone of this
+    /// `Keys` is dropped.
     pub fn follow(&self) {
         let Some(file) = &self.0 else { return };
         file.follower.get_or_init(|| {
@@ -75,7 +78,7 @@ fn follow(file: &Weak<KeyFile>, end: &Receiver<()>) {
 }
 
 impl KeyFile {
-    /// Replaces the ring if the file has other keys. After an error the ring stays.
+    /// Loads the keys from the file again. On an error, the previous keys stay in use.
     fn reread(&self) -> Result<(), String> {
         let ring = Arc::new(read(&self.path)?);
         if self.ring.swap(Arc::clone(&ring)) != ring {

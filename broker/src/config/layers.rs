@@ -143,8 +143,8 @@ impl Values {
         self.known.get(key).map(|setting| setting.place.as_str())
     }
 
-    /// Builds the configuration from all values. If values contradict each other, records an error that names where one
-    /// of them was set.
+    /// Builds the configuration from all values. For each contradiction between values, records an error that names
+    /// where one of the conflicting values was set.
     pub(super) fn together(&mut self) -> BrokerConfig {
         let (config, errors) = BrokerConfig::gather(self.known.iter().map(|(key, setting)| (*key, &setting.value)));
         for error in errors {

@@ -22,8 +22,8 @@ pub(super) fn bound(broker: &BrokerConfig) -> Result<Vec<ListenerAddress>, Start
 /// protocol, unless `listener.security.protocol.map` says otherwise.
 const UNSUPPORTED: [&str; 3] = ["SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
-/// Refuses listeners with an unsupported protocol. A user who configures encryption or authentication must not get a
-/// listener without it.
+/// Refuses listeners with an unsupported security protocol. Otherwise a user who configured encryption or
+/// authentication would silently get a plaintext listener.
 pub(super) fn check_protocols(broker: &BrokerConfig, listeners: &[ListenerAddress]) -> Result<(), StartError> {
     let text = broker.value("listener.security.protocol.map").unwrap_or_default();
     let mut mapped = BTreeMap::new();
@@ -41,7 +41,8 @@ pub(super) fn check_protocols(broker: &BrokerConfig, listeners: &[ListenerAddres
             }
         }
     }
-    // A Kafka broker's protocol map lists all protocols. Check only those that a configured listener uses.
+    // Kafka's default protocol map also lists SSL and SASL, even if no listener uses them. So refuse only a protocol
+    // that a configured listener uses.
     let protocol = |listener: &ListenerAddress| mapped.get(&listener.name).unwrap_or(&listener.name).clone();
     match listeners.iter().find(|listener| UNSUPPORTED.contains(&protocol(listener).as_str())) {
         None => Ok(()),

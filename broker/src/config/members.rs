@@ -66,7 +66,7 @@ impl PeerAddress {
     }
 }
 
-/// Whether a broker stores records or is only a witness.
+/// Whether a broker stores records, or is a witness that only votes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberRole {
     /// Stores records.

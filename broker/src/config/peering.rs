@@ -1,4 +1,5 @@
-//! The settings by which a broker meets other brokers without a cluster file: its peer address, seeds and role.
+//! The settings with which a broker finds other brokers without a cluster file: its peer address, its role, and its
+//! seeds (the addresses in `cluster.join`).
 
 use millrace_cluster::join::MAX_SEEDS;
 use millrace_metadata::config::BrokerConfig;
@@ -8,7 +9,7 @@ use super::members::{Member, MemberRole, Members, PeerAddress};
 use super::own_id;
 use crate::error::StartError;
 
-/// The port for other brokers, unless another one is configured or this one is in use.
+/// The default port for connections from other brokers. If it is in use, a free port is chosen instead.
 pub const DEFAULT_PEER_PORT: u16 = 9792;
 
 const ADVERTISED: &str = "advertised.peer.listener";
@@ -16,13 +17,13 @@ const ADVERTISED: &str = "advertised.peer.listener";
 /// The value of `peer.listener` that opens no port.
 const OFF: &str = "off";
 
-/// The longest host name, in bytes. A knock with a longer one is refused.
+/// The longest host name, in bytes. Other brokers refuse a join request (knock) with a longer one.
 const MAX_HOST: usize = 255;
 
 /// Where a broker listens for other brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerListener {
-    /// Nowhere, so the broker stays alone.
+    /// No peer port is opened, so the broker runs standalone.
     Off,
     /// On the host of the first client listener, at a port that is free.
     Default,

@@ -60,8 +60,8 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, &name(code), message)
     }
 
-    /// The error for a failed change of membership. The request was well-formed, so a refusal is a conflict with the
-    /// state of the cluster.
+    /// The error for a failed change of membership. Most refusals become 409 Conflict, since the request is well-formed
+    /// and only the cluster's state forbids it.
     pub(super) fn of_membership(ItemError { code, message }: ItemError) -> Self {
         let status = match code {
             ErrorCode::BrokerIdNotRegistered | ErrorCode::ResourceNotFound => StatusCode::NOT_FOUND,

@@ -52,8 +52,10 @@ pub(crate) struct ForcedConfiguration {
     log_end_epoch: i32,
 }
 
-/// Gives up the lost voters of a partition: only the named ones vote from now on, and records that only the others have
-/// are lost. Refused while the partition has a leader, or had one in the last 10 s.
+/// Makes a partition continue without its lost voters. Only the brokers in `voters` vote from now on, and records that
+/// only the other replicas have are lost.
+///
+/// Refused while the partition has a leader, or had one in the last 10 s.
 #[utoipa::path(context_path = "/api/v1", tag = "topics", request_body = ForcedVoters,
     params(("name", description = "The topic's name"), ("partition", description = "The partition's number")),
     responses((status = 200, body = ForcedConfiguration), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]

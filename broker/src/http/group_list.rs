@@ -25,7 +25,7 @@ pub(crate) struct GroupList {
     unknown: Vec<UnknownGroups>,
 }
 
-/// Groups that may exist and are not listed.
+/// A coordinator that could not be asked, so any groups that it has are missing from the list.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct UnknownGroups {
     /// The coordinator; `null` while there is none.

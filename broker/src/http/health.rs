@@ -24,8 +24,10 @@ pub(crate) async fn live() -> HttpResponse {
     HttpResponse::Ok().json(Health { status: "alive", reason: None })
 }
 
-/// Whether clients should use this broker: not during its start and stop, and not while a member of a cluster cannot
-/// reach a majority. Partitions without a leader don't count, since the others are served.
+/// Whether clients should use this broker. It is not ready while it starts or stops, or while it cannot reach a
+/// majority of its cluster.
+///
+/// Leaderless partitions do not affect readiness, since the other partitions are still served.
 #[utoipa::path(tag = "health", responses((status = 200, body = Health), (status = 503, body = Health)))]
 #[get("/health/ready")]
 pub(crate) async fn ready(state: Data<State>) -> HttpResponse {

@@ -55,7 +55,8 @@ pub(crate) async fn describe_operation(state: Data<State>, number: Path<u64>) ->
     find(&state, *number).map(Json)
 }
 
-/// Cancels an operation. Finished moves stay, and the others return to their brokers.
+/// Cancels an operation. Partitions that have finished moving stay where they are; those still moving return to their
+/// original brokers.
 #[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("number", description = "The operation's number")),
     responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
 #[delete("/cluster/operations/{number}")]
@@ -73,7 +74,8 @@ pub(crate) async fn cancel(state: Data<State>, number: Path<u64>) -> Result<Json
         (status = "default", body = ErrorBody)))]
 #[post("/cluster/finalize")]
 pub(crate) async fn finalize(state: Data<State>, request: HttpRequest) -> Result<Json<Finalized>, ApiError> {
-    // A browser lets any web page send a POST without asking the server first, unless its type is JSON.
+    // Protect against cross-site requests. A browser lets any web page send a POST without a CORS preflight, unless the
+    // content type is one such as JSON. So require JSON from browsers, which send `Origin`.
     if request.headers().contains_key(ORIGIN) && request.content_type() != "application/json" {
         return Err(ApiError::bad(&"a request from a web page needs the content type application/json"));
     }
@@ -81,7 +83,8 @@ pub(crate) async fn finalize(state: Data<State>, request: HttpRequest) -> Result
     Ok(Json(Finalized { feature_level: state.shared.node.directory.image().membership().feature_level }))
 }
 
-/// Removes a broker at once. Refused while it has a replica or a witness, or is an acceptor.
+/// Removes a broker at once. Refused while it hosts a replica or a witness, or is an acceptor (votes on metadata
+/// changes).
 #[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("id", description = "The broker's id")),
     responses((status = 204), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]
 #[delete("/brokers/{id}")]

@@ -1,4 +1,5 @@
-//! The JSON form of an operation and of the request for one. The command line uses the same types.
+//! The JSON types for cluster operations (drain, decommission and so on), and for requests to begin one. The command
+//! line uses the same types.
 
 use millrace_cluster::{Directory, Progress};
 use millrace_metadata::Image;
@@ -23,7 +24,7 @@ pub(crate) enum Kind {
     Heal,
 }
 
-/// The aim of an operation. A request for an aim that is in progress returns that operation.
+/// A request to begin an operation. If the same operation is already in progress, that one is returned instead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewOperation {
@@ -48,7 +49,7 @@ impl NewOperation {
         Self { kind, broker, with: None, replicas: None, reduce_replicas: false, bytes_per_second: None }
     }
 
-    /// The aim as the metadata log stores it.
+    /// Validates the request, and converts it to the form that the metadata log stores.
     ///
     /// # Errors
     /// Names a field that is missing, out of range, or meaningless for the kind.
@@ -81,11 +82,11 @@ impl NewOperation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum OperationState {
-    /// It is in progress. A drain stays so until its broker restarts.
+    /// It is in progress. A drain remains in this state until its broker restarts.
     Running,
     /// It reached its aim.
     Done,
-    /// An operator cancelled it, or its lost broker returned.
+    /// An operator cancelled it, or it was a `heal` and the lost broker came back.
     Cancelled,
 }
 
@@ -117,9 +118,10 @@ pub(crate) struct Operation {
     pub(crate) bytes_per_second: Option<u64>,
     /// Whether it is in progress.
     pub(crate) state: OperationState,
-    /// The number of its moves that have finished.
+    /// The number of partition reassignments that the operation has completed.
     pub(crate) moved: u64,
-    /// The executor's last report; `null` before the first one and after the end.
+    /// The latest progress report of the broker that executes the operation; `null` before the first report and after
+    /// the operation has ended.
     pub(crate) progress: Option<OperationProgress>,
 }
 
@@ -128,7 +130,8 @@ pub(crate) struct Operation {
 pub(crate) struct OperationProgress {
     /// The broker that executes the operation.
     pub(crate) executor: i32,
-    /// The partitions that must still move. For a drain, those that the broker leads and another replica could lead.
+    /// The partitions that must still move. For a drain: the partitions that the broker still leads although another
+    /// replica could take over.
     pub(crate) partitions_left: u64,
     /// The bytes that must still be copied.
     pub(crate) bytes_left: u64,
@@ -179,7 +182,8 @@ impl Operation {
         image.membership().ended.iter().map(|one| Self::new(&one.operation, one.ended.into(), None))
     }
 
-    /// Whether there is nothing left to wait for: the operation has ended, or is a drain that has reached its aim.
+    /// Whether there is nothing left to wait for: the operation has ended, or is a drain with no leadership left to
+    /// hand over.
     pub(crate) fn is_settled(&self) -> bool {
         let has_none_left = self.progress.as_ref().is_some_and(|progress| progress.partitions_left == 0);
         self.state != OperationState::Running || (self.kind == Kind::Drain && has_none_left)

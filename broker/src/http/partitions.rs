@@ -32,10 +32,10 @@ pub(crate) struct Partition {
     /// The high watermark; `null` while there is no leader, or it does not answer.
     high_watermark: Option<i64>,
     /// The replica on the broker that sent this response; `null` if it has none. After the loss of a majority, the
-    /// operator compares the surviving replicas by this.
+    /// operator uses this field to compare the surviving replicas.
     replica: Option<LocalReplica>,
-    /// The ranges of corrupt records in this broker's replica that wait for their repair: the first offset of each, and
-    /// the one after its last.
+    /// The offset ranges of corrupt records in this broker's replica that await repair, each as start (inclusive) and
+    /// end (exclusive).
     damaged: Vec<[i64; 2]>,
 }
 

@@ -1,6 +1,6 @@
 //! The state of the cluster on one page: brokers, acceptors, feature level and operations.
 //!
-//! The answer needs no other broker, so it also comes while a majority is missing.
+//! The response is built from local state only, so it is available even while no majority is reachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub(crate) struct ClusterStatus {
     pub(crate) broker_id: i32,
     /// The number of metadata entries that this broker has applied.
     pub(crate) metadata_epoch: u64,
-    /// Whether the cluster serves clients. A new cluster opens when most of its founders have joined.
+    /// Whether the cluster serves clients. A new cluster does so once a majority of its founding brokers has joined.
     pub(crate) open: bool,
     /// The finalized feature level.
     pub(crate) feature_level: u16,
@@ -61,19 +61,20 @@ pub(crate) struct BrokerStatus {
     pub(crate) role: Option<String>,
     /// `active`, `joining`, `draining`, `leaving` or `lost`.
     pub(crate) state: String,
-    /// Whether it is the responding broker, or has a session with that.
+    /// Whether the responding broker has a session with this broker. True for the responding broker itself.
     pub(crate) reachable: bool,
-    /// `alive`, `suspect` or `down`, by gossip, which asks third brokers too; `null` if gossip has not listed it.
+    /// The broker's liveness according to gossip, which also probes it through other brokers: `alive`, `suspect` or
+    /// `down`. `null` if gossip does not know the broker.
     pub(crate) gossip: Option<String>,
-    /// Its last gossiped figures.
+    /// The load that the broker last reported through gossip.
     pub(crate) load: Option<BrokerLoad>,
-    /// Whether it is an acceptor.
+    /// Whether it is an acceptor, that is, votes on metadata changes.
     pub(crate) acceptor: bool,
-    /// The highest feature level that its last process supports; `null` until it registers.
+    /// The highest feature level that it supported when it last registered; `null` until it registers.
     pub(crate) feature_level: Option<u16>,
     /// The number of its replicas, including those that are being added or removed.
     pub(crate) replicas: u64,
-    /// The number of its witnesses.
+    /// The number of partitions for which it is a witness: it votes, but stores no records.
     pub(crate) witnesses: u64,
     /// The number of partitions that it leads.
     pub(crate) leaderships: u64,
@@ -107,7 +108,8 @@ pub(crate) async fn cluster_status(state: Data<State>) -> Json<ClusterStatus> {
     let (membership, acceptors) = (image.membership(), image.acceptors());
     let outdated = if membership.is_finalized() { Vec::new() } else { outdated_brokers(&image) };
     let counts = counts(&image, directory);
-    // A broker of the cluster file has a session, or attempts at one, before the log names it.
+    // Also list the peers that this broker is connected to or is dialing. A broker from the cluster file is dialed even
+    // before it appears in the metadata log.
     let report = shared.peer_report();
     let dialed = report.sessions.iter().map(|(id, _)| *id).filter(|id| !image.membership().has_removed_id(*id));
     let named = image.brokers().keys().chain(membership.admitted.keys()).copied();
@@ -129,7 +131,8 @@ pub(crate) async fn cluster_status(state: Data<State>) -> Json<ClusterStatus> {
     })
 }
 
-/// Whether this broker reaches a majority of the acceptors. A broker on another data directory is not the acceptor.
+/// Whether this broker reaches a majority of the acceptors (the voters of the metadata log). An acceptor whose broker
+/// now runs on a different data directory does not count.
 pub(super) fn has_majority(shared: &ServerState, image: &Image) -> bool {
     let report = shared.peer_report();
     let processes = report.sessions.iter().filter_map(|(_, status)| status.session).chain([shared.me()]);

@@ -1,4 +1,5 @@
-//! The admin interface of a broker that waits for its cluster. A supervisor that got no answer would restart it.
+//! A minimal admin interface for a broker that is still waiting to join its cluster. Without it, liveness probes would
+//! get no answer, and a supervisor such as Kubernetes would restart the broker.
 
 use std::net::TcpListener;
 use std::pin::pin;
@@ -11,7 +12,8 @@ use super::error::ApiError;
 use super::health;
 use crate::error::StartError;
 
-/// How long a join may take before the interface answers. Requests wait in the kernel for a faster one.
+/// The minimal interface starts only if joining takes longer than this. Until then, requests wait in the socket's
+/// backlog, and after a fast join the full interface answers them.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The most connections while the broker waits.
@@ -19,7 +21,8 @@ const CONNECTIONS_MAX: usize = 16;
 
 const REASON: &str = "the broker waits to join a cluster; its log names the cause";
 
-/// Answers on `listener` until `entering` ends: the broker is alive, not ready, and has nothing else to show.
+/// Runs `entering`, which joins the cluster, and meanwhile serves `listener`. The liveness check succeeds; the
+/// readiness check and all other requests get 503.
 ///
 /// # Errors
 /// The error of `entering`, or the server's threads cannot be started.

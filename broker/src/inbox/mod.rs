@@ -1,9 +1,11 @@
 //! The queues from other threads to one arbiter.
 //!
-//! *Parcels* come from other arbiters in batches, at the cost of one lock and at most one wake-up per turn of the
-//! sender. Calls are refused when too many are queued. Other parcels are always accepted, since they result from work
-//! already admitted. *Completions* come from the storage threads over a bounded channel. A storage thread blocks while
-//! the channel is full, but an arbiter never blocks, so the two cannot deadlock.
+//! *Parcels* come from other arbiters in batches, which costs one lock and at most one wake-up per turn of the sender.
+//! Calls (requests from one core to another) are refused when too many are queued. Other parcels are always accepted,
+//! since they result from work already admitted.
+//!
+//! *Completions* come from the storage threads over a bounded channel. A storage thread blocks while the channel is
+//! full, but an arbiter never blocks, so the two cannot deadlock.
 
 pub(crate) mod countdown;
 pub(crate) mod parcel;
@@ -62,7 +64,7 @@ impl Inbox {
         })
     }
 
-    /// Queues a parcel without checking the inbox's bound, so the parcel must not be a call.
+    /// Queues a parcel even if the inbox is full. Calls must go through `send_batch` instead, which enforces the limit.
     pub(crate) fn send(&self, parcel: Parcel) {
         self.parcels.lock().queue.push(parcel);
         self.wake();

@@ -25,9 +25,9 @@ pub(crate) enum Parcel {
     Accept(Box<Accepted>),
     /// Serve a request that the broker sends to itself.
     Local(LocalRequest),
-    /// Submit a command of the broker's own code to the metadata store.
+    /// Submit a command to the metadata store that the broker itself has issued, not a Kafka client.
     Command(Box<OwnCommand>),
-    /// Ask a replica to force a configuration.
+    /// Ask a replica to force a configuration, so that its partition continues without the lost voters.
     Force(ForceRequest),
     /// Publish the lengths of the actors' queues, for `/metrics`.
     Sample(Countdown),
@@ -66,7 +66,7 @@ pub(crate) struct LocalRequest {
     pub(crate) reply: oneshot::Sender<Bytes>,
 }
 
-/// A command of the broker's own code, with the channel for its result.
+/// A metadata command that the broker itself has issued, with the channel for its result.
 #[derive(Debug)]
 pub(crate) struct OwnCommand {
     pub(crate) command: Command,

@@ -55,7 +55,7 @@ pub(crate) fn text(
     text
 }
 
-/// Returns the command that starts another broker of this cluster, with a heading.
+/// Returns a heading and an example command line that adds another broker to this cluster.
 fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
     let key = config.broker.value("cluster.key.file").map(|file| format!(" --set cluster.key.file={file}"));
     let join = format!("millrace serve --join {peer}{}", key.unwrap_or_default());

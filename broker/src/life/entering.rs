@@ -1,4 +1,7 @@
-//! The first step of a start: it finds the cluster and the broker id of the data directory (membership J1, J2, J9).
+//! The first step of startup: determines the cluster and the broker id that the data directory belongs to (membership
+//! J1, J2, J9).
+//!
+//! Seeds are the addresses in `--join`. A blank directory is one that belongs to no cluster yet.
 //!
 //! | the directory | without seeds | with seeds |
 //! | --- | --- | --- |
@@ -33,7 +36,7 @@ pub(super) struct Entered {
     /// `None` if the peer port is turned off.
     pub(super) port: Option<PeerPort>,
     pub(super) role: BrokerRole,
-    /// The members that a broker which has just joined was told of.
+    /// The other brokers' addresses, as learned while joining. Empty unless this broker has just joined.
     pub(super) contacts: Vec<Contact>,
 }
 
@@ -77,7 +80,8 @@ pub(super) async fn enter(
     Ok(Entered { data_dir, port, role: role.unwrap_or_default(), contacts })
 }
 
-/// Replays the metadata journal without changing it. Returns `None` after an error, which the start reports later.
+/// Replays the metadata journal without changing it. Returns `None` after an error, which startup reports later, when
+/// it opens the journal for writing.
 fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
     let has_logs = !disk.list(Path::new(TOPICS_DIR)).map_or_else(|error| error.is_not_found(), |logs| logs.is_empty());
     let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(disk)));
@@ -86,7 +90,8 @@ fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
     let (_, records, _) = Journal::open(&overlay, Path::new(METADATA_DIR), "metadata", options).ok()?;
     let mut replay = Replay::new(Local::default());
     records.iter().try_for_each(|record| replay.feed(record)).ok()?;
-    // Logs without a journal are no empty cluster: the journal was lost.
+    // An empty journal next to partition logs means that the journal was lost. Do not mistake that for an empty
+    // cluster.
     Some(replay.restore().ok()?.image).filter(|image| image.epoch() > 0 || !has_logs)
 }
 
@@ -94,7 +99,10 @@ fn registration(image: &Image, directory: DirectoryId) -> Option<&Broker> {
     image.brokers().values().find(|broker| broker.directory == directory)
 }
 
-/// Makes the directory blank if it has founded an empty cluster alone, and the seeds belong to another (membership J9).
+/// Abandons this directory's cluster if the broker founded it alone, it has no topics, and the seeds belong to another
+/// cluster or have the original of which this directory is a copy (membership J9).
+///
+/// Returns the directory's new, clusterless state in that case, and `None` if the broker keeps its cluster.
 async fn give_up_false_start(
     config: &Config,
     disk: &dyn Disk,
@@ -123,7 +131,8 @@ async fn give_up_false_start(
     }
 }
 
-/// Founds or joins a cluster, and binds the directory to it. Returns the contacts of the members.
+/// Founds or joins a cluster, and records the cluster id and broker id in the data directory. Returns the members'
+/// addresses.
 async fn join(config: &Config, disk: &dyn Disk, blank: Blank, port: &PeerPort) -> Result<Vec<Contact>, StartError> {
     joining::store_blank(disk, blank)?;
     let options = JoinOptions {
@@ -145,7 +154,8 @@ async fn join(config: &Config, disk: &dyn Disk, blank: Blank, port: &PeerPort) -
     Ok(contacts)
 }
 
-/// Opens the directory. If it belongs to no cluster yet, it gets the cluster of the file, or a new one.
+/// Opens the directory. If it belongs to no cluster yet, it gets the cluster id from the cluster file, or else a new
+/// random one.
 fn open(config: &Config, locked: LockedDir) -> Result<DataDir, StartError> {
     let named = config.members.as_ref().map(|members| members.cluster_id.clone());
     let cluster_id = named.clone().unwrap_or_else(|| banner::cluster_id(random::uuid()));
@@ -168,7 +178,8 @@ fn settle_id(config: &mut Config, identity: &Identity, registered: Option<&Broke
         Some(stored) if joined.is_some() => {
             Err(StartError::WrongBroker { path: config.absolute_data_dir(), stored, configured })
         }
-        // The replay of the journal refuses an id that differs from the registered one.
+        // Either the ids agree, or the configured id differs from the one registered in the metadata journal. The
+        // journal's replay reports that mismatch later.
         _ => Ok(()),
     }
 }

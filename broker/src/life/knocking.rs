@@ -1,5 +1,7 @@
-//! Hosts the cores that knock at the seeds before the broker starts. They run in the task of the start, so a signal
-//! ends them at any moment.
+//! Runs the state machines that contact the seeds (the addresses in `--join`) before the broker starts. They send
+//! knocks: single request-response exchanges between brokers that have no session.
+//!
+//! They run inside the startup task, so a signal can cancel them at any moment.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -28,7 +30,8 @@ use crate::peer::knock::{self, MAX_KNOCKS};
 /// The pause between two rounds of [`ask_seeds`], and after a failed accept.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Runs the core of a blank broker until it has a place in a cluster. The caller stores that place.
+/// Runs the `Joiner` of a broker without a cluster until it has founded or joined one. Returns the cluster id and
+/// broker id, which the caller must store.
 pub(super) async fn join(
     config: &Config,
     disk: &dyn Disk,
@@ -44,7 +47,8 @@ pub(super) async fn join(
         loop {
             let mut effects = Vec::new();
             joiner.borrow_mut().step(clock.now(), event, &mut effects);
-            // This loop never yields, so no knock is answered before a new name is durable.
+            // `JoinEffect::Name` stores which broker this one has chosen as the cluster's founder. That choice must be
+            // durable before another broker learns of it. This loop never yields, so no request is answered in between.
             for effect in effects {
                 match effect {
                     JoinEffect::Knock { token, to, knock } => knocks.push(async move {
@@ -68,7 +72,8 @@ pub(super) async fn join(
     answering(config, port, |knock| joiner.borrow_mut().answer(knock), drive).await?
 }
 
-/// Knocks at the seeds until `loner` has decided whether it keeps its cluster.
+/// Queries the seeds until `loner`, a broker that has founded a cluster alone, has decided whether to keep that
+/// cluster.
 pub(super) async fn ask_seeds(config: &Config, port: &PeerPort, loner: &Loner) -> Result<LonerDecision, StartError> {
     let ask = async {
         let (clock, knock, seeds) = (Clock::start(), loner.knock(), &config.peering.seeds);
@@ -88,7 +93,8 @@ pub(super) async fn ask_seeds(config: &Config, port: &PeerPort, loner: &Loner) -
     answering(config, port, |_| Some(loner.answer()), ask).await
 }
 
-/// Answers the knocks of other brokers until `work` ends. Later knocks wait in the kernel for the running broker.
+/// Runs `work`, and meanwhile answers other brokers' knocks (join requests) with `answer`. Connections that arrive
+/// afterwards wait in the socket's backlog until the started broker accepts them.
 async fn answering<T>(
     config: &Config,
     port: &PeerPort,

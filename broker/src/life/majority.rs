@@ -12,7 +12,7 @@ use crate::server_state::ServerState;
 /// How often to check whether a majority of the brokers is reachable.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// How often a broker that has joined checks whether it may serve clients.
+/// How often a broker that has joined a cluster checks at startup whether it may begin to serve clients.
 const OPENING_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Logs which brokers this broker is waiting for, and starts a task that logs when it reaches or loses a majority. The
@@ -49,8 +49,11 @@ async fn watch(shared: Arc<ServerState>) {
     }
 }
 
-/// Waits until this broker has registered and its cluster is open. Clients would otherwise see an empty cluster, or one
-/// that may yet lose against another (membership J8).
+/// Waits until this broker has registered and its cluster is open, that is, a majority of the founding brokers has
+/// joined.
+///
+/// Clients would otherwise see an empty cluster, or one that may still be abandoned in favor of another cluster founded
+/// at the same time (membership J8).
 pub(super) async fn until_open(shared: &ServerState) {
     let mut reminder = Reminder::new(shared.clock.instant());
     loop {

@@ -1,5 +1,8 @@
-//! The knocks of a running broker: it answers those of others, and greets the members that it lacks a session with
-//! (membership J3, G7). It also notices its own removal.
+//! Sends and answers knocks while the broker runs. A knock is a single request between brokers without a session,
+//! either to join the cluster or to announce an address (membership J3, G7).
+//!
+//! The broker announces its address to each member that it has no session with. It also detects its own removal from
+//! the cluster.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,14 +26,15 @@ use crate::server_state::{Expulsion, ServerState};
 /// How often the broker checks for missing sessions and for its removal.
 const TICK: Duration = Duration::from_millis(100);
 
-/// The state that the two tasks share.
+/// The state shared by the task that answers knocks (`serve`) and the task that sends them (`greet`).
 struct Door {
     shared: Arc<ServerState>,
     keys: Keys,
     me: Member,
 }
 
-/// Starts the tasks that answer and send knocks. The thread of the peer sockets fills `knocks`.
+/// Starts the tasks that answer and send knocks (join requests and address announcements). `knocks` delivers the
+/// incoming ones, which the peer socket thread has accepted.
 pub(super) fn start(
     shared: &Arc<ServerState>,
     keys: Keys,
@@ -54,7 +58,7 @@ impl Door {
                     let answer = async |knock| Some(self.answer(knock).await);
                     match TcpStream::from_std(stream) {
                         Ok(stream) => serving.push(knock::serve(&self.keys, stream, Some(first), answer)),
-                        Err(error) => tracing::warn!(%error, "cannot answer the knock of another broker"),
+                        Err(error) => tracing::warn!(%error, "cannot answer another broker's join or address request"),
                     }
                 }
             }
@@ -130,8 +134,8 @@ fn log(from: &PeerAddress, answer: &BoundAnswer) {
         Verdict::Noted => {}
         Verdict::Admitted(id) => tracing::info!(%id, peer = %from, "admitted a broker"),
         Verdict::Later(why) | Verdict::Duplicate(why) | Verdict::Refused(why) => {
-            tracing::warn!(%from, why, "refused the knock of another broker")
+            tracing::warn!(%from, why, "refused another broker's join or address request")
         }
-        Verdict::Removed => tracing::warn!(%from, "refused the knock of a broker that was removed from the cluster"),
+        Verdict::Removed => tracing::warn!(%from, "refused a request from a broker that was removed from the cluster"),
     }
 }

@@ -61,7 +61,7 @@ pub(super) fn open(
     Ok((store, journal))
 }
 
-/// Returns the brokers that found the cluster if the journal is empty.
+/// Returns the cluster's founding brokers. The metadata store uses them only if its journal is empty.
 fn founders(config: &Config, identity: &Identity) -> Members {
     let founder = |one: &CoFounder| Founder {
         directory: one.directory_id,
@@ -91,8 +91,10 @@ fn check_reach(config: &Config, entered: &Entered, image: &Image) -> Result<(), 
     Ok(())
 }
 
-/// Returns the acceptors if only a cluster file tells how to reach them. The journal has all addresses once the
-/// upgrade is finalized (membership J13).
+/// Returns the acceptors (the voters of the metadata log) if this broker needs a cluster file to reach them, and `None`
+/// otherwise.
+///
+/// Once the upgrade is finalized, the journal holds all addresses and no file is needed (membership J13).
 fn deciders_without_address(image: &Image, me: BrokerId) -> Option<Vec<BrokerId>> {
     let mut deciders: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
     deciders.sort_unstable();

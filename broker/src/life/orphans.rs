@@ -39,12 +39,14 @@ pub(crate) fn find(disk: &dyn Disk, image: &Image, wal: &Wal, me: ReplicaKey) ->
     Ok(Orphans::find(image, &remembered, &found, me))
 }
 
-/// Durably drops the orphans from the write-ahead log. Also removes the data of retired replicas right away, since
-/// their partitions may be assigned to this broker again once it is serving.
+/// Durably drops the orphans from the write-ahead log.
+///
+/// Also removes the data of retired replicas (those reassigned away from this broker). That cannot be left to the
+/// background, since their partitions may be assigned to this broker again once it is serving.
 ///
 /// # Errors
-/// The write-ahead log cannot be written; then no directory may be removed. Or the data of a retired replica cannot be
-/// removed; a future replica of that partition would mistake the stale data for its own.
+/// Fails if the write-ahead log cannot be written; the caller must then remove no directory. Also fails if the data of
+/// a retired replica cannot be removed, since a future replica of that partition would mistake it for its own.
 pub(crate) fn forget(
     orphans: &Orphans,
     disk: &dyn Disk,

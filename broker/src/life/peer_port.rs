@@ -15,7 +15,7 @@ use crate::peer::knock::is_loopback;
 #[derive(Debug)]
 pub(crate) struct PeerPort {
     pub(crate) listener: TcpListener,
-    /// The address that this broker tells the others.
+    /// The peer address that this broker advertises to other brokers.
     pub(crate) address: PeerAddress,
 }
 
@@ -23,8 +23,8 @@ pub(crate) struct PeerPort {
 /// the broker's last registration.
 ///
 /// # Errors
-/// A configured address cannot be bound. The default address gives way to any free port instead, since several
-/// standalone brokers may share a machine.
+/// A configured address cannot be bound. It is no error if the default port is in use: any free port is bound instead,
+/// since several standalone brokers may share a machine.
 pub(super) fn bind(
     config: &Config,
     bound: &[ListenerAddress],
@@ -72,8 +72,9 @@ fn first_free(own: &ListenerAddress, ports: &[u16]) -> io::Result<(TcpListener, 
     Err(failure)
 }
 
-/// Binds the first address that this machine has. If that one is in use, the next is not tried: two brokers would then
-/// share one name and port, such as `localhost:9792` by IPv4 and by IPv6.
+/// Binds the first of `addresses` that exists on this machine, and fails if that address is in use.
+///
+/// Trying the next one would let two brokers share a name and port, such as `localhost:9792` over IPv4 and IPv6.
 fn bind_any(addresses: &[SocketAddr]) -> io::Result<TcpListener> {
     let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host has no address");
     for address in addresses {
@@ -88,7 +89,8 @@ fn bind_any(addresses: &[SocketAddr]) -> io::Result<TcpListener> {
 fn advertised_host(config: &Config, bound: &[ListenerAddress]) -> String {
     let host_name = banner::host_name();
     let first = config.advertised.endpoints(bound, &host_name).into_iter().next().map(|endpoint| endpoint.host);
-    // A peer port on every interface is meant for other machines, even if the clients are served on loopback only.
+    // The peer port binds every interface, so it is meant for other machines. If clients are served on loopback only,
+    // advertise the machine's host name to peers instead of the clients' loopback address.
     let is_local_only = bound.first().is_some_and(|first| is_loopback(&first.host));
     first.filter(|host| !(is_local_only && is_loopback(host))).unwrap_or(host_name)
 }

@@ -92,7 +92,8 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
     })
 }
 
-/// Starts the thread of the peer sockets and the knocks; `None` if `peer.listener` is off.
+/// Starts the peer socket thread, and the tasks that handle join requests and address announcements (knocks). Returns
+/// `None` if `peer.listener` is off.
 ///
 /// # Errors
 /// When it cannot be started.

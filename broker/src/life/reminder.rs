@@ -1,4 +1,4 @@
-//! Paces the warnings of a broker that waits for other brokers.
+//! Limits how often a broker warns that it is waiting for other brokers.
 
 use std::time::Duration;
 

@@ -95,7 +95,8 @@ async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
     if expulsion == Some(Expulsion::Superseded) { Err(StartError::Superseded { path }) } else { Ok(()) }
 }
 
-/// Marks the data directory, so that a later start is refused even if the journal lacks the removal.
+/// Records in the data directory that the cluster has removed this broker. A later start is then refused even if the
+/// removal never reached the local metadata journal.
 fn note_removal(data_dir: &DataDir) {
     tracing::warn!(
         "this broker was removed from the cluster and stops; its data directory is kept, and may be deleted"
@@ -195,8 +196,10 @@ fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: 
     FrontState::new(directory, settings, random::seed())
 }
 
-/// Waits, for a limited time, until the partitions of this broker have leaders. A broker that has joined first waits
-/// for its cluster to be open, however long that takes.
+/// Waits, for a limited time, until the partitions of this broker have leaders.
+///
+/// If the broker entered its cluster through seeds (`has_joined`), it first waits, without a time limit, until it has
+/// registered and the cluster is open to clients.
 async fn led(shared: &ServerState, has_joined: bool) {
     if has_joined {
         majority::until_open(shared).await;

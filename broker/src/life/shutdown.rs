@@ -5,8 +5,8 @@
 //! -> close the sockets to other brokers -> stop replicas (flush) -> stop storage threads -> clean-shutdown marker -> stop arbiters
 //! ```
 //!
-//! Clients learn the new leaders before their connections are closed. Replicas continue to follow until the peer
-//! sockets are closed, since a leader on another broker would otherwise wait for a stopped replica.
+//! Clients learn the new leaders before their connections are closed. Followers keep fetching until the peer sockets
+//! are closed. If they stopped earlier, their leaders on other brokers would keep waiting for them.
 //!
 //! Another Ctrl-C ends the process at once; the next start then recovers as after a crash.
 

@@ -90,8 +90,8 @@ const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 /// error for each invalid request. `log.level` can override them.
 const HTTP_SERVER: &str = "actix_server=warn,actix_http::h1::dispatcher=off";
 
-/// These crates were part of `millrace_node` in 0.1. They inherit its log level unless the filter names them
-/// explicitly.
+/// These crates inherit the log level of `millrace_node` unless the filter names them. That keeps filters written for
+/// release 0.1 working, where their code was part of `millrace_node`.
 const ONCE_IN_NODE: [&str; 2] = ["millrace_cluster", "millrace_replica"];
 
 /// Returns the filter for `log.level`.

@@ -30,8 +30,10 @@ pub(crate) const AGAIN: Duration = Duration::from_millis(20);
 struct Begun {
     arrived: usize,
     missing: usize,
-    /// When the request last made progress, and the bytes received by then. Progress means receiving another [`SMALL`]
-    /// bytes. The time is also reset while the broker itself pauses reading for lack of memory.
+    /// The time of the request's last progress, and the bytes received by then. Progress means another [`SMALL`] bytes.
+    ///
+    /// The time is also renewed while the broker pauses reading for lack of memory, so that the pause does not count as
+    /// a client stall.
     moved: (Instant, usize),
 }
 

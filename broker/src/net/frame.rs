@@ -106,8 +106,8 @@ impl FrameReader {
             ..READ_ROOM => usual,
             _ => TRUSTED_LENGTH,
         };
-        // The length prefix may be false: beyond `trust` bytes, the buffer grows only when it is full, and at most
-        // doubles.
+        // A client may announce a length that it never sends. So allocate at most `trust` bytes in advance. Beyond
+        // that, grow the buffer only when it is full, and at most double it.
         let trusted = missing.min(trust.saturating_sub(arrived).max(arrived));
         let free = self.buffer.capacity() - arrived;
         let enough = if arrived < trust { free >= trusted } else { free > 0 };

@@ -1,4 +1,5 @@
-//! Lets the broker's own code submit a command that has no Kafka request, such as an admission or an operation.
+//! Lets the broker submit metadata commands for which Kafka has no request, such as admitting a new broker or beginning
+//! a drain.
 
 use std::time::Duration;
 
@@ -9,11 +10,12 @@ use tokio::sync::oneshot;
 use crate::inbox::parcel::{OwnCommand, Parcel};
 use crate::server_state::ServerState;
 
-/// How long to wait for the result. The metadata log gives up earlier, and then names the cause.
+/// How long to wait for the result. The metadata log's own timeout is shorter, so callers normally get its error, which
+/// names the cause.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Submits `command` to the metadata store and waits for its result. After a success, this broker's image contains the
-/// change. The store's queue bounds the number of pending commands.
+/// Submits `command` to the metadata store and waits for its result. After a success, this broker's copy of the
+/// metadata contains the change. The store's queue bounds the number of pending commands.
 pub(crate) async fn submit(shared: &ServerState, command: Command) -> CommandResult {
     let (reply, result) = oneshot::channel();
     shared.inbox(shared.placement.metadata()).send(Parcel::Command(Box::new(OwnCommand { command, reply })));

@@ -1,5 +1,7 @@
-//! The UDP socket of gossip, on the address of the peer listener. Datagrams are sealed and opened here, so that the
-//! arbiter of the sessions sees only authentic ones (`docs/internals/gossip.md`).
+//! The UDP socket of gossip, on the address of the peer listener.
+//!
+//! Outgoing datagrams are sealed (protected with the cluster key) here, and incoming ones are verified. So the sessions
+//! actor sees only authentic datagrams (`docs/internals/gossip.md`).
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -27,7 +29,7 @@ use crate::random;
 
 const _: () = assert!(MAX_PAYLOAD + SEAL_LENGTH <= MAX_DATAGRAM, "every payload can be sealed");
 
-/// The least time between two warnings about datagrams that no key opens.
+/// The minimum interval between two warnings about datagrams that match none of the cluster keys.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The age at which the addresses of a host name are looked up again.
@@ -48,7 +50,8 @@ pub(super) struct Datagrams {
     socket: UdpSocket,
     local: SocketAddr,
     keys: Keys,
-    /// The cluster's tag, and its ring if it has no key file. A new cluster has no id when the socket is bound.
+    /// A hash of the cluster id, and the keys derived from that id, which are used if there is no key file. Set on
+    /// first use, because a new cluster has no id yet when the socket is bound.
     cluster: OnceCell<(ClusterTag, Arc<KeyRing>)>,
     lookups: RefCell<BTreeMap<BrokerId, Lookup>>,
     next_warning: Cell<Instant>,
@@ -82,7 +85,7 @@ impl Datagrams {
         }))
     }
 
-    /// The cluster's tag and the current ring; `None` until the metadata name the cluster.
+    /// Returns the hash of the cluster id and the current keys; `None` while the metadata has no cluster id yet.
     fn ring(&self, io: &Io) -> Option<(ClusterTag, Arc<KeyRing>)> {
         let image = io.directory.image();
         let id = Some(image.cluster_id()).filter(|id| !id.is_empty())?;
@@ -90,7 +93,8 @@ impl Datagrams {
         Some((*tag, self.keys.current().unwrap_or_else(|| Arc::clone(keyless))))
     }
 
-    /// Seals and sends a payload, or drops it. It never waits, since gossip repeats whatever matters.
+    /// Protects a payload with the cluster key and sends it. Drops it rather than wait, since gossip repeats all
+    /// important information.
     pub(super) fn send(&self, io: &Io, to: BrokerId, payload: &[u8]) {
         if io.is_mute() {
             return;
@@ -125,7 +129,8 @@ impl Datagrams {
 
     /// Receives datagrams for as long as the thread runs.
     pub(super) async fn receive(self: Rc<Self>, io: Rc<Io>) {
-        // The extra byte shows that a datagram is too long, since the kernel truncates it silently.
+        // The kernel silently truncates a datagram to the buffer's size. One extra byte makes oversized datagrams
+        // detectable.
         let mut buffer = [0; MAX_DATAGRAM + 1];
         loop {
             match self.socket.recv_from(&mut buffer).await {
@@ -170,8 +175,8 @@ fn count((datagrams, bytes): &(Counter, Counter), datagram: &[u8]) {
     bytes.increment(datagram.len() as u64);
 }
 
-/// The first of a host's addresses that a socket bound to `local` can reach. An address of the socket's own family
-/// comes first. A socket on all IPv6 interfaces also reaches IPv4, by mapped addresses.
+/// Returns the first of a host's addresses that a socket bound to `local` can reach, preferring the socket's own IP
+/// version. A socket bound to `[::]` also reaches IPv4, through IPv4-mapped addresses.
 fn target(local: SocketAddr, addresses: &[SocketAddr]) -> Option<SocketAddr> {
     let mapped = |address: &SocketAddr| match address.ip() {
         IpAddr::V4(ip) if local.ip().is_unspecified() => {

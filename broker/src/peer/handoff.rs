@@ -1,8 +1,9 @@
 //! The queues between the actor of the sessions and the thread of the peer sockets.
 //!
-//! Neither side blocks on the other. The [`SocketQueue`] stays short, since the sessions queue at most one send window
-//! plus one frame per connection. If it fills up anyway, a connection that writes to it is reset. [`Arrivals`] are
-//! limited by a memory budget per connection: when that is used up, reading pauses until the actor catches up.
+//! Neither side blocks on the other. The [`SocketQueue`] stays short, since flow control lets the sessions actor queue
+//! at most one send window plus one frame per connection. If the queue fills up anyway, a further frame is dropped and
+//! its connection is reset. [`Arrivals`] are limited by a memory budget per connection: when that is used up, reading
+//! pauses until the actor catches up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -35,7 +36,7 @@ pub(crate) struct Batch {
     pub(crate) effects: Vec<SocketEffect>,
     /// Connections that must be reset, because a frame for them was dropped.
     pub(crate) overflowed: BTreeSet<LinkId>,
-    /// The payloads of gossip, with their receivers.
+    /// Outgoing gossip payloads, each with its destination broker.
     pub(crate) datagrams: Vec<(BrokerId, Bytes)>,
 }
 

@@ -1,4 +1,8 @@
-//! The sockets of a knock: one connection, four frames. `millrace_cluster::join` makes all decisions.
+//! The socket I/O of a knock: a single request to a broker without a session, to join its cluster or announce an
+//! address.
+//!
+//! Each knock uses its own connection and four frames: opening, challenge, request and answer. `millrace_cluster::join`
+//! makes all decisions.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -18,16 +22,18 @@ use super::dial::is_itself;
 use crate::config::Keys;
 use crate::random;
 
-/// The time limit for connecting, and for each frame that needs no decision.
+/// The time limit for connecting, and for each frame except the answer, which may have to wait for the metadata log.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The time limit for a lookup. The system's resolver asks its second name server after five seconds.
+/// The time limit for a DNS lookup. It is long because the system's resolver waits five seconds before it tries the
+/// second name server.
 const LOOKUP: Duration = Duration::from_secs(12);
 
-/// How long a member may take to admit a broker. The caller waits for [`PATIENCE`] longer.
+/// How long a cluster member may take to admit a joining broker. The joining broker waits for the answer this long plus
+/// [`PATIENCE`].
 pub(crate) const ADMISSION: Duration = Duration::from_secs(4);
 
-/// The most addresses of one name that are knocked at.
+/// If a host name resolves to several addresses, at most this many are contacted.
 const MAX_ADDRESSES: usize = 16;
 
 /// The most knocks that a broker answers at once.
@@ -36,7 +42,7 @@ pub(crate) const MAX_KNOCKS: usize = 128;
 /// An accepted connection, with the first frame of its knock.
 pub(crate) type Knocking = (std::net::TcpStream, Bytes);
 
-/// Why a knock has no answer. Each text continues a sentence about the other broker.
+/// Why a request to another broker (a knock) got no answer. In the messages, "it" is the other broker.
 #[derive(Debug, Error)]
 enum Failure {
     #[error("{0}")]
@@ -70,13 +76,14 @@ pub(crate) async fn knock(keys: &Keys, to: &PeerAddress, knock: &Knock) -> Answe
     for result in results {
         match result {
             Ok(answer) => answers.push(answer),
-            // A name often has an IPv6 address at which nothing listens, so any other failure says more.
+            // A host name often has an IPv6 address at which nothing listens. So report an I/O error only if no address
+            // failed in a more informative way.
             Err(error @ Failure::Io(_)) => failure = failure.or(Some(error)),
             Err(error) => failure = Some(error),
         }
     }
     if let Some(Failure::Exchange(why)) = &failure {
-        tracing::warn!(%to, %why, "a knock at another broker has failed");
+        tracing::warn!(%to, %why, "a join or address request to another broker has failed");
     }
     if answers.is_empty() {
         return Err(failure.map_or_else(|| "the name has no address".to_owned(), |error| error.to_string()));
@@ -134,12 +141,13 @@ pub(crate) async fn serve(
     };
     match served.await {
         Ok(()) => {}
-        Err(Failure::Exchange(why)) => tracing::warn!(from, %why, "refused the knock of another broker"),
-        Err(error) => tracing::debug!(from, %error, "a knock has ended early"),
+        Err(Failure::Exchange(why)) => tracing::warn!(from, %why, "refused another broker's join or address request"),
+        Err(error) => tracing::debug!(from, %error, "an incoming join or address request has ended early"),
     }
 }
 
-/// Tells the other broker if its key is the cause of an error.
+/// Returns `result` unchanged. If it is an error about the cluster key, first sends the other broker a refusal frame,
+/// so that both can log the reason.
 async fn refusing<T>(result: Result<T, KnockError>, stream: &mut TcpStream) -> Result<T, KnockError> {
     if let Some(refusal) = result.as_ref().err().and_then(Exchange::refusal) {
         let _closed = write(stream, &refusal).await;
@@ -179,7 +187,8 @@ pub(crate) fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
-/// A connection to one of the machine's own addresses has that address at both ends.
+/// Whether a connection from `local` to `remote` leaves this machine. A connection to one of the machine's own
+/// addresses has the same address at both ends, or goes to loopback.
 fn is_other_machine(local: IpAddr, remote: IpAddr) -> bool {
     local != remote && !remote.to_canonical().is_loopback()
 }

@@ -158,9 +158,10 @@ impl Link {
         io.arrivals.push(SessionsEvent::Peer { broker: self.broker, event });
     }
 
-    /// Passes received frames to the sessions actor, starting with any already buffered in `reader`. Keepalives are
-    /// dropped unless they are the connection's first frame: every read is already reported as a sign of life, even in
-    /// the middle of a long frame.
+    /// Passes received frames to the sessions actor, starting with any already buffered in `reader`.
+    ///
+    /// Keepalives are not passed on, except as the connection's first frame. The actor does not need them, because
+    /// every read is already reported to it as a sign of life, even in the middle of a long frame.
     async fn reading(&self, io: &Io, mut read: ReadHalf<'_>, mut reader: FrameReader) -> io::Result<()> {
         reader.limit(MAX_FRAME);
         reader.trust();

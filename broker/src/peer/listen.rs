@@ -1,4 +1,5 @@
-//! Accepts connections from other brokers. Each must begin with a hello or a knock, within a time and size limit.
+//! Accepts connections from other brokers. The first frame must be a hello (which begins a session) or a knock (a
+//! request to join or to announce an address), within a time and size limit.
 
 use std::io;
 use std::rc::Rc;
@@ -70,7 +71,8 @@ async fn greet(io: Rc<Io>, mut stream: TcpStream) {
         }
     };
     if is_knock(&frame) {
-        // An answer may wait for the metadata log, so another thread gives it. A caller that is dropped knocks again.
+        // Answering a knock (such as a join request) may have to wait for the metadata log, so pass the connection to
+        // another thread. If that thread's queue is full, the connection is dropped and the sender retries.
         let _busy = stream.into_std().map(|stream| io.knocks.try_send((stream, frame)));
         return;
     }

@@ -36,7 +36,8 @@ const DRAIN: Duration = Duration::from_secs(1);
 /// How often to check whether all connections have ended.
 const POLL: Duration = Duration::from_millis(5);
 
-/// The most lookups at a time for brokers that no cluster file lists. Their threads start on demand.
+/// The maximum number of concurrent DNS lookups for brokers that are not in the cluster file. Each lookup needs a
+/// thread, which is started on demand.
 const JOINED_NAMES: usize = 128;
 
 /// Everything needed to start the peer socket thread.
@@ -45,7 +46,7 @@ pub(crate) struct Parts {
     pub(crate) listener: TcpListener,
     /// The brokers of the cluster file, if there is one.
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
-    /// The queue to the task that answers knocks.
+    /// The queue to the task that answers knocks (join requests and address announcements).
     pub(crate) knocks: mpsc::Sender<Knocking>,
     /// Socket effects from the sessions actor.
     pub(crate) queue: Arc<SocketQueue>,
@@ -94,7 +95,8 @@ impl Io {
         link
     }
 
-    /// The peer address of `broker`. The cluster file comes first, since it may name a relay or another interface.
+    /// The peer address of `broker`. An address in the cluster file overrides the one that the broker announced, since
+    /// it may name a relay or another interface.
     pub(super) fn address_of(&self, broker: BrokerId) -> Option<PeerAddress> {
         let listed = self.members.as_ref().and_then(|members| members.load().address(broker).cloned());
         listed.or_else(|| self.directory.contacts().get(broker)?.address.to_string().parse().ok())

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use millrace_storage::{Finding, JournalError, JournalReport, LogCheck, Severity};
 use serde_json::{Value, json};
 
-/// The "next start" text of a finding that would prevent the broker from starting, such as an unreadable file.
+/// The value of `Finding::next_start` for a problem that keeps the broker from starting, such as an unreadable file.
 pub(super) const REFUSES: &str = "refuses to start";
 
 /// The findings in a data directory.
@@ -25,7 +25,7 @@ impl Report {
         Self { root: root.to_owned(), partitions: 0, segments: 0, bytes: 0, findings: Vec::new() }
     }
 
-    /// Adds a finding that concerns a whole file.
+    /// Adds a finding about a whole file. `what` is the problem, and `next_start` is how a starting broker handles it.
     pub(super) fn add(&mut self, severity: Severity, file: &Path, what: impl Into<String>, next_start: &str) {
         let (file, next_start) = (file.to_owned(), next_start.to_owned());
         self.findings.push(Finding { severity, file, position: None, offset: None, what: what.into(), next_start });

@@ -1,4 +1,5 @@
-//! Begins operations, or attaches to them, and waits for their end. A signal ends only the wait.
+//! Begins cluster operations, or attaches to running ones, and waits until they end. A signal such as Ctrl-C stops the
+//! waiting, but the operations continue.
 
 use serde_json::json;
 
@@ -11,13 +12,15 @@ use crate::http::operation::{NewOperation, Operation, OperationState};
 use crate::http::status::ClusterStatus;
 use crate::signals::Signals;
 
-/// Begins an operation for each request. After a refusal no further one begins, and those before it go on.
+/// Begins an operation for each request. If the cluster refuses one, the remaining requests are not sent, but the
+/// operations already begun continue.
 ///
 /// # Errors
 /// A request was refused, an operation was cancelled, or no broker answers any more.
 pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bool) -> CliResult {
     let status: ClusterStatus = flags.ask("GET", "cluster/status", None)?;
-    // A broker without partitions exits at once when it is removed, so the broker that is asked goes last.
+    // Send the request about the broker that serves these requests last. If that broker has no partitions, its removal
+    // makes it exit at once, and it could not take the remaining requests.
     wanted.sort_by_key(|one| (one.broker == Some(status.broker_id), one.broker));
     wanted.dedup();
     if wanted.len() > 1 {
@@ -55,7 +58,8 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
     })
 }
 
-/// Refuses a list of brokers to remove before the first of them leaves, since a removal cannot be undone.
+/// Checks the whole list of brokers before any is decommissioned, since a removal cannot be undone. Fails if a broker
+/// is unknown, or if no broker would be left to hold data.
 fn check_list(status: &ClusterStatus, wanted: &[NewOperation]) -> Result<(), CliError> {
     let is_known = |id: &i32| {
         status.brokers.iter().any(|broker| broker.id == *id)

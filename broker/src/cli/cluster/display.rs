@@ -12,7 +12,7 @@ use crate::cli::complain;
 use crate::cli::connect::{CliError, print};
 use crate::http::operation::{Kind, Operation, OperationState};
 
-/// The least time between two lines about an operation, unless it waits for something else.
+/// The minimum interval between two progress lines of an operation. A new reason for waiting is printed at once.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The progress of the operations that a command waits for. Dropping it removes the bars.
@@ -82,7 +82,8 @@ fn bar(operation: &Operation) -> ProgressBar {
 fn draw(bar: &ProgressBar, operation: &Operation) {
     let left = operation.progress.as_ref().map(|progress| progress.partitions_left);
     if let Some(left) = left.or_else(|| (operation.state == OperationState::Done).then_some(0)) {
-        // The length never shrinks: a drain counts no moves, and the two figures are not from the same moment.
+        // Never shrink the bar's total. `moved + left` can fall, because a drain does not count `moved`, and because
+        // the two numbers are sampled at different times.
         let length = operation.moved.saturating_add(left).max(bar.length().unwrap_or(1));
         bar.update(|state| {
             state.set_len(length);
@@ -132,7 +133,7 @@ pub(super) fn progress(operation: &Operation) -> String {
     text
 }
 
-/// The line that a command prints about an operation at its end.
+/// Returns the line that summarizes an operation: its title and its state. Commands print it when they finish.
 pub(super) fn verdict(operation: &Operation) -> String {
     format!("{}: {}", title(operation), progress(operation))
 }

@@ -1,7 +1,7 @@
-//! Follows operations to their end, also while the broker that was asked is away.
+//! Polls cluster operations until they end, even while the broker named by `--admin` is unreachable.
 //!
-//! The admin interfaces of the other brokers listen only on their own machines. So the command then reads the state of
-//! the operations from their ports for clients.
+//! In that case the command asks the other brokers through their Kafka listeners. It cannot use their admin interfaces,
+//! which listen only on loopback addresses.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl<'a> Follower<'a> {
         Self { flags, cluster_id: &status.cluster_id, others }
     }
 
-    /// Updates and shows the operations until each has ended or is a complete drain.
+    /// Polls and shows the operations until all have ended. A drain counts as ended once no leadership is left to move.
     ///
     /// # Errors
     /// No broker has reported on the operations for the timeout, or the output is closed.
@@ -69,7 +69,7 @@ impl<'a> Follower<'a> {
         let flags = self.flags.within(POLL_SECONDS);
         let asked = tokio::task::spawn_blocking(move || flags.ask::<Vec<Operation>>("GET", "cluster/operations", None));
         let answer = asked.await.map_err(|error| error.to_string())?;
-        // The further lines of the error are advice for a command that has not reached any broker.
+        // Keep only the error's first line. The rest is advice on finding a broker, but this command has found one.
         let listed = answer.map_err(|error| error.to_string().lines().next().unwrap_or_default().to_owned())?;
         let key = |one: &Operation| (one.number, one.kind, one.broker);
         let find = |old: &Operation| listed.iter().find(|new| key(new) == key(old)).cloned();
@@ -95,8 +95,9 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// Replaces each unsettled operation by its newer state, and returns whether all were found. A settled one stays so,
-/// even if a broker that lags reports an older state.
+/// Replaces each unfinished operation by the state that `find` returns for it, and returns whether all were found.
+///
+/// Finished operations are skipped, since a lagging broker may still report them as running.
 fn update(operations: &mut [Operation], find: impl Fn(&Operation) -> Option<Operation>) -> bool {
     let mut has_all = true;
     for operation in operations.iter_mut().filter(|operation| !operation.is_settled()) {

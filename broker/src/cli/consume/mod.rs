@@ -84,7 +84,8 @@ async fn consume(args: &ConsumeArgs) -> Result<(), CliError> {
     }
 }
 
-/// Returns [`CLOSE_WAIT`] after the first signal, or at a second Ctrl-C. `received` is a signal that has already come.
+/// Waits until [`CLOSE_WAIT`] has passed since the first signal, or until a second Ctrl-C, and returns the error to
+/// exit with. `received` is the first signal, if it has already arrived.
 async fn give_up_closing(signals: &mut Signals, received: Option<Ending>) -> CliError {
     let signal = match received {
         Some(signal) => signal,

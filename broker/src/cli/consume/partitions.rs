@@ -12,7 +12,7 @@ use super::start::some;
 use crate::cli::connect::{CliError, EXIT_UNREACHABLE, advice};
 use crate::cli::outage::NOTICE;
 
-/// How the error begins when `--exit-at-end` gives up.
+/// The start of the error message when `--exit-at-end` gives up.
 pub(super) const NOT_ALL_READ: &str = "not all records were read";
 
 /// The partitions without a connection to a leader, each with the reason.
@@ -74,7 +74,7 @@ impl Partitions {
         wanted.map(|one| TopicPartition::new(Arc::clone(&self.topic), one.partition)).collect()
     }
 
-    /// Applies the current state of the `wanted` partitions.
+    /// Records which of the `wanted` partitions are now leaderless (those in `unreached`), and returns the changes.
     pub(super) fn update(&mut self, now: Duration, wanted: Vec<TopicPartition>, unreached: &Unreached) -> Changes {
         let mut changes = Changes::default();
         for partition in wanted {
@@ -104,7 +104,7 @@ impl Partitions {
         some(&numbers.iter().filter_map(text).collect::<Vec<_>>())
     }
 
-    /// Returns the error for giving up these partitions, or `None` if none of them is leaderless.
+    /// Returns the error to exit with when these partitions cannot be read, or `None` if none of them is leaderless.
     pub(super) fn failure(&self, numbers: &[i32]) -> Option<CliError> {
         let (_, hint) = advice(&numbers.iter().find_map(|number| self.leaderless.get(number))?.cause);
         Some(CliError::with_code(EXIT_UNREACHABLE, format!("{NOT_ALL_READ}: {}\n  {hint}", self.explain(numbers))))

@@ -146,7 +146,8 @@ impl<'a> Run<'a> {
         if partitions.is_empty() {
             return Ok(());
         }
-        // Records may have arrived during the wait. Starting at the present end would skip them.
+        // Records may have arrived while the command waited for a leader, and starting at the current end offset would
+        // skip them. So count back from where the partitions ended when the command started.
         let late = match records_before_end(self.args).filter(|_| is_late) {
             Some(count) => Some(Range::before(&self.consumer, self.started, count, &partitions).await?.from),
             None => None,
@@ -186,7 +187,8 @@ impl<'a> Run<'a> {
         from.iter().try_for_each(|(partition, offset)| Ok(self.consumer.seek(partition, *offset)?))
     }
 
-    /// Lets the group read `partitions`. Postponed ones without a committed offset start at their offset in `from`.
+    /// Lets this group member read `partitions`. A partition that had to wait for a leader and has no committed offset
+    /// starts at its offset in `from`.
     async fn begin_in_group(&mut self, partitions: &[TopicPartition], from: &Offsets) -> Result<(), CliError> {
         if let Some(unread) = &mut self.unread {
             let ends = ends(&self.consumer, partitions).await?;
@@ -317,7 +319,8 @@ impl<'a> Run<'a> {
             );
         }
         let Some(unread) = &mut self.unread else { return Ok(()) };
-        // Compare positions with end offsets, since a partition's last offsets may hold no record that a poll returns.
+        // A partition's last offsets may hold no record that a poll returns, such as transaction markers. So also count
+        // a partition as fully read once the consumer's position has reached its end offset.
         let positions = self.consumer.positions();
         let position = |number: i32| positions.get(&TopicPartition::new(self.args.topic.as_str(), number)).copied();
         unread.retain(|number, end| position(*number).is_none_or(|position| position < *end));
@@ -382,8 +385,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// How many records before the end of each partition the command starts. `None` if it starts elsewhere, or does not
-/// wait for new records.
+/// Returns how many records before each partition's end the command starts reading. `None` if the start is not relative
+/// to the end, or with `--exit-at-end`.
 fn records_before_end(args: &ConsumeArgs) -> Option<i64> {
     match args.offset {
         _ if args.from_beginning || args.exit_at_end => None,

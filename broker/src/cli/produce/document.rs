@@ -9,7 +9,8 @@ use crate::cli::time;
 
 type Fields = Map<String, Value>;
 
-/// Numbers that are probably seconds since 1970. As milliseconds, they are times between January 1970 and March 1973.
+/// Timestamps in this range are probably seconds since 1970. Read as milliseconds, they would fall between January 1970
+/// and March 1973.
 const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 
 /// Fills in `record` from a line of JSON. A partition or timestamp already set in `record` overrides the JSON value.

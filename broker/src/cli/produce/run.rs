@@ -181,7 +181,8 @@ impl Run {
 
     /// Waits for all acknowledgements.
     async fn settle(&mut self) {
-        // Ignore the error for a closed producer: every record then already has its result, which the loop collects.
+        // `flush` fails if the producer is closed. That is harmless: every record then already has its result, and the
+        // loop below collects those.
         let _closed = self.producer.flush().await;
         while !self.unacknowledged.is_empty() {
             let outcome = first(&mut self.unacknowledged).await;

@@ -16,24 +16,24 @@ pub(super) struct TopicFacts {
     pub(super) min_in_sync: usize,
     /// Whether acks=all waits for every in-sync replica (`ack.policy=isr`).
     pub(super) waits_for_all: bool,
-    /// The broker that explains.
+    /// This broker, which builds the explanation.
     pub(super) me: BrokerId,
-    /// The brokers of the partitions, and the one that explains.
+    /// The facts about this broker and about each broker that hosts one of the partitions.
     pub(super) brokers: BTreeMap<BrokerId, BrokerFacts>,
     /// The kind of each operation in progress, by number.
     pub(super) operations: BTreeMap<u64, &'static str>,
-    /// Whether a majority of the acceptors is reachable.
+    /// Whether a majority of the acceptors (the brokers that vote on metadata changes) is reachable.
     pub(super) has_acceptors: bool,
 }
 
 /// The facts about one broker.
 #[derive(Debug, Clone, Default)]
 pub(super) struct BrokerFacts {
-    /// Whether it is the explaining broker, or has a session with that.
+    /// Whether the broker that builds the explanation has a session with this one. True for that broker itself.
     pub(super) has_session: bool,
     /// Its state according to gossip.
     pub(super) gossip: Option<Liveness>,
-    /// The brokers that it has no session with; `None` if it has not reported.
+    /// The brokers that this one has no session with; `None` if it did not answer the request for its state.
     pub(super) unreachable: Option<Vec<BrokerId>>,
     /// Whether an operation is removing it.
     pub(super) is_leaving: bool,
@@ -44,15 +44,15 @@ pub(super) struct BrokerFacts {
 pub(super) struct PartitionFacts {
     /// The partition's number.
     pub(super) number: i32,
-    /// Its brokers, and the move in progress.
+    /// The brokers assigned to the partition, and any reassignment in progress.
     pub(super) assignment: Assignment,
-    /// Its leader according to the explaining broker.
+    /// The partition's leader, as known to the broker that builds the explanation.
     pub(super) known_leader: Option<Leader>,
-    /// The in-sync replicas of the last leader that the explaining broker knew.
+    /// The last in-sync replicas known to the broker that builds the explanation, even if the leader is gone.
     pub(super) last_in_sync: Vec<BrokerId>,
-    /// The replicas that their brokers have reported.
+    /// The state of each replica, as reported by the broker that hosts it.
     pub(super) reports: BTreeMap<BrokerId, ReplicaReport>,
-    /// The voters that have had a new data directory since the partition was placed.
+    /// The voters whose data directory has been replaced since the partition was assigned to them.
     pub(super) wiped: Vec<BrokerId>,
 }
 
@@ -66,8 +66,8 @@ impl TopicFacts {
         self.brokers.get(&id)?.unreachable.as_deref()
     }
 
-    /// Whether the broker has reported, or any broker has a session with it. Gossip is no proof: it lists a broker as
-    /// alive for some seconds after its end.
+    /// Whether broker `id` is known to run: it has answered, or another broker has a session with it. Gossip is not
+    /// used, since it still lists a broker as alive for some seconds after it stops.
     pub(super) fn is_running(&self, id: BrokerId) -> bool {
         let reaches = |broker: &BrokerFacts| broker.unreachable.as_ref().is_some_and(|list| !list.contains(&id));
         self.brokers.get(&id).is_some_and(|broker| broker.has_session) || self.brokers.values().any(reaches)
@@ -81,7 +81,8 @@ impl TopicFacts {
 }
 
 impl PartitionFacts {
-    /// The leader with the greatest epoch. A broker's report about itself counts more than what others say about it.
+    /// Returns the known leader with the highest epoch. If a broker has reported its own state, other brokers' claims
+    /// that it leads are ignored.
     pub(super) fn leader(&self, topic: &TopicFacts) -> Option<Leader> {
         let named = self.reports.iter().filter_map(|(id, report)| {
             let broker = report.leader?;
@@ -99,8 +100,10 @@ impl PartitionFacts {
         self.assignment.hosts().count() / 2 + 1
     }
 
-    /// The number of records by which a follower's log is shorter than the leader's. If the follower has not reported,
-    /// the leader's figure for its slowest follower is used, provided that it can belong to no other.
+    /// Returns how many records `follower` is behind `leader`, or `None` if that is unknown.
+    ///
+    /// If the follower has not reported, only the leader's maximum lag over all followers is known. That value is
+    /// returned if all other replicas report a smaller lag, since it must then be this follower's.
     pub(super) fn lag(&self, leader: BrokerId, follower: BrokerId) -> Option<u64> {
         let led = self.reports.get(&leader)?;
         let behind = |report: &ReplicaReport| u64::try_from(led.log_end.saturating_sub(report.log_end)).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! The explanation of one partition, and the sentences that its cases share.
+//! The explanation of one partition, and the sentences used both for partitions with and without a leader.
 
 use indicatif::HumanCount;
 use millrace_cluster::Liveness;
@@ -21,14 +21,14 @@ pub(crate) enum Health {
     Slow,
     /// It serves clients, but tolerates fewer failures than it should.
     UnderReplicated,
-    /// It has a leader, but refuses writes, or those with acks=all.
+    /// It has a leader, but refuses either all writes or those with acks=all.
     Unwritable,
     /// The responding broker knows no leader that it can name to clients.
     Unavailable,
 }
 
 impl Health {
-    /// The word for people, which is also the one in JSON.
+    /// Returns the name used in both text and JSON output.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -66,7 +66,7 @@ pub(super) struct Findings<'a> {
 }
 
 impl<'a> Findings<'a> {
-    /// Begins with a healthy partition about which nothing is said.
+    /// Creates an empty explanation. The partition counts as healthy until a problem is recorded.
     pub(super) fn new(topic: &'a TopicFacts, partition: &'a PartitionFacts) -> Self {
         let written = PartitionExplanation {
             partition: partition.number,
@@ -87,7 +87,8 @@ impl<'a> Findings<'a> {
         push_once(&mut self.written.advice, advice);
     }
 
-    /// Notes a cause of ill health. The first of the worst causes becomes the summary.
+    /// Records a problem of severity `health`. If it is worse than all earlier ones, the summary becomes "It waits for
+    /// `awaited`."
     pub(super) fn wait(&mut self, health: Health, awaited: &str) {
         if health > self.written.health {
             (self.written.health, self.written.summary) = (health, format!("It waits for {awaited}."));
@@ -117,7 +118,8 @@ impl<'a> Findings<'a> {
         self.say(format!("Broker {id} is unreachable{gossip}."));
     }
 
-    /// Describes two running brokers without a session, and returns the words for their connection.
+    /// Adds a finding that two running brokers have no session with each other. Returns a phrase for the summary, which
+    /// completes "It waits for ...".
     pub(super) fn name_cut(&mut self, one: BrokerId, other: BrokerId) -> String {
         let pair = brokers(&[one, other]);
         self.say(format!(
@@ -128,8 +130,8 @@ impl<'a> Findings<'a> {
         format!("a session between {pair}")
     }
 
-    /// Describes the faults of a replica's disk, or a replica that its running broker lacks. Returns the words for the
-    /// remedy, if there is such a fault.
+    /// Adds findings if broker `id` has disk faults, or runs but has not opened its replica. In that case, returns a
+    /// phrase for the summary, which completes "It waits for ...".
     pub(super) fn name_faults(&mut self, id: BrokerId) -> Option<String> {
         let Some(report) = self.partition.reports.get(&id) else {
             return self.topic.has_reported(id).then(|| {
@@ -212,7 +214,7 @@ pub(super) fn brokers(ids: &[BrokerId]) -> String {
     }
 }
 
-/// A number of records in a sentence.
+/// Formats a count as "1 record" or "1,200 records".
 pub(super) fn records(count: u64) -> String {
     format!("{} record{}", HumanCount(count), if count == 1 { "" } else { "s" })
 }

@@ -1,4 +1,4 @@
-//! Collects the facts about a topic from this broker's directory and from the brokers of its partitions.
+//! Collects the facts about a topic from this broker's own state and from the brokers that host its partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -37,7 +37,8 @@ pub(super) async fn gather(state: &State, image: &Image, topic: &Topic, numbers:
     let assignments = || numbers.clone().filter_map(|number| Some((number, topic.assignment(number)?)));
     let ids: BTreeSet<BrokerId> = assignments().flat_map(|(_, one)| one.involved()).chain([me]).collect();
     let gossip = |id: BrokerId| directory.observed().gossip(id).map(|gossip| gossip.liveness);
-    // A broker without a session is asked too: its answer shows that only the network between brokers is cut.
+    // Also ask brokers that this one has no session with, unless gossip finds them down. The request goes to the client
+    // port, so an answer shows that the broker runs and only the peer connection is broken.
     let asked = ids.iter().copied().filter(|id| directory.is_reachable(*id) || gossip(*id) != Some(Liveness::Down));
     let answers = asked.map(|id| {
         let numbers = assignments().filter(|(_, one)| one.has_replica(id)).map(|(number, _)| number).collect();

@@ -1,4 +1,4 @@
-//! Tests of the reasoning: each case changes the facts of a healthy partition, and names the sentences to expect.
+//! Tests of the explanations. Each case changes the facts of a healthy partition, and lists the expected sentences.
 
 use millrace_cluster::{Leader, Liveness};
 use millrace_metadata::{Assignment, Reassignment};
@@ -12,7 +12,7 @@ fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
-/// Partition `t-7` on the brokers 1 to 3, which broker 4 explains.
+/// The facts about partition `t-7`, which has replicas on brokers 1 to 3. Broker 4 builds the explanation.
 struct Scene {
     topic: TopicFacts,
     partition: PartitionFacts,
@@ -60,7 +60,7 @@ impl Scene {
         self
     }
 
-    /// The broker does not answer at its port for clients.
+    /// Removes the reports of broker `id`, as if its client port did not answer. Its peer sessions stay up.
     fn silence(&mut self, id: i32) -> &mut Self {
         self.broker(id).unreachable = None;
         self.partition.reports.remove(&BrokerId(id));
@@ -79,7 +79,8 @@ impl Scene {
         (1..=4).filter(|other| *other != id).fold(self.silence(id), |scene, other| scene.cut(id, other))
     }
 
-    /// No replica knows a leader, but the explaining broker still has the last hint.
+    /// Makes all replicas report that there is no leader. Broker 4 still takes broker 1 for the leader, as long as it
+    /// has a session with broker 1.
     fn depose(&mut self) -> &mut Self {
         self.partition.reports.values_mut().for_each(|report| (report.leader, report.in_sync) = (None, Vec::new()));
         if !self.broker(1).has_session {
@@ -119,8 +120,8 @@ impl Scene {
     }
 }
 
-/// A change of the facts, the health, a part of the summary, and parts of the other sentences. A part that begins with
-/// `!` must not appear.
+/// A test case: a change to the healthy scene, the expected health, text expected in the summary, and texts expected in
+/// the findings or advice. A text that begins with `!` must not appear.
 type Case = (fn(&mut Scene) -> &mut Scene, Health, &'static str, &'static [&'static str]);
 
 fn check(cases: &[Case]) {

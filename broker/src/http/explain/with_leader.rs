@@ -6,7 +6,8 @@ use millrace_types::BrokerId;
 
 use super::findings::{Findings, Health, brokers, records};
 
-/// An in-sync follower counts as slow from this many records behind. Fewer are in flight under any heavy load.
+/// An in-sync follower counts as slow if it is at least this many records behind. A smaller lag is normal under heavy
+/// load.
 const SLOW_LAG: u64 = 10_000;
 
 /// Writes the findings. A healthy partition keeps only its summary.
@@ -58,7 +59,8 @@ fn check_follower(findings: &mut Findings<'_>, leader: &Leader, follower: Broker
         return findings.wait(Health::UnderReplicated, &awaited);
     }
     let report = findings.partition.reports.get(&follower);
-    // The two logs are read at different moments, so the leader's own figure has to confirm the lag.
+    // The leader and the follower report their log ends at different moments, which can exaggerate the lag. So cap it
+    // at the maximum lag that the leader itself has measured.
     let confirmed = findings.partition.reports.get(&leader.broker).map_or(0, |report| report.max_lag);
     let lag = findings.partition.lag(leader.broker, follower).unwrap_or(0).min(confirmed);
     if let Some(awaited) = check_contact(findings, leader.broker, follower) {
@@ -81,7 +83,8 @@ fn check_follower(findings: &mut Findings<'_>, leader: &Leader, follower: Broker
     }
 }
 
-/// Describes a replica that is not in sync, and the cause. Returns the words for the remedy.
+/// Adds findings about a replica that is not in sync. `state` completes "Broker N ...". Returns a phrase for the
+/// summary, which completes "It waits for ...".
 fn catch_up(findings: &mut Findings<'_>, leader: BrokerId, follower: BrokerId, state: &str) -> String {
     let lag = findings.partition.lag(leader, follower).map(|lag| format!(": it is {} behind", records(lag)));
     findings.say(format!("Broker {follower} {state}{}.", lag.unwrap_or_default()));
@@ -89,7 +92,8 @@ fn catch_up(findings: &mut Findings<'_>, leader: BrokerId, follower: BrokerId, s
     obstacle.unwrap_or_else(|| format!("broker {follower} to catch up"))
 }
 
-/// Describes a broker that the leader does not reach. Returns the words for the remedy, or `None` if it is reached.
+/// Returns `None` if the leader reaches broker `id`. Otherwise adds findings about the cause, and returns a phrase for
+/// the summary, which completes "It waits for ...".
 fn check_contact(findings: &mut Findings<'_>, leader: BrokerId, id: BrokerId) -> Option<String> {
     if findings.topic.is_running(id) {
         return findings.topic.is_cut(leader, id).then(|| findings.name_cut(leader, id));

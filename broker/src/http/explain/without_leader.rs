@@ -51,7 +51,8 @@ fn check_voter(findings: &mut Findings<'_>, id: BrokerId) -> bool {
     }
     let has_fault = findings.name_faults(id).is_some();
     let Some(report) = partition.reports.get(&id) else { return !has_fault };
-    // The assignment keeps the old directory after a refill, so only an empty log shows that none has happened.
+    // A broker stays in `wiped` even after a leader has refilled its log, because the assignment keeps the old
+    // directory id. So only an empty log shows that the broker still waits for its records.
     if partition.wiped.contains(&id) && report.log_end == 0 {
         findings.say(format!("Broker {id} has a new data directory, and votes only after a leader has refilled it."));
         return false;
@@ -60,7 +61,8 @@ fn check_voter(findings: &mut Findings<'_>, id: BrokerId) -> bool {
     !report.faults.contains(&DiskFault::Hung) && !report.faults.contains(&DiskFault::Failed)
 }
 
-/// A majority is connected. The voters still elect no replica that may lack acknowledged records.
+/// Explains a partition that has no leader although a majority is connected. Either an election is under way, or none
+/// of the `able` voters was in sync, so each may lack acknowledged records.
 fn await_election(findings: &mut Findings<'_>, able: &[BrokerId]) {
     let last_in_sync = &findings.partition.last_in_sync;
     if last_in_sync.is_empty() || last_in_sync.iter().any(|id| able.contains(id)) {
