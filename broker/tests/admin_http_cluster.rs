@@ -140,7 +140,8 @@ fn command(broker: &Broker, line: &str) -> Command {
     command
 }
 
-/// Runs a command, and checks its exit code and that its output or its errors contain each of `parts`.
+/// Runs a command, and checks that it exits with `code` and prints each of `parts`: to standard output if `code` is 0,
+/// and otherwise to standard error.
 fn run(broker: &Broker, line: &str, code: i32, parts: &[&str]) {
     let output = command(broker, line).output().expect("the binary runs");
     let printed = String::from_utf8_lossy(if code == 0 { &output.stdout } else { &output.stderr });
@@ -179,7 +180,7 @@ fn await_finalized(cluster: &Cluster) {
     until("a finalized cluster", || (get(cluster, 1, "cluster/status").1["finalized"] == true).then_some(()));
 }
 
-/// Waits until broker `id` finds this health in every partition of `t`, and returns the explanation of the first.
+/// Waits until broker `id` reports `health` for every partition of `t`. Returns its explanation of the first partition.
 fn await_health(cluster: &Cluster, id: usize, health: &str) -> Value {
     until(health, || {
         let (_, explained) = get(cluster, id, "topics/t/explain");
@@ -211,7 +212,7 @@ fn a_broker_alone_answers_every_command_of_membership() {
     assert_eq!(broker.json("POST", "/api/v1/cluster/operations", r#"{"kind": "drain"}"#).0, 400);
     assert_eq!(client.call(&UnregisterBrokerRequest::default().with_broker_id(9.into()), 0).error_code, 102);
 
-    // A form on any web page can send this request, so it must not finalize an upgrade.
+    // Any web page can make a browser send this request with a form. The broker must refuse it, and not finalize.
     let mut stream = std::net::TcpStream::connect(broker.admin).expect("the admin interface listens");
     let request = "POST /api/v1/cluster/finalize HTTP/1.0\r\nOrigin: null\r\nContent-Length: 0\r\n\r\n";
     stream.write_all(request.as_bytes()).expect("sent");
@@ -233,7 +234,8 @@ fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker()
     });
     run(cluster.broker(2), "cluster undrain 4", 0, &["broker 4 may lead partitions again"]);
 
-    // One partition has to move to broker 3, so the operation cannot end while that is away.
+    // Decommissioning broker 4 must move one partition to broker 3. Kill broker 3, so that the operation cannot end
+    // yet.
     cluster.kill(3);
     run(cluster.broker(1), "cluster decommission 4 44", 4, &["broker 44 is not registered, so no broker"]);
     run(cluster.broker(1), "cluster decommission 1 2 3 4 --reduce-replicas", 5, &["no broker would hold data"]);
@@ -328,7 +330,8 @@ fn partitions_elect_and_members_join_groups_without_a_majority_of_acceptors() {
 
 #[test]
 fn a_third_broker_names_the_pair_that_is_cut() {
-    // The broker with the lower id connects. A proxy without a target closes every connection.
+    // Broker 1 dials broker 2 through `proxy`. To cut the link, the test later points `proxy` at `dead_end`, a proxy
+    // without a target that closes every connection.
     let (proxy, dead_end) = (Proxy::new(), Proxy::new());
     let topic = SharedTopic { name: "t", partitions: PARTITIONS, configs: &[] };
     let cluster = Cluster::start_by(3, &[topic], &[], |from, to, address| {

@@ -15,7 +15,8 @@ use common::Broker;
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
-/// Returns the directory of a cleanly stopped broker, with a topic of at least three segments.
+/// Returns the data directory of a cleanly stopped broker, and the directory of its only partition, which has at least
+/// three segments.
 fn stopped() -> (TempDir, PathBuf) {
     let root = tempdir().expect("a directory");
     let broker = Broker::start(root.path(), &[]);
@@ -146,7 +147,8 @@ fn a_consumer_gets_an_error_for_a_corrupt_record() {
         let output = common::program().args(arguments).output().expect("the binary runs");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
-    // Until the scrub has found the corruption, the consumer receives the corrupt batch and detects it itself.
+    // Until the broker's background scan (scrub) finds the corruption, the consumer receives the corrupt batch and
+    // detects it itself. Retry until the broker refuses the fetch, so that the consumer times out.
     let (code, errors) =
         (0..100).map(|_| read()).find(|(_, errors)| errors.contains("timed out")).expect("found by the scrub");
     assert_eq!(code, Some(5), "{errors}");

@@ -65,7 +65,8 @@ impl Scene {
         common::commit(&mut client, "readers", "flushed", 0, 1);
         let acknowledged = TOPICS.iter().map(|(topic, _)| (*topic, Vec::new())).collect();
         let scene = Self { root: root.to_owned(), broker, client, acknowledged, next: 0 };
-        // Deleting this file later frees enough space for every topic and for the final stop.
+        // Create a filler file that takes up space. Deleting it later frees enough space for every topic and for the
+        // final stop.
         std::fs::write(scene.filler(), vec![0; 8 << 20]).expect("there is room yet");
         scene
     }

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 const TOPIC: &str = "dear";
 const REPLICAS: [i32; 3] = [1, 2, 4];
 
-/// Creates the topic with one partition on [`REPLICAS`]. The surviving brokers 1 and 3 are a majority for the metadata.
+/// Creates the topic with one partition on [`REPLICAS`]. The test later kills brokers 2 and 4. The partition then has
+/// no majority, but the metadata log still has one in brokers 1 and 3.
 fn create(cluster: &Cluster) {
     let replicas = REPLICAS.map(BrokerId).to_vec();
     let assignment = CreatableReplicaAssignment::default().with_partition_index(0).with_broker_ids(replicas);

@@ -1,5 +1,5 @@
-//! Tests that corrupt valid requests at each byte position in turn. The broker must answer or close the connection, and
-//! its memory must stay bounded.
+//! These tests take valid requests and corrupt them at each byte position in turn. The broker must answer or close the
+//! connection, and its memory must stay bounded.
 //!
 //! At each position, the request is either truncated or overwritten with a length of 2^31-1, in the fixed-width or the
 //! compact encoding.

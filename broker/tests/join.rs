@@ -18,7 +18,7 @@ use serde_json::json;
 
 const FIVE: [usize; 5] = [1, 2, 3, 4, 5];
 
-/// Runs a start that must fail, and waits for `reason` in its output.
+/// Starts a broker with `command`, and checks that it logs `reason` and exits with code 1.
 fn refused(command: Command, reason: &str) {
     let starting = Starting::run(command);
     starting.logged(reason);
@@ -33,7 +33,8 @@ fn has_topic(broker: &Broker, topic: &str) -> bool {
     broker.http("GET", &format!("/api/v1/topics/{topic}"), "").0 == 200
 }
 
-/// Checks that the running brokers are one open cluster, in which each has an id of its own and no id is left over.
+/// Checks that the running brokers form one cluster that serves clients. Each must have a distinct id, and the cluster
+/// must list no other broker.
 fn assert_one_cluster(joined: &Joined) {
     joined.await_sessions();
     let all: Vec<_> = joined.running().into_iter().map(|place| joined.status(place)).collect();
@@ -86,7 +87,7 @@ fn five_brokers_that_start_at_once_found_one_cluster() {
 #[test]
 fn brokers_find_each_other_at_new_addresses() {
     let mut joined = Joined::start(3, &[]);
-    // Nobody dials broker 3 at its new address unless it tells that address.
+    // Restart broker 3 at a new address. Only brokers with lower ids dial, so it must tell them the address itself.
     joined.take(3).kill();
     joined.move_peer(3);
     joined.run(3, &[], &[]);
@@ -328,13 +329,15 @@ fn five_brokers_found_one_cluster_through_delays_and_kills() {
         let mut kills = 1 + random.below(6);
         while kills > 0 || starting.iter().any(Option::is_none) {
             let at = random.below(5);
-            // Kills before the last start find only waiting brokers, so only later ones count.
+            // Count a kill only once all five brokers have been started. Before that, the brokers merely wait for their
+            // seeds, so a kill cannot interrupt the founding.
             if starting.iter().all(Option::is_some) {
                 kills -= 1;
             } else if starting[at].is_some() && random.below(4) > 0 {
                 continue;
             }
-            // Dropping a process kills it. The next start or kill follows at a random point of this start.
+            // Kill the broker by dropping it, and start it again. The random wait makes the next start or kill happen
+            // at a random point of this broker's startup.
             starting[at] = None;
             let begun = starting[at].insert(joined.begin(at + 1, &FIVE, &[]));
             begun.await_banner(random.delay_below(Duration::from_millis(150)));

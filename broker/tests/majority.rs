@@ -76,8 +76,10 @@ fn outcome(mut child: Child) -> (Option<i32>, String, String) {
     (output.status.code(), text(output.stdout), text(output.stderr))
 }
 
-/// Starts three brokers, each with one partition of `t`. The group `old` has read their first record `a`, but not `b`
-/// in the returned partition. Also returns the groups' coordinator, and the partition's leader, which is then killed.
+/// Starts three brokers, each with one partition of `t`, and kills the leader of one partition. Returns the cluster,
+/// that partition, the live broker that coordinates all groups, and the killed broker.
+///
+/// Every partition has a record `a`, which the group `old` has read. The lost partition also has an unread record `b`.
 fn cluster_with_a_lost_partition() -> (Cluster, usize, usize, usize) {
     let settings = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"];
     let mut cluster = Cluster::start(3, &[SharedTopic { name: "all", partitions: 1, configs: &[] }], &settings);
@@ -113,7 +115,7 @@ fn consume_from_the_end_skips_nothing_in_a_partition_that_comes_back() {
     for child in &mut readers {
         let notice = BufReader::new(child.stderr.as_mut().expect("piped")).lines().next().expect("a line");
         assert!(notice.expect("text").contains("has no leader"));
-        // Stop the reader, so that the record is written before it notices the leader.
+        // Pause the consumer, so that the next record is written before the consumer notices that the leader is back.
         signal(child.id(), Signal::STOP);
     }
     cluster.restart(lost);

@@ -1,6 +1,6 @@
 //! Tests operations with real processes, through the HTTP interface, while a producer runs.
 //!
-//! `MILLRACE_PARTITIONS` sets the number of further partitions on the broker that is decommissioned.
+//! `MILLRACE_PARTITIONS` sets how many idle partitions the decommissioned broker holds, besides those of the producer.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -41,7 +41,7 @@ fn await_operation(cluster: &Cluster, by: usize, number: u64, what: &str, is_met
     until(what, || Some(cluster.broker(by).json("GET", &format!("{OPERATIONS}/{number}"), "").1).filter(&is_met))
 }
 
-/// Waits until the operation is done. The deadline begins anew whenever it has moved a partition.
+/// Waits until the operation is done. The timeout starts over each time the operation moves a partition.
 fn await_done(cluster: &Cluster, by: usize, number: u64) {
     let mut last = Value::Null;
     while last["state"] != "done" {
@@ -64,7 +64,7 @@ fn holders(cluster: &Cluster, by: usize, topic: &str, count: usize) -> BTreeSet<
 #[test]
 fn a_decommission_ends_although_its_subject_its_executor_and_a_receiver_are_killed() {
     let mut cluster = start(5, 3, &[]);
-    // Three of five replicas are on any one broker.
+    // With 3 replicas on 5 brokers, each broker holds 3/5 of the partitions. Scale up so that it holds the set number.
     let partitions = usize::try_from(setting("MILLRACE_PARTITIONS", 12) * 5 / 3).expect("small");
     cluster.create(1, &SharedTopic { name: "idle", partitions, configs: &[] }, 3);
     cluster.await_in_sync(1, "idle", 3);
@@ -72,7 +72,8 @@ fn a_decommission_ends_although_its_subject_its_executor_and_a_receiver_are_kill
     let producer = produce(&cluster.bootstrap(), &progress);
     let mut acknowledged = progress.await_acknowledged(5_000);
 
-    // At this rate the operation outlasts the kills: it begins only one partition of the producer.
+    // At 1 byte per second, the operation begins to move only one of the producer's partitions. It is therefore still
+    // running during all the kills below.
     let begun = Instant::now();
     let number = begin(&cluster, 1, &json!({"kind": "decommission", "broker": 5, "bytes_per_second": 1}));
     let running =

@@ -194,7 +194,7 @@ fn no_record_is_lost_when_connections_are_cut() {
     assert!(cluster.metric(1, "millrace_peer_sessions_total") > 1.0, "there was something to lose");
 }
 
-/// Waits until broker `id` lists the brokers 1, 2 and 3 in these states of gossip, each with its load.
+/// Waits until broker `id` reports the gossip states `states` for the brokers 1, 2 and 3, and a load for each.
 fn await_gossip(cluster: &Cluster, id: usize, states: [&str; 3]) {
     until("the states of gossip", || {
         let (_, status) = cluster.broker(id).json("GET", "/api/v1/cluster/status", "");
@@ -210,7 +210,7 @@ fn gossip_goes_on_while_the_key_rotates_and_finds_a_killed_broker() {
     let (file, old, new) = (folder.path().join("keys"), "01".repeat(32), "02".repeat(32));
     std::fs::write(&file, &old).expect("written");
     let setting = format!("cluster.key.file={}", file.display());
-    // Host names make the brokers look up the addresses for their datagrams.
+    // Use host names, so that the test also covers the name lookup for gossip datagrams.
     let by_name = |_, _, address: &str| address.replace("127.0.0.1:", "localhost:");
     let mut cluster = Cluster::start_by(3, &[], &[&setting, "log.level=info"], by_name);
     (1..=3).for_each(|id| await_gossip(&cluster, id, ["alive"; 3]));

@@ -1,5 +1,5 @@
-//! Tests a cluster of two data brokers and a witness. Either data broker may be killed, and a replica that lacks
-//! acknowledged records must not become leader.
+//! Tests a cluster of two data brokers and a witness, which votes but stores no records. Either data broker may be
+//! killed, and a replica that lacks acknowledged records must not become leader.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 

@@ -66,7 +66,7 @@ impl Directory {
         self.generation.current()
     }
 
-    /// The hints of other brokers about the partitions that they lead.
+    /// The leader hints: each is another broker's announcement that it leads a partition.
     #[must_use]
     pub const fn hints(&self) -> &Hints {
         &self.hints
@@ -84,14 +84,14 @@ impl Directory {
         &self.observed
     }
 
-    /// The partitions whose leaders are being elected.
+    /// The partitions whose leaders are being elected, and the requests that wait for those elections.
     #[must_use]
     pub const fn leaderless(&self) -> &Leaderless {
         &self.leaderless
     }
 
-    /// Marks new partitions as leaderless, so that requests wait for their first election. Skips partitions whose
-    /// leader is already known: no later election would wake the requests.
+    /// Marks new partitions as leaderless, so that requests wait for their first election. Skips a partition whose
+    /// leader is already known, because no election would follow to wake the waiting requests.
     pub fn expect_leaders(&self, now: Instant, partitions: Vec<TopicPartition>) {
         let without = partitions.into_iter().filter(|partition| self.leader(partition).is_none());
         without.for_each(|partition| self.leaderless.begin(now, partition));
@@ -177,7 +177,7 @@ impl Directory {
         self.generation.advance();
     }
 
-    /// The view of a partition hosted here.
+    /// The read view of the partition's local replica; `None` if this broker stores no log of the partition.
     #[must_use]
     pub fn partition(&self, partition: &TopicPartition) -> Option<Arc<PartitionView>> {
         self.partitions.read().get(partition).cloned()

@@ -1,7 +1,8 @@
-//! The cluster keys: they prove membership in a knock, and seal the datagrams of gossip (membership J10, G3, G4).
+//! The cluster keys. A broker proves with them that it may join or contact the cluster, and encrypts its gossip
+//! datagrams with them (membership J10, G3, G4).
 //!
-//! A broker sends with the first key of its ring and accepts any. So a key is replaced in three rounds without a
-//! pause: add the new key everywhere, make it the first everywhere, remove the old one.
+//! A broker sends with the first key of its key ring, and accepts any key of the ring. So a key can be replaced without
+//! downtime in three rounds: add the new key everywhere, make it the first everywhere, remove the old one.
 
 mod datagram;
 mod text;
@@ -36,7 +37,8 @@ impl Key {
     }
 }
 
-/// HMAC-SHA256 of `message`. HMAC pads a key to its block with zeros, so the padding here changes nothing.
+/// HMAC-SHA256 of `message`. The key is padded with zeros to the block size here. HMAC would do the same, so the result
+/// is standard.
 fn mac(key: &[u8], message: &[u8]) -> Hmac<Sha256> {
     let mut block = hmac::digest::Key::<Hmac<Sha256>>::default();
     block.iter_mut().zip(key).for_each(|(to, from)| *to = *from);
@@ -60,14 +62,15 @@ impl KeyRing {
         Ok(Self { first: keys.next().ok_or(KeyFileError::Empty)?, others: keys.collect() })
     }
 
-    /// The ring of a cluster without a key file. It keeps clusters apart, and is no secret.
+    /// The key ring of a cluster without a key file, derived from the cluster id. It keeps clusters apart, but is no
+    /// secret.
     #[must_use]
     pub fn of_cluster(cluster_id: &str) -> Self {
         let secret = mac(b"millrace cluster without a key", cluster_id.as_bytes()).finalize().into_bytes();
         Self { first: Key::new(&secret), others: Vec::new() }
     }
 
-    /// Proves the first key for `challenge`.
+    /// Returns the HMAC of `challenge` under the first key, which proves that this broker has that key.
     #[must_use]
     pub fn prove(&self, challenge: &[u8]) -> [u8; 32] {
         mac(&self.first.proofs, challenge).finalize().into_bytes().into()
@@ -79,7 +82,7 @@ impl KeyRing {
         self.accepted().iter().any(|key| mac(&key.proofs, challenge).verify_slice(proof).is_ok())
     }
 
-    /// Membership G4: every key of the ring is accepted, since brokers switch to a new key one by one.
+    /// The keys to accept: all keys of the ring, since brokers switch to a new key one by one (membership G4).
     #[mutation(OneKey => vec![&self.first])]
     fn accepted(&self) -> Vec<&Key> {
         std::iter::once(&self.first).chain(&self.others).collect()

@@ -33,25 +33,26 @@ pub enum Mutation {
     BoundByNumber,
     /// The catch-up shard has no rate limit.
     IgnoreQuota,
-    /// Membership U2: a plane of this release is sent to a broker of the previous one.
+    /// Membership U2: a message for a subsystem that is new in this release is sent to a broker of the previous one.
     SendUnknownPlane,
-    /// Membership P6: a broker is healed although gossip reaches it, or a rack or a third of the brokers is gone.
+    /// Membership P6: a broker is replaced as lost although the cause looks like a network partition: gossip still
+    /// reaches it, or a whole rack or a third of the brokers is unreachable.
     HealInCut,
-    /// Membership P6: a broker is healed although most brokers have not missed it for the timeout.
+    /// Membership P6: a broker is replaced as lost although no majority has found it unreachable for the timeout.
     HealOnOwnView,
     /// Membership G4: only the first key of the ring is accepted.
     OneKey,
     /// Membership J5: a broker whose seeds lead only to itself founds a cluster.
     FoundAsOwnSeed,
-    /// Membership J5: brokers found a cluster although a name leads each of them to another broker.
+    /// Membership J5: brokers found a cluster although one seed address leads each of them to a different broker.
     FoundByAnyName,
-    /// Membership J6: a majority of the seeds founds a cluster.
+    /// Membership J6: a cluster is founded when a majority of the seeds has answered, instead of all.
     FoundWithMostSeeds,
-    /// Membership J6: a broker keeps its answers when it names another founder.
+    /// Membership J6: a broker keeps the earlier answers of its seeds when it chooses another founder.
     KeepAnswers,
-    /// Membership J6: a blank broker joins any cluster whose member knocks at it.
+    /// Membership J6: a broker without a cluster joins the cluster of any member that contacts it.
     JoinUnnamed,
-    /// Membership J7: the lowest directory founds a cluster before the others have named it.
+    /// Membership J7: the broker with the lowest directory id founds a cluster before all others have chosen it.
     FoundUnnamed,
     /// Membership J9: a broker gives up a cluster that has topics.
     YieldWithTopics,
@@ -62,7 +63,7 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    /// The mutations that the seeds and stories of two brokers notice.
+    /// The mutations of session rules. The seeded simulations and scripted scenarios of two brokers must detect them.
     pub const ALL: &'static [Self] = &[
         Self::AcceptStale,
         Self::IgnoreHistory,

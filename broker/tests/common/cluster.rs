@@ -34,7 +34,7 @@ impl Cluster {
         Self::start_by(count, topics, settings, |_, _, address| address.to_owned())
     }
 
-    /// Starts two brokers with these topics on both, and a third one as their witness.
+    /// Starts two brokers with these topics on both, and a third one as their witness: a voter without records.
     pub fn with_witness(topics: &[SharedTopic<'_>], settings: &[&str]) -> Self {
         let cluster = Self::begin_by(3, "role = \"witness\"\n", settings, |_, _, address| address.to_owned());
         // Wait for the witness broker to register, since partitions created earlier would get no witness.

@@ -9,15 +9,17 @@ use tempfile::TempDir;
 
 use super::{Broker, DEADLINE, Starting, command_at, lasting_address, until, wait};
 
-/// The addresses and the process of one place.
+/// A slot for one broker: its addresses, and its process while that runs.
 struct Place {
     client: String,
     peer: String,
     broker: Option<Broker>,
 }
 
-/// Places for brokers, numbered from 1. Each has a data directory and addresses that outlast a restart. Brokers that
-/// join one after the other get their place as their id.
+/// A test cluster made of *places*: slots for brokers, numbered from 1. Each has a data directory and addresses that
+/// outlast a restart.
+///
+/// If brokers join in order, each broker's id equals the number of its place.
 pub struct Joined {
     root: TempDir,
     settings: Vec<String>,
@@ -67,7 +69,7 @@ impl Joined {
         command
     }
 
-    /// Starts a broker, and does not wait for it. [`Joined::ready`] takes it over.
+    /// Starts a broker, and does not wait for it. Pass the result to [`Joined::ready`] to wait for it.
     pub fn begin(&self, place: usize, seeds: &[usize], arguments: &[&str]) -> Starting {
         Starting::run(self.command(place, seeds, arguments))
     }
@@ -132,7 +134,7 @@ impl Joined {
         await_sessions(&self.running().into_iter().map(|place| self.broker(place)).collect::<Vec<_>>());
     }
 
-    /// Waits until each running broker knows `count` acceptors.
+    /// Waits until each running broker reports `count` acceptors (voters of the metadata log).
     pub fn await_acceptors(&self, count: usize) {
         let has_them = |place: usize| self.status(place)["acceptors"].as_array().map(Vec::len) == Some(count);
         until("the acceptors follow the brokers", || self.running().into_iter().all(has_them).then_some(()));

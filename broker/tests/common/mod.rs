@@ -353,7 +353,7 @@ impl Client {
         response
     }
 
-    /// Whether the broker closes the connection.
+    /// Waits for the next byte, and returns `true` if the connection ends or the read times out instead.
     pub fn is_closed(&mut self) -> bool {
         // The read returns the end of the stream, or a reset if the broker had not read everything.
         !matches!(self.stream.read(&mut [0; 1]), Ok(1))

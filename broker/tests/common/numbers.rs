@@ -57,7 +57,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Waits until `count` records are acknowledged.
+    /// Waits until at least `count` records are acknowledged in total, and returns the actual number.
     pub fn await_acknowledged(&self, count: usize) -> usize {
         let lacking = |known: &mut Known| known.acknowledged.len() < count && known.failed.is_none();
         let known = self.known.lock().expect("no panic");
@@ -142,7 +142,7 @@ async fn collect(mut outcomes: tokio::sync::mpsc::Receiver<(u64, Delivery)>, pro
     }
 }
 
-/// Consumes every partition from the beginning to the end, and returns the numbers.
+/// Consumes every partition from the beginning to the end, and returns each partition's (offset, number) pairs.
 pub fn consume(bootstrap: &str) -> BTreeMap<i32, Vec<(i64, u64)>> {
     let mut config = ConsumerConfig::new(bootstrap);
     config.offset_reset = OffsetReset::Earliest;

@@ -1,8 +1,9 @@
 //! The brokers that this broker keeps sessions with, and their addresses.
 //!
-//! A broker that was away may know none of the present members from its log. So addresses also come from knocks, and
-//! the newest process start of a data directory wins (membership G6, G7). A copy of a disk can state a start that
-//! the original never had, so the original's knocks, sessions and registrations correct that.
+//! A broker that was down for long may find none of the current members in its metadata log. So it also learns
+//! addresses from knocks (single requests between brokers without a session). Of two addresses for one data directory,
+//! the one from the later process start wins (membership G6, G7). A copy of a disk may report a start that the original
+//! never had. The original corrects its address again when it knocks, begins a session or registers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
-/// The most contacts that are kept for brokers which the metadata log does not name.
+/// The maximum number of contacts. Once it is reached, contacts of further brokers are ignored.
 const MAX_CONTACTS: usize = 4_096;
 
 /// The address of one broker process.
@@ -22,7 +23,7 @@ pub struct Contact {
     pub broker: BrokerId,
     /// Its data directory.
     pub directory: DirectoryId,
-    /// The process start that has the address; 0 for a broker that was only admitted.
+    /// The number of the process start that has this address; 0 for a broker that is admitted but not yet registered.
     pub incarnation: Incarnation,
     /// The peer address.
     pub address: PeerAddress,
@@ -53,19 +54,22 @@ impl Contacts {
         self.known.read().keys().copied().collect()
     }
 
-    /// Adds a contact that its own broker has stated. It replaces any other, so the caller must check that the broker
-    /// is unreachable. Returns whether anything changed.
+    /// Adds a contact that a broker has reported about itself. It can replace the contact of another process with that
+    /// broker id, so the caller must first check that the broker is unreachable.
+    ///
+    /// Returns whether anything changed.
     pub fn introduce(&self, contact: Contact) -> bool {
         self.put(contact, |old, new| is_newer(old, new) || old.directory != new.directory || has_moved(old, new))
     }
 
-    /// Adds a contact that a third broker has passed on. Returns whether anything changed.
+    /// Adds a contact that one broker has reported about another. It only replaces the contact of an earlier process on
+    /// the same data directory. Returns whether anything changed.
     pub fn hear_of(&self, contact: Contact) -> bool {
         self.put(contact, is_newer)
     }
 
-    /// Notes that a session has begun with `process`. A contact with a later start came from a copy of its disk, so the
-    /// registered address takes its place.
+    /// Notes that a session has begun with `process`. If the stored contact has a higher incarnation than `process`, it
+    /// came from a copy of the disk. The address registered in `image` then replaces it.
     pub fn confirm(&self, image: &Image, process: ReplicaInstance) {
         let registered = image.broker(process.key.broker).filter(|broker| broker.directory == process.key.directory);
         if let Some(contact) = registered.and_then(contact_of) {
@@ -86,7 +90,8 @@ impl Contacts {
         is_news
     }
 
-    /// Takes over the addresses that `image` has and `before` had not, and drops brokers that have left the image.
+    /// Updates the contacts after the metadata has changed from `before` to `image`: stores the addresses in `image`
+    /// unless newer ones are known, and drops the brokers that have left the cluster.
     pub fn follow(&self, before: &Image, image: &Image) {
         let (old, new) = (contacts(before), contacts(image));
         let has_left = |contact: &Contact| {
@@ -96,7 +101,8 @@ impl Contacts {
         self.known.write().retain(|_, contact| !has_left(contact));
         for contact in new.values() {
             let has_changed = old.get(&contact.broker) != Some(contact);
-            // The log also wins for the same start, which a copy of the disk may have stated with its own address.
+            // The metadata log wins even if the incarnations are equal. A copy of the disk may have reported the same
+            // incarnation with a different address.
             self.put(contact.clone(), |known, new| {
                 if known.directory == new.directory { known.incarnation <= new.incarnation } else { has_changed }
             });
@@ -104,14 +110,16 @@ impl Contacts {
     }
 }
 
-/// Whether `new` is a later process on the same data directory. A broker that is admitted again at another address has
-/// no incarnation yet.
+/// Whether `new` is a later process on the same data directory. An `old` incarnation of 0 is always replaced: that
+/// broker was only admitted, and may have been admitted again at another address.
 fn is_newer(old: &Contact, new: &Contact) -> bool {
     old.directory == new.directory && (old.incarnation < new.incarnation || old.incarnation == 0)
 }
 
-/// A broker's own knock counts even with an earlier start. Otherwise a copy of its disk that has started more often
-/// would keep the dials away from it for ever. A late knock of an ended process is corrected by the next knock.
+/// Whether the address has changed. A broker's own report of its address counts even with a lower incarnation.
+///
+/// Otherwise a copy of its disk that has restarted more often would keep its address here, and the original would never
+/// be dialed. If a late report from a dead process sets a wrong address, the next report corrects it.
 fn has_moved(old: &Contact, new: &Contact) -> bool {
     old.address != new.address
 }
@@ -121,7 +129,8 @@ fn contact_of(broker: &Broker) -> Option<Contact> {
     Some(Contact { broker: broker.id, directory, incarnation, address: broker.peer.clone()? })
 }
 
-/// The contacts in `image`. An admission replaces the registration of an older directory with the same id.
+/// The contacts in `image`. If a broker id is registered, and also admitted with a new data directory, the new
+/// directory wins.
 fn contacts(image: &Image) -> BTreeMap<BrokerId, Contact> {
     let registered = image.brokers().values().filter_map(contact_of);
     let admitted = image.membership().admitted.iter().map(|(id, admission)| Contact {

@@ -119,7 +119,7 @@ impl Leaderless {
         self.state.lock().open.keys().copied().collect()
     }
 
-    /// Whether any election may be under way.
+    /// Whether a request may have to wait at `now`, for an election or after a peer's disconnect. Takes no lock.
     #[must_use]
     pub fn is_any(&self, now: Instant) -> bool {
         now.as_micros() < self.until.load(Ordering::Acquire)

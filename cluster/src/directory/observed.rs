@@ -1,4 +1,5 @@
-//! Hints about other brokers and about operations. They are shown to operators and guide placement, but are not logged.
+//! Reports about other brokers and about operations. They are shown to operators and guide the placement of replicas,
+//! but are not stored in the metadata log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,12 +8,12 @@ use millrace_types::BrokerId;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
-/// The state of a broker according to gossip, which asks third brokers too.
+/// Whether a broker is alive according to gossip. Gossip probes a broker both directly and through other brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Liveness {
     /// It answers probes, directly or through another broker.
     Alive,
-    /// It has missed a probe, and has not refuted the suspicion yet.
+    /// It has not answered a probe, and has not announced since then that it is alive.
     Suspect,
     /// No broker has reached it for the suspicion timeout.
     Down,
@@ -23,7 +24,7 @@ pub enum Liveness {
 pub struct Gossiped {
     /// Whether the broker is alive.
     pub liveness: Liveness,
-    /// Its load; `None` until its first digest arrives.
+    /// Its load; `None` until gossip delivers the broker's first report of its load.
     pub load: Option<GossipedLoad>,
 }
 
@@ -43,8 +44,8 @@ pub struct GossipedLoad {
 pub struct Progress {
     /// The broker that executes the operation.
     pub executor: BrokerId,
-    /// The partitions that must still move, including those that are moving. For a drain, those that the broker still
-    /// leads and another replica could lead.
+    /// The partitions that must still move, including those that are moving. For a drain: the partitions that the
+    /// drained broker still leads and that have another replica.
     pub partitions_left: u64,
     /// The bytes that must still be copied.
     pub bytes_left: u64,
@@ -54,7 +55,7 @@ pub struct Progress {
     pub waits_for: Option<String>,
 }
 
-/// The latest hints. Any thread reads them; only the thread of the sessions writes.
+/// The latest gossip and progress reports. Any thread reads them; only the thread of the sessions writes.
 #[derive(Debug, Default)]
 pub struct Observed {
     gossip: RwLock<BTreeMap<BrokerId, Gossiped>>,

@@ -1,6 +1,8 @@
-//! The rules by which a blank broker names a founder, founds a cluster or joins one (membership J5 to J7).
+//! The rules by which a blank broker (one that has no cluster yet) chooses a founder, founds a cluster or joins one
+//! (membership J5 to J7).
 //!
-//! The rules hold however old an answer is, so they need no clock. [`super::Joiner`] decides when to knock.
+//! The rules are safe even with very old answers from other brokers, so they need no clock. [`super::Joiner`] decides
+//! when to send the questions, called knocks.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,7 @@ use super::seeds::{FoundingSet, Seeds};
 use super::wait::Wait;
 use crate::directory::Contact;
 
-/// The id of a founder without `node.id`.
+/// The broker id that the founder of a cluster takes if `node.id` is not set.
 const FIRST_ID: BrokerId = BrokerId(1);
 
 /// The state and the settings with which a blank broker starts.
@@ -22,7 +24,7 @@ const FIRST_ID: BrokerId = BrokerId(1);
 pub struct JoinOptions {
     /// The data directory, from `joining.json`.
     pub directory: DirectoryId,
-    /// The named founder, from `joining.json`.
+    /// The directory id of the broker that this one has chosen ("named") as the cluster's founder, from `joining.json`.
     pub names: Option<DirectoryId>,
     /// The address at which other brokers reach this one.
     pub address: PeerAddress,
@@ -34,7 +36,7 @@ pub struct JoinOptions {
     pub new_cluster_id: String,
 }
 
-/// The place of a data directory in a cluster.
+/// The cluster and the broker id that a data directory gets when its broker founds or joins a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Binding {
     /// The cluster.
@@ -43,7 +45,7 @@ pub struct Binding {
     pub broker: BrokerId,
     /// See [`BoundAnswer::founder`].
     pub founder: DirectoryId,
-    /// The founding set if this broker is the founder, and empty otherwise.
+    /// The brokers that have agreed to found the cluster together. Empty unless this broker is the founder.
     pub founders: Vec<Founder>,
     /// The members that the admitting broker knows. They need not be stored.
     pub contacts: Vec<Contact>,
@@ -53,19 +55,19 @@ pub struct Binding {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Decision {
     Wait(Wait),
-    /// The broker names this founder from now on. The name must be durable before the next answer or knock.
+    /// The broker has chosen this directory as the founder. The choice must be durable before its next answer or knock.
     Name(DirectoryId),
     Bind(Binding),
     /// The broker cannot join with its configuration.
     GiveUp(String),
 }
 
-/// The knowledge of a blank broker.
+/// The state of a broker that has no cluster yet: its options, and the latest answers of other brokers.
 #[derive(Debug, Clone)]
 pub(super) struct Blank {
     options: JoinOptions,
     seeds: Seeds,
-    /// The address of a member that has knocked here, with the latest answers from there.
+    /// The address of a cluster member that has contacted this broker by itself, with the latest answers from there.
     inviter: Option<(PeerAddress, Option<Answers>)>,
 }
 
@@ -87,7 +89,8 @@ impl Blank {
         self.seeds.has_result(name) || matches!(&self.inviter, Some((address, Some(_))) if address == name)
     }
 
-    /// The knock to send. It asks for admission only to the cluster of the named founder.
+    /// The knock to send. It asks for admission only if a member has answered whose cluster was founded by the founder
+    /// that this broker has named. Otherwise it only asks whether the receiver has a cluster.
     pub(super) fn knock(&self) -> Knock {
         let cluster = self.cluster().ok().flatten().filter(|member| Some(member.founder) == self.options.names);
         let join = |member: &BoundAnswer| Purpose::Join { cluster_id: member.cluster_id.clone(), id: self.options.id };
@@ -110,8 +113,11 @@ impl Blank {
         Answer::Blank(self.stated())
     }
 
-    /// A wiped broker that is its own only seed can find its cluster only through a member's knock. Any other blank
-    /// broker ignores such knocks, since its founding set relies on the founder that it names (membership J6).
+    /// Whether this broker may join the cluster of a member that knocks here. A wiped broker that is its own only seed
+    /// may, because it has no other way to find its cluster.
+    ///
+    /// Any other blank broker may not: it may have named a founder already, and that founder relies on it (membership
+    /// J6).
     #[mutation(JoinUnnamed => true)]
     fn may_follow_a_caller(&self) -> bool {
         self.seeds.lead_only_to(self.options.directory)
@@ -154,7 +160,8 @@ impl Blank {
         decision
     }
 
-    /// A founder relies only on answers that were given after it named itself (membership J6).
+    /// Drops all answers, because a broker may found a cluster only on answers that were given after it named itself as
+    /// the founder (membership J6).
     #[mutation(KeepAnswers)]
     fn forget_answers(&mut self) {
         self.seeds.forget_answers();

@@ -1,7 +1,8 @@
-//! The knocks of a running broker that lacks a session with a member (membership G7).
+//! Finds the addresses of members with which a running broker has no session. It does so by knocks: single requests on
+//! a connection of their own (membership G7).
 //!
-//! Only the broker with the lower id dials. So a broker with a new address must tell it, and a broker that was away
-//! must ask for the addresses of members that its journal does not name.
+//! Of two brokers, only the one with the lower id dials. So a broker that has moved must tell the others its new
+//! address. A broker that was down must also ask for the addresses of members that its metadata log does not have yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// How often a refusal from one address is reported again.
 const REPEAT: Duration = Duration::from_secs(60);
 
-/// The consequences of an answer to a greeting.
+/// The result of [`Greeter::answered`]: the changes that the host must act on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Greeted {
     /// Whether the contacts have changed, so that the sessions need `SessionsEvent::BrokersChanged`.
@@ -80,7 +81,8 @@ impl Greeter {
     pub fn due(&mut self, now: Instant, directory: &Directory) -> Vec<PeerAddress> {
         let image = directory.image();
         let is_empty = image.cluster_id().is_empty();
-        // The first release knows no knocks, and may run until the upgrade is finalized (membership U2).
+        // Send no knocks until the upgrade is finalized. Until then, other brokers may run the first release, which
+        // does not understand knocks (membership U2).
         if !is_empty && !image.membership().is_finalized() {
             return Vec::new();
         }
@@ -98,7 +100,8 @@ impl Greeter {
         self.next_round = now.after(self.pause);
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);
         self.rounds += 1;
-        // A reachable member may know the new address of a missing one. One such member a round keeps the knocks few.
+        // A reachable member may know the new address of a missing one. Ask only one reachable member per round, to
+        // limit the number of knocks.
         let third = reachable.get(self.rounds % reachable.len().max(1));
         let addresses = missing.iter().chain(third).map(|other| &other.address).chain(&self.seeds);
         let addresses: BTreeSet<&PeerAddress> = addresses.collect();

@@ -1,4 +1,5 @@
-//! The core of a blank broker. It is the only core that runs until the broker is bound (membership J2).
+//! The core of a blank broker, which has no cluster yet. No other core runs until the broker has a cluster and a broker
+//! id (membership J2).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +31,7 @@ pub enum JoinEvent {
     Start,
     /// A knock has ended. The host reports this exactly once for each knock, after a timeout if necessary.
     Answered {
-        /// The token of the effect.
+        /// The token of the `Knock` effect.
         token: u64,
         /// The result.
         answers: Answers,
@@ -52,7 +53,7 @@ pub enum JoinEffect {
         /// The knock.
         knock: Knock,
     },
-    /// Store the named founder durably in `joining.json`.
+    /// Store the directory id of the chosen founder durably in `joining.json`.
     Name(DirectoryId),
     /// Store the binding durably in `directory.json`, drop this core, and start the broker.
     Bind(Binding),
@@ -71,11 +72,11 @@ pub struct Joiner {
     /// The token of the knock in progress at each address. One knock at a time keeps the answers in order.
     knocking: BTreeMap<PeerAddress, u64>,
     last_token: u64,
-    /// The knock that was sent last. A different one is sent without waiting for the timer.
+    /// The knock that was sent last. If the knock to send changes, it is sent at once, without waiting for the timer.
     last_knock: Option<Knock>,
     /// The reason for waiting, and since when it holds.
     wait: Option<(Wait, Instant)>,
-    /// The last reported reason, and the time of that report or of the start.
+    /// The last reported reason, and the time of that report. Before the first report, it is the time of the start.
     reported: (Option<Wait>, Instant),
     has_ended: bool,
 }
@@ -126,7 +127,8 @@ impl Joiner {
         }
     }
 
-    /// Knocks at the addresses without a result, or at all of them if `again` is set.
+    /// Knocks at the addresses at which no knock has ended yet. Knocks at all addresses if `again` is set, or if the
+    /// knock to send has changed.
     fn knock(&mut self, again: bool, out: &mut Vec<JoinEffect>) {
         let knock = self.blank.knock();
         let again = again || self.last_knock.as_ref() != Some(&knock);

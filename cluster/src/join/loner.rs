@@ -1,4 +1,5 @@
-//! The start of a broker that has founded a cluster alone and is now given seeds (membership J9).
+//! Decides how a broker starts that has founded a cluster alone, and is now restarted with seeds (`--join`). It may
+//! keep its cluster, give it up, or refuse to start (membership J9).
 
 use std::cmp::Ordering;
 
@@ -24,7 +25,7 @@ pub struct Loner {
 pub enum LonerDecision {
     /// Start the broker in its own cluster.
     Start,
-    /// Make the data directory blank, under a new directory id, and join.
+    /// Give up the empty cluster: reset the data directory, give it a new directory id, and join through the seeds.
     Yield,
     /// Refuse the start: the seed belongs to this other cluster, and the data directory has topics.
     Refuse(PeerAddress, String),
@@ -35,8 +36,9 @@ pub enum LonerDecision {
 }
 
 impl Loner {
-    /// Returns `None` unless `image`, replayed from the journal of `directory`, has never named another broker. The
-    /// caller checks that the directory has not joined its cluster, and has no cluster file.
+    /// Returns `None` if `image`, replayed from the metadata log of `directory`, has ever named another broker.
+    ///
+    /// The caller must check that the directory founded its cluster rather than joined it, and has no cluster file.
     #[must_use]
     pub fn of(image: &Image, cluster_id: &str, directory: DirectoryId, address: PeerAddress) -> Option<Self> {
         let registered = image.brokers().values().map(|broker| broker.directory);
@@ -55,7 +57,8 @@ impl Loner {
     /// The answer to any knock, until the decision is made.
     #[must_use]
     pub fn answer(&self) -> Answer {
-        // Only the address matters: by it a broker tells its own answer from that of a copy of its disk.
+        // Only the address in this contact matters. A broker uses it to tell its own answer from the answer of a copy
+        // of its disk.
         let own =
             Contact { broker: BrokerId(0), directory: self.directory, incarnation: 0, address: self.address.clone() };
         Answer::Bound(BoundAnswer {
@@ -68,14 +71,16 @@ impl Loner {
         })
     }
 
-    /// Only an empty cluster is given up.
+    /// Whether this broker may give up its cluster to join another one. It may only if the cluster has no topics.
     #[mutation(YieldWithTopics => true)]
     fn may_yield(&self) -> bool {
         !self.has_topics
     }
 
-    /// Whether `other` runs this broker's cluster in another process. This broker's log names no other broker, so its
-    /// disk is a copy or an older state. Of two empty copies that start together, the one with the lower address stays.
+    /// Whether `other` is another process of the same cluster that takes precedence over this broker. This broker's log
+    /// names no other broker, so its disk must then be a copy or an older state.
+    ///
+    /// If two copies without topics start together, the one with the lower address keeps the cluster.
     fn is_original(&self, other: &BoundAnswer) -> bool {
         let has_priority = |theirs: &Contact| match theirs.address.cmp(&self.address) {
             Ordering::Less => self.may_yield() || !other.may_yield,
@@ -102,11 +107,13 @@ impl Loner {
             None if !self.may_yield() => return LonerDecision::Start,
             None => {}
         }
-        // The other broker may have knocked before this one listened. It then keeps its cluster, and this one yields.
+        // A seed has another empty cluster, and is expected to give it up. Wait for its decision: if it knocked before
+        // this broker listened, it keeps its cluster, and this broker must yield instead.
         if let Some((seed, _)) = foreign.next() {
             return LonerDecision::Wait(Wait::Undecided(seed.clone()));
         }
-        // A silent seed may have a cluster too. Once this broker has a topic or a second member, the two cannot merge.
+        // Wait for seeds that have not answered, since they may have a cluster too. If this broker started now, it
+        // could get a topic or a second member, and then the two clusters could never merge.
         let silent = results.iter().filter_map(|(seed, answers)| Some((seed.clone(), answers.clone().err()?)));
         let silent: Vec<_> = silent.collect();
         if !silent.is_empty() {

@@ -1,4 +1,4 @@
-//! A running broker's answer to a knock (membership J3, G7).
+//! How a running broker answers a knock: a request from a broker that has no session with it (membership J3, G7).
 
 use millrace_metadata::membership::{Applicant, MembershipCommand, MembershipResult};
 use millrace_metadata::{Command, CommandResult};
@@ -8,7 +8,7 @@ use millrace_types::{DirectoryId, ErrorCode};
 use super::message::{Answer, BoundAnswer, Knock, MAX_CONTACTS, Purpose, Verdict};
 use crate::directory::{Contact, Directory};
 
-/// A bound broker, as it presents itself in knocks and answers.
+/// A broker that belongs to a cluster, as it presents itself in knocks and answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     /// The cluster.
@@ -19,7 +19,7 @@ pub struct Member {
     pub contact: Contact,
 }
 
-/// The host's part in answering a knock.
+/// The action that the host must take to answer a knock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// Send this answer.
@@ -42,7 +42,7 @@ impl Member {
         Knock { directory, address: address.clone(), purpose }
     }
 
-    /// Answers a knock, and notes the address of a member that greets.
+    /// Answers a knock. If the knock is a greeting from another member, also stores that member's address.
     #[must_use]
     pub fn answer(&self, directory: &Directory, knock: &Knock) -> Reply {
         let plain = |verdict| Reply::Answer { answer: Answer::Bound(self.stated(verdict)), has_news: false };
@@ -59,7 +59,8 @@ impl Member {
                 let applicant = Applicant { directory: knock.directory, id: *id, peer: knock.address.clone() };
                 Reply::Submit(Box::new(Command::Membership(MembershipCommand::Admit(applicant))))
             }
-            // The verdict is not final, since this member may lack the entry that has admitted the id again.
+            // Answer `Later`, not `Removed`. The id may have been admitted again, by a metadata log entry that this
+            // member does not have yet.
             &Purpose::Greet { broker, .. } if directory.image().is_vacated(broker) => plain(Verdict::Later(format!(
                 "broker {broker} was removed from the cluster: start it on an empty directory, with --join"
             ))),
@@ -74,7 +75,7 @@ impl Member {
         }
     }
 
-    /// Answers an applicant, given the result of [`Reply::Submit`].
+    /// Answers a broker that has asked to join, given the result of [`Reply::Submit`].
     #[must_use]
     pub fn admitted(&self, directory: &Directory, result: &CommandResult) -> Answer {
         let verdict = match result {
@@ -91,7 +92,7 @@ impl Member {
         Answer::Bound(self.stated(verdict))
     }
 
-    /// Notes a contact that its own broker has stated. Returns whether the contacts have changed.
+    /// Stores a contact that a broker has reported about itself. Returns whether the contacts have changed.
     ///
     /// # Errors
     /// Another process of that broker is running.
@@ -126,7 +127,9 @@ impl Member {
     }
 }
 
-/// Only an unreachable broker changes its address. Otherwise a copy of its disk would draw the dials away from it.
+/// Whether `contact` may replace the known address of its broker. It may only while that broker is unreachable.
+///
+/// Otherwise a copy of the broker's disk could take over the address, and the original would no longer be dialed.
 #[mutation(MoveReachable => !is_me)]
 fn may_replace(directory: &Directory, is_me: bool, contact: &Contact) -> bool {
     !is_me && !directory.is_reachable(contact.broker)

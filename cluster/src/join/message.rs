@@ -1,4 +1,4 @@
-//! A knock and its answer (membership J3).
+//! A knock and its answer: the one request and the one response between brokers without a session (membership J3).
 
 use millrace_metadata::PeerAddress;
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
@@ -9,7 +9,7 @@ use crate::directory::Contact;
 /// The most seeds of one broker, and the most addresses that a blank broker knocks at.
 pub const MAX_SEEDS: usize = 64;
 
-/// The most contacts in an answer. The metadata log brings the others.
+/// The most contacts in an answer. The receiver learns further addresses from the metadata log.
 pub(super) const MAX_CONTACTS: usize = 256;
 
 /// The first message to a broker with which there is no session.
@@ -28,16 +28,16 @@ pub struct Knock {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Purpose {
-    /// The sender only asks whether the receiver is blank or bound.
+    /// The sender only asks whether the receiver belongs to a cluster.
     Ask,
-    /// The blank sender asks for a broker id.
+    /// The sender has no cluster yet, and asks for a broker id.
     Join {
-        /// The cluster. A member of another one admits nobody.
+        /// The cluster to join. A member of any other cluster does not admit the sender.
         cluster_id: String,
         /// The sender's `node.id`, if that is set.
         id: Option<BrokerId>,
     },
-    /// The bound sender states its address, and asks for those of the other members (membership G7).
+    /// The sender is a member. It reports its address, and asks for those of the other members (membership G7).
     Greet {
         /// The sender's cluster.
         cluster_id: String,
@@ -61,7 +61,7 @@ pub enum Answer {
 /// The result of a knock at one name: the answer of each broker that the name resolves to, or why none has answered.
 pub type Answers = Result<Vec<Answer>, String>;
 
-/// The answer of a blank broker.
+/// The answer of a blank broker, which belongs to no cluster yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BlankAnswer {
@@ -69,7 +69,7 @@ pub struct BlankAnswer {
     pub directory: DirectoryId,
     /// Its peer address.
     pub address: PeerAddress,
-    /// The founder that it has named durably (membership J6).
+    /// The directory id of the broker that it has chosen as the founder. The choice is durable (membership J6).
     pub names: Option<DirectoryId>,
     /// Its seeds.
     pub seeds: Vec<Seed>,
@@ -85,14 +85,14 @@ pub struct Seed {
     pub leads_to: Option<DirectoryId>,
 }
 
-/// The answer of a bound broker.
+/// The answer of a bound broker, which belongs to a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BoundAnswer {
     /// Its cluster.
     pub cluster_id: String,
-    /// The data directory that a founding set has named to found the cluster. It is nil for a cluster that began with
-    /// one broker or a cluster file.
+    /// The data directory of the broker that several new brokers have chosen to found the cluster. It is nil if the
+    /// cluster began with a single broker or a cluster file.
     pub founder: DirectoryId,
     /// Its data directory.
     pub directory: DirectoryId,
@@ -100,7 +100,8 @@ pub struct BoundAnswer {
     pub may_yield: bool,
     /// Its response to the purpose of the knock.
     pub verdict: Verdict,
-    /// Its own contact, then those of other members. Only admitted and greeted brokers get them.
+    /// Its own contact, then those of other members. A running member sends them only if it admits the sender, or
+    /// accepts the sender's greeting.
     pub contacts: Vec<Contact>,
 }
 

@@ -1,4 +1,5 @@
-//! The latest answers of a blank broker's seeds and of their seeds, and the founding set that follows (membership J5).
+//! The latest answers that a broker without a cluster has from its seeds, and from their seeds. They determine the
+//! founding set: the brokers that found a cluster together (membership J5).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,8 @@ impl Seeds {
         Self { own: own.iter().take(MAX_SEEDS).cloned().collect(), answers: BTreeMap::new() }
     }
 
-    /// The broker's own seeds, then their seeds, and so on. The list ends after [`MAX_SEEDS`] names and one more.
+    /// The broker's own seeds, then their seeds, and so on. The list has at most [`MAX_SEEDS`] + 1 names; the extra
+    /// name shows that there are too many.
     pub(super) fn names(&self) -> Vec<&PeerAddress> {
         let mut names: Vec<&PeerAddress> = self.own.iter().collect();
         let mut at = 0;
@@ -70,7 +72,7 @@ impl Seeds {
         })
     }
 
-    /// The answers of bound brokers, each with the name that has led to it.
+    /// The answers of brokers that belong to a cluster, each with the address at which the broker answered.
     pub(super) fn bound(&self) -> impl Iterator<Item = (&PeerAddress, &BoundAnswer)> {
         let names = self.answers.keys();
         names.flat_map(|name| self.at(name).iter().filter_map(move |answer| Some((name, answer.bound()?))))
@@ -93,7 +95,8 @@ impl Seeds {
         self.own.iter().all(|name| self.leads_to(name) == Some(me))
     }
 
-    /// Returns the founding set of the broker whose own answer is `me`. Call it only while no answer is bound.
+    /// Returns the founding set of the broker whose own answer is `me`. Call it only while no answer comes from a
+    /// broker that belongs to a cluster.
     ///
     /// # Errors
     /// The reason why there is no such set, or not yet.
@@ -124,8 +127,9 @@ impl Seeds {
         }
     }
 
-    /// Checks that each seed of `member` leads that broker to the same directory as this one. Otherwise brokers behind
-    /// one name would found in pairs (membership J5).
+    /// Checks that `member` and this broker reach the same data directory at each seed address of `member`.
+    ///
+    /// Otherwise brokers behind one load-balanced name could pair up and found several clusters (membership J5).
     #[mutation(FoundByAnyName => Ok(()))]
     fn check_same_view(&self, member: &BlankAnswer) -> Result<(), Wait> {
         match member.seeds.iter().find(|seed| seed.leads_to != self.leads_to(&seed.name)) {
@@ -149,7 +153,8 @@ impl Seeds {
     }
 }
 
-/// A founding needs every seed, since a silent one may belong to an open cluster (membership J6).
+/// Whether every seed has answered. No cluster may be founded before that, because a silent seed may already belong to
+/// a working cluster (membership J6).
 #[mutation(FoundWithMostSeeds => silent * 2 < all)]
 fn have_all_answered(silent: usize, all: usize) -> bool {
     debug_assert!(silent <= all, "the silent seeds are among all seeds");

@@ -8,7 +8,7 @@ use super::message::MAX_SEEDS;
 /// The reason why a broker has neither joined nor founded a cluster yet.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Wait {
-    /// These addresses have given no answer, each for the stated reason.
+    /// These addresses have not answered. Each comes with the reason.
     #[error("no seed belongs to a cluster, and a new one is founded only when all seeds answer: {}", pairs(.0, ": "))]
     Silent(Vec<(PeerAddress, String)>),
     /// The broker has an empty cluster of its own, and no other seed has answered.
@@ -20,7 +20,7 @@ pub enum Wait {
     /// The seeds belong to several clusters, each given with one of its addresses.
     #[error("the seeds belong to different clusters, so this broker joins none: {}", pairs(.0, " is of cluster "))]
     Clusters(Vec<(PeerAddress, String)>),
-    /// A name does not identify one broker.
+    /// This seed address leads to several brokers, or to different ones from different machines.
     #[error(
         "the seed {0} leads to several brokers, or to different ones from different machines; such a name serves to \
          join a cluster, not to found one. List each broker by an address of its own, or start one without --join"
@@ -32,16 +32,17 @@ pub enum Wait {
          of another broker, or start the first broker of a new cluster without --join"
     )]
     OnlyItself,
-    /// The seeds of this broker do not lead back to it, so it has no part in the founding.
+    /// The seeds of the broker at this address do not lead back to the local broker. The local broker therefore takes
+    /// no part in the founding, and joins afterwards.
     #[error("the seed {0} belongs to no cluster yet, and its seeds do not lead here; this broker joins it later")]
     Outside(PeerAddress),
     /// The seeds and their seeds are too many.
     #[error("the seeds and their seeds are more than {MAX_SEEDS} addresses; found the cluster with fewer")]
     TooMany,
-    /// A broker of the founding set does not agree yet.
+    /// The broker at this address has not yet reached all its seeds and chosen the same founder.
     #[error("the broker at {0} has not yet reached all its seeds and named the same founder; see its log")]
     Undecided(PeerAddress),
-    /// The named founder has not founded the cluster yet.
+    /// The broker at this address was chosen as the founder, but has not founded the cluster yet.
     #[error("the broker at {0} is to found the cluster, and has not done so yet; see its log")]
     Founder(PeerAddress),
     /// A member has not admitted this broker, for the stated reason.

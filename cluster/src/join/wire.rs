@@ -7,8 +7,8 @@
 //!        <- proof, answer
 //! ```
 //!
-//! A proof covers its step, both nonces and the message, so it fits no other place. Neither broker tells anything
-//! about itself before it has checked the other's proof.
+//! A proof covers the number of its frame, both nonces and the message, so it cannot be replayed in another frame or
+//! exchange. Neither broker tells anything about itself before it has checked the other's proof.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use millrace_mutation::mutation;
@@ -35,7 +35,7 @@ const NO_PROOF: [u8; 32] = [0; 32];
 /// Random bytes that a broker draws for each exchange.
 pub type Nonce = [u8; 16];
 
-/// The reason why an exchange has failed. Each text continues a sentence about the other broker.
+/// The reason why an exchange has failed. In the error texts, "it" is the other broker.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum KnockError {
     /// A frame cannot be decoded.
@@ -66,7 +66,8 @@ enum Step {
     Answer = 4,
 }
 
-/// One broker's side of an exchange. Frames are returned with their length prefix, and taken without it.
+/// One broker's side of an exchange. Its methods return frames with the length prefix, and expect received frames
+/// without it.
 #[derive(Debug)]
 pub struct Exchange<'a> {
     keys: Option<&'a KeyRing>,
@@ -104,7 +105,7 @@ impl<'a> Exchange<'a> {
     /// Checks the second frame, and returns the third.
     ///
     /// # Errors
-    /// The caller then sends [`Self::refusal`].
+    /// The frame is malformed, has another version, or lacks a valid proof. The caller then sends [`Self::refusal`].
     pub fn knock(&mut self, frame: Bytes, knock: &Knock) -> Result<Bytes, KnockError> {
         let (version, callee, proof) = opening(frame)?;
         if version != VERSION {
@@ -118,7 +119,7 @@ impl<'a> Exchange<'a> {
     /// Reads the third frame.
     ///
     /// # Errors
-    /// The callee then sends [`Self::refusal`].
+    /// The frame is a refusal, is malformed, or lacks a valid proof. The callee then sends [`Self::refusal`].
     pub fn read_knock(&self, frame: Bytes) -> Result<Knock, KnockError> {
         let knock: Knock = self.open(Step::Knock, frame)?;
         let cluster_id = match &knock.purpose {
@@ -157,8 +158,8 @@ impl<'a> Exchange<'a> {
         Ok(answer)
     }
 
-    /// The frame that tells the other broker of an error with its key, so that both can log the reason. Other errors
-    /// have none.
+    /// The frame that tells the other broker of an error with its key, so that both can log the reason. Returns `None`
+    /// for any other error.
     #[must_use]
     pub fn refusal(error: &KnockError) -> Option<Bytes> {
         let is_key = matches!(error, KnockError::KeyMissing | KnockError::KeyUnexpected | KnockError::KeyWrong);
@@ -182,7 +183,7 @@ impl<'a> Exchange<'a> {
         self.check_proof(proof, &self.covered(step, message)).map(|()| message)
     }
 
-    /// Both brokers have a key in common, or neither has a key (membership J10).
+    /// Checks that `proof` was made with one of this broker's keys, or that neither broker has a key (membership J10).
     #[mutation(KnockWithoutKey => Ok(()))]
     fn check_proof(&self, proof: &[u8; 32], covered: &[u8]) -> Result<(), KnockError> {
         match (self.keys, *proof == NO_PROOF) {

@@ -27,7 +27,8 @@ pub const SEAL_LENGTH: usize = HEAD_LENGTH + NONCE_LENGTH + 16;
 /// The longest datagram. With the headers of IPv6 and UDP it has 1,280 bytes, which no network fragments.
 pub const MAX_DATAGRAM: usize = 1_232;
 
-/// A hash of the cluster id. It tells a datagram of another cluster from one with a wrong key.
+/// A hash of the cluster id. It lets the receiver distinguish a datagram of another cluster from a datagram with a
+/// wrong key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterTag([u8; 8]);
 
@@ -66,8 +67,8 @@ impl Key {
 }
 
 impl KeyRing {
-    /// Seals `payload` with the first key. The caller never uses a `nonce` twice. Returns `None` if the datagram would
-    /// be longer than [`MAX_DATAGRAM`].
+    /// Seals `payload` with the first key. The caller must never use a `nonce` twice. Returns `None` if the datagram
+    /// would be longer than [`MAX_DATAGRAM`].
     #[must_use]
     pub fn seal(&self, cluster: ClusterTag, nonce: [u8; NONCE_LENGTH], payload: &[u8]) -> Option<Vec<u8>> {
         if payload.len() > MAX_DATAGRAM - SEAL_LENGTH {

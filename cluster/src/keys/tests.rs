@@ -40,7 +40,8 @@ fn an_error_names_the_line_and_nothing_prints_a_key() {
     for (text, error) in cases {
         assert_eq!(KeyRing::parse(&text), Err(error), "{text}");
     }
-    // The values are those of Python's `hmac`. They must not change, or brokers of two releases refuse each other.
+    // The expected values were computed with Python's `hmac` module. They must not change, or brokers of two releases
+    // refuse each other.
     assert_eq!(format!("{:?}", ring(&[OLD, NEW])), "KeyRing[10ea1763,623d7fe8]");
     assert_eq!(ring(&[OLD]).prove(b"knock")[..4], [48, 105, 246, 190]);
 }

@@ -1,4 +1,4 @@
-//! The text of a key file. No error repeats a line, since a mistyped key is still nearly the secret.
+//! Parses a key file. No error message quotes a line of the file, since a mistyped key is still nearly the secret.
 
 use super::KEY_LENGTH;
 
@@ -50,7 +50,8 @@ pub(super) fn keys(text: &str) -> Result<Vec<[u8; KEY_LENGTH]>, KeyFileError> {
 }
 
 fn key(word: &str, line: usize) -> Result<[u8; KEY_LENGTH], KeyFileError> {
-    // Hex digits are valid base64 too. They count as hex, so that a truncated hex key is never taken for another key.
+    // Hex digits are valid base64 too. Read them as hex: otherwise a truncated hex key could decode as a valid,
+    // different base64 key.
     let hex: Option<Vec<u32>> = word.chars().map(|digit| digit.to_digit(16)).collect();
     let bytes = match hex {
         Some(digits) if digits.len() % 2 == 1 => return Err(KeyFileError::Encoding { line }),
@@ -63,7 +64,7 @@ fn key(word: &str, line: usize) -> Result<[u8; KEY_LENGTH], KeyFileError> {
     bytes.try_into().map_err(|bytes: Vec<u8>| KeyFileError::Length { line, bytes: bytes.len() })
 }
 
-/// The value of a digit in the standard alphabet or in the one for URLs.
+/// The value of a base64 digit, in the standard or the URL-safe alphabet.
 fn base64_digit(digit: char) -> Option<u32> {
     let after = |first: char| u32::from(digit) - u32::from(first);
     match digit {

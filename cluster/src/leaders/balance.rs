@@ -51,7 +51,7 @@ impl Balance {
         self.next = Instant::NEVER;
         let image = directory.image();
         if image.membership().operation_of(self.me).is_some() {
-            // A broker that is drained or leaving would only hand the leaderships over again.
+            // This broker is being drained or is leaving. Request no leadership, since it would hand it over again.
             return self.since.clear();
         }
         let (mut eligible, mut catches_up) = (BTreeMap::new(), false);

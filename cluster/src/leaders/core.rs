@@ -56,8 +56,10 @@ pub struct Leaders {
 }
 
 impl Leaders {
-    /// Creates the leader table of broker `me`, which publishes to `directory`. `patience` is how long the broker must
-    /// be in sync before it asks to lead a partition whose preferred leader it is. `None` disables these requests.
+    /// Creates the leader table of broker `me`, which publishes to `directory`. Where this broker is the preferred
+    /// leader, it asks to lead after it has been in sync for `patience`.
+    ///
+    /// `None` disables these requests.
     #[must_use]
     pub fn new(me: BrokerId, directory: Arc<Directory>, patience: Option<Duration>) -> Self {
         Self {

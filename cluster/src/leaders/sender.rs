@@ -1,7 +1,8 @@
 //! The stream of updates to one broker: all entries when the session begins, then each change.
 //!
-//! The initial list and later changes use one mechanism: entries are sent in version order, starting from version 0.
-//! The number of updates in flight is bounded, so a slow receiver gets fewer and larger updates.
+//! The initial list and later changes use one mechanism: each change of an entry gets the next version number, and
+//! entries are sent in version order, starting from version 0. The number of updates in flight is bounded, so a slow
+//! receiver gets fewer and larger updates.
 
 use std::collections::VecDeque;
 

@@ -10,14 +10,14 @@ use crate::sessions::{Fields, PeerWireError, Plane, PlaneMessage};
 
 /// The most entries in one message.
 pub(super) const MAX_ENTRIES: usize = 4_096;
-/// The most bytes in the sentence of a progress report.
+/// The maximum length of the `waits_for` text in a progress report, in bytes.
 const MAX_TEXT: usize = 1_024;
 /// The version of the layout. A receiver drops a message of another version or of an unknown kind.
 const VERSION: u8 = 1;
 /// Stands for an unknown duration.
 const UNKNOWN: u64 = u64::MAX;
 
-/// The extent of one replica's log.
+/// The size and the offset range of one replica's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Size {
     pub(super) partition: TopicPartition,

@@ -1,4 +1,5 @@
-//! The core of the executor. It finds the operations that this broker executes, and gives each part its turn.
+//! The core of the executor. It finds the operations that this broker must execute, and drives their moves, the
+//! leadership handovers, and the detection of lost brokers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,14 +22,14 @@ use super::settings::OperationSettings;
 use super::survey::{Survey, measure};
 use crate::directory::{Directory, Progress};
 
-/// Executes operations and heals. It sets no timer and sends nothing while there is no operation and no broker is
-/// unreachable.
+/// Executes operations, and starts the replacement of lost brokers. It sets no timer and sends nothing while there is
+/// no operation and no broker is unreachable.
 #[derive(Debug)]
 pub struct Operations {
     me: BrokerId,
     directory: Arc<Directory>,
     settings: OperationSettings,
-    /// The image of the last step.
+    /// The metadata image that the last step has used.
     image: Arc<Image>,
     /// See [`Scene::reassigned`].
     reassigned: Vec<TopicPartition>,
@@ -36,17 +37,17 @@ pub struct Operations {
     timer: Instant,
 }
 
-/// The state that changes within a scene.
+/// The mutable state of the executor. It is a separate struct so that it can change while a `Scene` borrows the rest.
 #[derive(Debug, Default)]
 struct Parts {
     lost: Lost,
     handovers: Option<Handovers>,
-    /// Whether a rebalance has ended, and leaderships have yet to follow it.
+    /// Whether a rebalance has just ended, so that leaderships must now go to the preferred leaders.
     is_rebalanced: bool,
     /// The operations that this broker executes, by number.
     executions: BTreeMap<u64, Execution>,
     survey: Survey,
-    /// The limits that the sessions have.
+    /// The catch-up rate limits last passed to the sessions, in bytes per second for each receiving broker.
     limits: BTreeMap<BrokerId, u64>,
 }
 
@@ -91,7 +92,7 @@ impl Operations {
 }
 
 impl Parts {
-    /// Gives each part its turn, and returns when the next turn is due.
+    /// Does all work that is due, and returns when to be called again.
     fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
         let membership = scene.image.membership();
         self.lost.follow(scene);
@@ -100,7 +101,8 @@ impl Parts {
         for operation in membership.operations.values() {
             match operation.kind {
                 OperationKind::Drain { broker } if !scene.is_reachable(broker) => {
-                    // The broker cannot report, and leads nothing that this one knows of.
+                    // The drained broker is unreachable, so it cannot report its progress. As far as this broker knows
+                    // it leads nothing, so publish that nothing is left.
                     let none = Progress {
                         executor: broker,
                         partitions_left: 0,
@@ -123,7 +125,8 @@ impl Parts {
         if scene.reassigned.is_empty() {
             return deadline;
         }
-        // The leaders of moving partitions change without an event here, and the limits follow them.
+        // The rate limits depend on the leaders of the moving partitions. This core gets no event when those leaders
+        // change, so it recomputes the limits periodically.
         deadline.min(scene.now.after(scene.settings.interval))
     }
 
@@ -160,7 +163,7 @@ impl Parts {
         deadlines.fold(Instant::NEVER, Instant::min).min(self.survey.deadline())
     }
 
-    /// Handles a message. Returns whether the parts need a turn.
+    /// Handles a message. Returns whether `advance` must be called now.
     fn receive(&mut self, scene: Scene<'_>, from: BrokerId, body: Bytes, out: &mut Vec<OperationsEffect>) -> bool {
         match Message::decode(body) {
             Ok(Message::Ask { token, partitions }) => {
@@ -184,8 +187,11 @@ impl Parts {
     }
 }
 
-/// The reachable broker with the highest hash of operation and broker (membership P2). A broker that leaves executes
-/// only if no other is reachable. Brokers with different views may both execute, which the guard of each move allows.
+/// Chooses the broker that executes `operation`: the reachable broker with the highest hash of operation number and
+/// broker id (membership P2). A leaving broker is chosen only if no other is reachable.
+///
+/// Brokers that disagree about reachability may both execute. That is safe, because the metadata log checks each move
+/// before it begins.
 fn executor(scene: Scene<'_>, operation: &Operation) -> Option<BrokerId> {
     let hash = |id: &BrokerId| Random::seed(&[operation.number, u64::from(id.0.cast_unsigned())]);
     let is_subject = |id: &BrokerId| operation.kind.subject() == Some(*id);

@@ -9,15 +9,17 @@ use millrace_types::Instant;
 /// The rate is taken over this time.
 pub(super) const WINDOW: Duration = Duration::from_secs(30);
 
-/// The work that was left at each recent report, oldest first.
+/// The time of each recent progress report and the bytes that were left to copy then, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Estimate {
     samples: VecDeque<(Instant, u64)>,
 }
 
 impl Estimate {
-    /// Adds a sample, and returns the time left. Each partition is charged some bytes, since an empty one takes time
-    /// too.
+    /// Records the `partitions` and `bytes` that are left, and returns the estimated time left, or `None` without
+    /// recent progress.
+    ///
+    /// Each partition adds `REPLICA_BYTES`, since moving an empty one takes time too.
     pub(super) fn sample(&mut self, now: Instant, partitions: u64, bytes: u64) -> Option<Duration> {
         let left = bytes.saturating_add(partitions.saturating_mul(REPLICA_BYTES));
         while self.samples.get(1).is_some_and(|(at, _)| at.after(WINDOW) <= now) {

@@ -37,7 +37,7 @@ pub enum OperationsEffect {
         /// The encoded message.
         message: PlaneMessage,
     },
-    /// Submit a command to the metadata log. The core needs no result, since it reads the next image.
+    /// Submit a command to the metadata log. The core needs no result: it sees the outcome in the next metadata image.
     Propose(MembershipCommand),
     /// Make the local replica hand leadership over ([`millrace_replica::ReplicaEvent::Transfer`]).
     Transfer {

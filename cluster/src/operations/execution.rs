@@ -15,13 +15,14 @@ use super::scene::Scene;
 use super::survey::Survey;
 use crate::directory::{Liveness, Progress};
 
-/// The work of planning in one step. It takes a few milliseconds of the thread that also serves the sessions.
+/// The budget passed to `Planner::advance` in one step. That much planning takes a few milliseconds of the thread that
+/// also serves the sessions.
 const PLANNING_BUDGET: usize = 50_000;
 
-/// The operator is told of the metadata log when it has decided nothing for this long, although a command waits.
+/// If the metadata log decides nothing for this long after a proposal, the progress report names it as the cause.
 const LOG_PATIENCE: Duration = Duration::from_secs(3);
 
-/// The inputs whose change makes a plan obsolete. Sizes and rates are not among them, since they never stand still.
+/// The inputs whose change makes a plan obsolete. Sizes and rates are not among them, since they change all the time.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Basis {
     leaving: Vec<OperationKind>,
@@ -36,11 +37,11 @@ enum Stage {
     #[default]
     Unplanned,
     Planning(Box<Planner>),
-    /// The queue holds the rest of the plan.
+    /// The plan is made. Its moves that have not begun yet are in `Execution::queue`.
     Planned {
         /// Whether the plan had any move.
         had_moves: bool,
-        /// A partition for which too few brokers are available, and the number of such partitions.
+        /// The first partition for which too few brokers are available, and the total number of such partitions.
         unplaced: Option<(TopicPartition, u64)>,
     },
 }
@@ -48,18 +49,18 @@ enum Stage {
 /// A partition that is being reassigned.
 type Moving<'a> = (TopicPartition, &'a Assignment);
 
-/// The executor's state for one operation. Another broker can take over without it.
+/// The executor's state for one operation. Another broker can take over the operation without this state.
 #[derive(Debug, Default)]
 pub(super) struct Execution {
     basis: Basis,
     stage: Stage,
     /// The epoch of the image from which the last plan was made.
     planned_epoch: u64,
-    /// Whether a rebalance has begun all moves of a plan that levels the brokers. Later plans do not level again, so
-    /// that changing loads cannot keep it running.
+    /// Whether a rebalance has carried out one plan that evens out the brokers' loads. Later plans contain only
+    /// necessary moves. Otherwise changing loads could keep the rebalance running for ever.
     is_level: bool,
     queue: Queue,
-    /// The metadata epoch at which a command was proposed and has not been decided since, and the time of that.
+    /// The metadata epoch and the time at which a command was proposed. Cleared as soon as the epoch advances.
     undecided: Option<(u64, Instant)>,
     /// The cause that kept the operation from ending at the last attempt.
     unfinished: Option<String>,
@@ -146,7 +147,8 @@ impl Execution {
         (self.queue, self.unfinished) = (Queue::new(moves), None);
     }
 
-    /// Ends the operation if it has reached its aim, or asks for another plan. No move of it waits or is under way.
+    /// Ends the operation if it has reached its aim, or asks for another plan. Call it only when none of the
+    /// operation's moves is queued or in progress.
     fn end(&mut self, scene: Scene<'_>, operation: &Operation, out: &mut Vec<OperationsEffect>) {
         let subject = operation.kind.leaving();
         let planned = match self.stage {
@@ -171,7 +173,8 @@ impl Execution {
         }
     }
 
-    /// Publishes the progress. `first` is an operation that goes before this one.
+    /// Publishes the progress. `own` holds this operation's moves in progress. `first` is another operation that must
+    /// finish before this one continues.
     fn report(
         &mut self,
         scene: Scene<'_>,
@@ -183,7 +186,7 @@ impl Execution {
         let unplaced = match self.stage {
             Stage::Planned { unplaced, .. } => unplaced,
             _ if first.is_some() => None,
-            // The amount of work is unknown, and a report of none would look like the end.
+            // There is no plan yet, so the remaining work is unknown. Report later, since zero would look finished.
             _ => return self.next_report = scene.now.after(scene.settings.interval / 5),
         };
         let lacking = own.iter().map(|(partition, known)| survey.lacking(*partition, known));
@@ -228,15 +231,18 @@ impl Execution {
     }
 }
 
-/// Whether the broker of a heal lives.
+/// Whether `kind` is a heal (the replacement of a lost broker), and that broker has turned out to be alive.
 fn has_returned(scene: Scene<'_>, kind: OperationKind) -> bool {
     let OperationKind::Heal { broker, start } = kind else { return false };
     let is_alive = scene.directory.observed().gossip(broker).is_some_and(|gossip| gossip.liveness == Liveness::Alive);
     is_alive || scene.is_reachable(broker) || scene.image.start_of(broker) != Some(start)
 }
 
-/// An operation that goes before this one (membership P4). A rebalance waits until all leaving brokers are gone. A
-/// decommission waits only for a heal that can advance, so that a stuck heal does not block its own remedy.
+/// Returns an operation that must finish before this one continues (membership P4). A rebalance waits until all leaving
+/// brokers are gone.
+///
+/// A decommission or replacement waits for a heal (the replacement of a lost broker), but not for a stuck one: the
+/// operator may have started it to get that heal going again.
 fn precedent<'a>(scene: Scene<'a>, operation: &Operation) -> Option<&'a Operation> {
     let mut others = scene.image.membership().operations.values();
     let advances =

@@ -1,5 +1,5 @@
-//! Hands this broker's leaderships over: all of them while it is drained or leaving, and those of other preferred
-//! leaders after a rebalance.
+//! Hands this broker's leaderships over. A broker that is being drained or is leaving hands over all of them. After a
+//! rebalance, a broker hands over those whose preferred leader is another broker.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,7 +17,7 @@ const MAX_HANDOVERS: usize = 16;
 /// The leaderships that the broker gives up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Goal {
-    /// All of them, again and again, while the broker is the subject of an operation.
+    /// All of them. Handovers are retried for as long as an operation drains or removes this broker.
     All,
     /// Those that have another preferred leader. Each is tried once, since that leader will also ask by itself.
     Preferred,
@@ -28,7 +28,7 @@ pub(super) enum Goal {
 pub(super) struct Handovers {
     pub(super) goal: Goal,
     led: BTreeSet<TopicPartition>,
-    /// The led partitions that this round has not tried yet.
+    /// The partitions of `led` for which no handover was tried yet in the current pass over `led`.
     untried: VecDeque<TopicPartition>,
     /// The handovers that have begun, each with the time at which it counts as refused.
     asked: BTreeMap<TopicPartition, Instant>,
@@ -42,7 +42,7 @@ impl Handovers {
         Self { goal, untried: led.iter().copied().collect(), led, asked: BTreeMap::new(), next_round: scene.now }
     }
 
-    /// Whether the handovers must go on, although the broker is the subject of no operation.
+    /// Whether handovers to preferred leaders remain to be tried after a rebalance.
     pub(super) fn has_preferred_left(&self) -> bool {
         self.goal == Goal::Preferred && !self.untried.is_empty()
     }
@@ -94,8 +94,8 @@ impl Handovers {
         Progress { executor: scene.me, partitions_left: left.len() as u64, bytes_left: 0, time_left: None, waits_for }
     }
 
-    /// The first in-sync replica of the target whose broker would keep the leadership. `None` if this broker does not
-    /// lead.
+    /// Chooses the next leader: the first in-sync replica of the target assignment whose broker is neither drained nor
+    /// leaving. `None` if there is none, or if this broker does not lead.
     fn successor(&self, scene: Scene<'_>, partition: TopicPartition) -> Option<ReplicaKey> {
         let view = scene.directory.partition(&partition).filter(|view| view.leader_epoch().is_some())?;
         let (in_sync, (_, known)) = (view.in_sync_brokers(), scene.find(partition)?);

@@ -1,4 +1,5 @@
-//! Tracks for how long brokers have been unreachable, and begins to heal a lost one (membership P6).
+//! Tracks for how long brokers have been unreachable, and proposes a *heal* for a lost one: an operation that moves its
+//! replicas to other brokers and removes it (membership P6).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,14 +18,14 @@ use crate::directory::Liveness;
 /// The least and the most time between two reports of unreachable brokers.
 const REPORT_INTERVAL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
 
-/// A report counts for this many intervals.
+/// Another broker's report of unreachable brokers expires after this many report intervals.
 const REPORT_LIFE: u32 = 3;
 
 /// A registered broker without a session.
 #[derive(Debug)]
 struct Absence {
     since: Instant,
-    /// The broker's last registered process. A newer one shows that the broker lives.
+    /// Identifies the broker's last registered process. If it changes, the broker has restarted and so is alive.
     start: Option<u64>,
     /// Whether a heal of the broker is in progress.
     is_healed: bool,
@@ -36,13 +37,15 @@ struct Absence {
 #[derive(Debug, Default)]
 pub(super) struct Lost {
     absent: BTreeMap<BrokerId, Absence>,
-    /// The brokers that each other broker has missed for the whole timeout, and the time of its report.
+    /// For each reporting broker: the time of its report, and the brokers that it has not reached for the whole
+    /// timeout.
     reports: BTreeMap<BrokerId, (Instant, BTreeSet<BrokerId>)>,
     next_report: Instant,
 }
 
 impl Lost {
-    /// Follows the image and the sessions. The wait begins anew after a heal was cancelled.
+    /// Updates the unreachable brokers from the metadata and the sessions. A broker's timeout starts over if it has
+    /// registered again, or if its heal was cancelled.
     pub(super) fn follow(&mut self, scene: Scene<'_>) {
         let is_absent = |id: &BrokerId| scene.image.broker(*id).is_some() && !scene.is_reachable(*id);
         self.absent.retain(|id, _| is_absent(id));
@@ -63,7 +66,7 @@ impl Lost {
         self.absent.iter().filter(|(_, absence)| absence.since.after(time) <= now).map(|(id, _)| *id).collect()
     }
 
-    /// The brokers that plans must do without.
+    /// The brokers that have been unreachable for so long that plans must not move replicas to them.
     pub(super) fn for_plans(&self, scene: Scene<'_>) -> Absent {
         Absent {
             avoided: self.absent_for(scene.now, scene.settings.avoid_timeout.min(scene.settings.receiver_timeout)),
@@ -78,7 +81,8 @@ impl Lost {
         self.reports.insert(from, (scene.now, missed.map(|(id, _)| *id).collect()));
     }
 
-    /// Reports the brokers that are overdue, and proposes to heal the lost ones. Returns when to be called again.
+    /// Once a broker has been unreachable for the timeout, reports that to the other brokers, and proposes a heal if
+    /// they agree. Returns when to be called again.
     pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
         let Some(timeout) = scene.settings.lost_timeout else { return Instant::NEVER };
         let staying = |id: &BrokerId| !scene.image.membership().is_leaving(*id);
@@ -98,7 +102,8 @@ impl Lost {
         self.next_report
     }
 
-    /// Proposes a heal if most brokers miss `broker`. Of those, the one with the lowest id proposes.
+    /// Proposes a heal if a majority of the brokers cannot reach `broker`. Only the broker with the lowest id in that
+    /// majority proposes.
     fn consider(&mut self, scene: Scene<'_>, broker: BrokerId, out: &mut Vec<OperationsEffect>) {
         let agreeing: Vec<BrokerId> =
             self.reports.iter().filter(|(_, (_, missed))| missed.contains(&broker)).map(|(id, _)| *id).collect();
@@ -109,7 +114,8 @@ impl Lost {
         let Some(absence) = self.absent.get_mut(&broker) else { return };
         let kind = OperationKind::Heal { broker, start: absence.start.unwrap_or(0) };
         let command = MembershipCommand::Begin { kind, bytes_per_second: None };
-        // The log returns no result to this core, so a trial finds the cause of a refusal for the operator.
+        // The metadata log does not tell this core why it refuses a command. So plan the command locally as a dry run,
+        // and log the cause of a refusal for the operator.
         let refusal = || {
             let image = scene.image.with_unreachable(gone.clone());
             match plan(&image, &mut TopicIds::new(0), Command::Membership(command.clone())).result {
@@ -120,7 +126,7 @@ impl Lost {
         let cause = sign_of_cut(scene, broker, &gone).map(str::to_owned).or_else(refusal);
         match &cause {
             Some(_) if absence.logged == cause => {}
-            Some(cause) => tracing::warn!(%broker, cause, "a broker is lost, and is not healed"),
+            Some(cause) => tracing::warn!(%broker, cause, "a broker is lost, but its replicas are not moved"),
             None => {
                 tracing::warn!(%broker, "a broker is lost; moving its replicas to other brokers");
                 out.push(OperationsEffect::Propose(command));
@@ -130,14 +136,14 @@ impl Lost {
     }
 }
 
-/// Whether enough brokers miss a broker. A few that miss it may only have lost their own links to it.
+/// Whether a majority of the registered brokers cannot reach a broker. A minority may only have lost its own links.
 #[mutation(HealOnOwnView => true)]
 fn is_majority(agreeing: usize, registered: usize) -> bool {
     agreeing > registered / 2
 }
 
-/// Describes why the absence of `broker` looks like a cut network. Healing would then copy much data from few brokers,
-/// and remove brokers that still live.
+/// Describes why the absence of `broker` looks like a network partition; `None` if it does not. Healing would then copy
+/// much data from few brokers, and remove brokers that still live.
 #[mutation(HealInCut => None)]
 fn sign_of_cut(scene: Scene<'_>, broker: BrokerId, gone: &BTreeSet<BrokerId>) -> Option<&'static str> {
     let brokers = scene.image.brokers();

@@ -1,8 +1,9 @@
-//! Executes drains, decommissions, replacements and rebalances, and heals after the loss of a broker (membership P1 to
-//! P9; `docs/internals/operations.md`).
+//! Executes drains, decommissions, replacements and rebalances, and moves the replicas of a lost broker elsewhere
+//! (membership P1 to P9; `docs/internals/operations.md`).
 //!
-//! [`Operations`] is the core, and every broker runs it. It stores nothing: the aims are in the metadata log, and the
-//! next step follows from the image. The log checks each command again, so a core with an outdated view does no harm.
+//! [`Operations`] is the core, and every broker runs it. It stores nothing: the operations are in the metadata log, and
+//! the next step follows from the current metadata. The log checks each command again, so a core with an outdated view
+//! does no harm.
 //!
 //! # The host's duties
 //!

@@ -11,11 +11,11 @@ use millrace_types::{BrokerId, Instant, TopicPartition};
 use super::event::OperationsEffect;
 use super::scene::Scene;
 
-/// How far moves may begin ahead of the rate, so that a late timer costs no throughput.
+/// How much earlier a move may begin than the byte rate allows, so that a late timer costs no throughput.
 const BURST: Duration = Duration::from_millis(100);
 
-/// The sessions limit all but the last fetch of a move. So moves that have ended are at most this far ahead of the
-/// rate.
+/// The most bytes by which finished moves can be ahead of the byte rate. The sessions apply the rate limit to every
+/// fetch of a move except the last one, so only that fetch can exceed it.
 const UNLIMITED_BYTES: u64 = 8 << 20;
 
 /// The reason why a move cannot advance.
@@ -23,12 +23,13 @@ const UNLIMITED_BYTES: u64 = 8 << 20;
 pub(super) enum Hindrance {
     /// The partition has no reachable leader.
     NoLeader(TopicPartition),
-    /// This broker of the target is unreachable.
+    /// The move needs this broker, which is unreachable.
     Unreachable(TopicPartition, BrokerId),
 }
 
 impl Hindrance {
-    /// The reason why the partition cannot move to the replicas `to` now. A change of their order is never hindered.
+    /// The reason why the partition cannot move to the replicas `to` now. A move that only reorders the replicas can
+    /// always begin.
     pub(super) fn of(scene: Scene<'_>, partition: TopicPartition, known: &Assignment, to: &[BrokerId]) -> Option<Self> {
         let is_new = |id: &BrokerId| !known.replicas.contains(id);
         let is_order = to.len() == known.replicas.len() && !to.iter().any(is_new) && to != known.replicas;
@@ -52,7 +53,7 @@ impl Hindrance {
     }
 }
 
-/// The moves that wait, and those that are proposed and not yet in the image.
+/// The planned moves that wait for their turn, and those that are proposed but do not appear in the metadata yet.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     waiting: VecDeque<PlannedMove>,
@@ -60,13 +61,13 @@ pub(super) struct Queue {
     proposed: Vec<(PlannedMove, Instant)>,
     /// The bytes of all moves in `waiting` and `proposed`.
     bytes: u64,
-    /// The time at which the proposed and begun moves would be copied at exactly the rate.
+    /// The time at which all moves proposed so far would finish if they copied at exactly `rate`.
     paid_until: Instant,
     /// The rate with which `paid_until` was computed.
     rate: u64,
-    /// A reason why the last attempt has left a move waiting, other than the limits.
+    /// The reason why the last `dispatch` could not begin a move, unless the cause was a rate or concurrency limit.
     pub(super) hindrance: Option<Hindrance>,
-    /// Whether the last attempt has left a move waiting for the rate.
+    /// Whether the last `dispatch` has delayed a move because of the byte rate.
     pub(super) is_paced: bool,
 }
 
@@ -142,8 +143,10 @@ impl Queue {
         }
     }
 
-    /// Drops the proposed moves that have begun, and counts the others in `traffic`. A move waits again if it is
-    /// overdue, or if another executor has taken its room.
+    /// Drops the proposed moves that have begun, and counts the others in `traffic`.
+    ///
+    /// A proposed move goes back to `waiting` if it has not begun in time, or if another executor's moves now fill its
+    /// brokers' limit of concurrent moves.
     fn settle(&mut self, scene: Scene<'_>, traffic: &mut Traffic) {
         for (planned, until) in std::mem::take(&mut self.proposed) {
             match still_due(scene, &planned.step) {

@@ -9,7 +9,10 @@ use millrace_types::BrokerId;
 
 use super::scene::Scene;
 
-/// The least limit. A session charges a whole frame in advance, so a lower one would stop all catching up for minutes.
+/// The lowest rate limit, in bytes per second. A session sends a whole frame, and then pauses until the rate allows the
+/// next one.
+///
+/// With a lower limit, that pause would stop all catch-up traffic to the peer for minutes.
 const MIN_RATE: u64 = 65_536;
 
 /// Returns the bytes per second that this broker may send to each broker which receives a replica from it.

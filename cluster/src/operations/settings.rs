@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use millrace_metadata::config::BrokerConfig;
 
-/// The timeout for receivers if healing is turned off.
+/// The value of `receiver_timeout` if `broker.lost.timeout.ms` turns the replacement of lost brokers off.
 const RECEIVER_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The settings of the executor and of healing.
+/// The settings for executing operations, and for healing: the automatic replacement of lost brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OperationSettings {
     /// `broker.lost.timeout.ms`: how long a broker must be unreachable to be healed. `None` turns healing off.
     pub lost_timeout: Option<Duration>,
-    /// How long a broker must be unreachable until its unfinished moves get another receiver.
+    /// How long a broker must be unreachable before the unfinished moves to it are redirected to another broker.
     pub receiver_timeout: Duration,
-    /// How long a broker must be unreachable until plans leave it out. A restart should not unbalance the cluster.
+    /// How long a broker must be unreachable before plans stop moving replicas to it. The delay keeps a mere restart
+    /// from unbalancing the cluster.
     pub avoid_timeout: Duration,
     /// The interval between reports of progress, and between repetitions of a command that has had no effect.
     pub interval: Duration,

@@ -1,8 +1,9 @@
 //! Collects the sizes and write rates of partitions for plans, and the bytes that moves have copied (membership P7,
 //! P9).
 //!
-//! Brokers keep no figures for this. The executor asks for the extent of logs, a page at a time, and gets a rate by
-//! asking twice. A partition without an answer counts as empty: that makes a plan less even, but not wrong.
+//! Brokers keep no statistics for this. The executor asks them for the sizes and offsets of their logs, one *page* of
+//! partitions at a time. It derives the write rates by asking twice. A partition without an answer counts as empty:
+//! that makes a plan less even, but not wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,13 +18,13 @@ use super::event::OperationsEffect;
 use super::scene::Scene;
 use crate::directory::Directory;
 
-/// A survey serves new plans for this long.
+/// How long the collected sizes and rates are reused for new plans.
 const LIFE: Duration = Duration::from_secs(60);
 
-/// How long a page waits for its answers.
+/// How long to wait for the answers about one page of partitions before asking about the next page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The token of questions about moving partitions. Pages have higher ones.
+/// The token of `Ask` messages about moving partitions. Those about a page of all partitions have higher tokens.
 const MOVING: u64 = 0;
 
 /// The last answer about a partition.
@@ -34,21 +35,21 @@ struct Sample {
     load: Load,
 }
 
-/// One walk over all partitions.
+/// The position in a pass over all partitions. A survey makes two passes, to measure the write rates.
 #[derive(Debug)]
 struct Walk {
     topics: Vec<Arc<Topic>>,
     /// The position of the next topic, and the number of its next partition.
     next: (usize, i32),
-    /// When the second walk may begin; `None` in the second walk.
+    /// When the second pass may begin; `None` during the second pass.
     repeat_at: Option<Instant>,
     /// The brokers that have not answered the last page.
     awaited: BTreeSet<BrokerId>,
-    /// The next page is sent at this time, or when the last is answered.
+    /// When to ask about the next page. Set to the current time once all brokers have answered the previous page.
     until: Instant,
 }
 
-/// The figures that the operations of this executor share.
+/// The sizes and write rates of partitions, shared by all operations that this broker executes.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     samples: BTreeMap<TopicPartition, Sample>,
@@ -60,7 +61,7 @@ pub(super) struct Survey {
     next_question: Instant,
 }
 
-/// The extents of this broker's replicas of `partitions`.
+/// The sizes and offset ranges of this broker's replicas of `partitions`.
 pub(super) fn measure(directory: &Directory, partitions: &[TopicPartition]) -> Vec<Size> {
     let offset = |offset: i64| u64::try_from(offset).unwrap_or(0);
     let size = |partition: &TopicPartition| {
@@ -120,7 +121,8 @@ impl Survey {
         let Some(walk) = self.walk.as_mut().filter(|walk| walk.until <= scene.now) else { return };
         let page = walk.page(scene);
         if page.is_empty() {
-            // Logs without records have no rate.
+            // The pass is complete. Skip the second pass if all logs are empty, since there is no write rate to
+            // measure.
             match walk.repeat_at.take().filter(|_| self.samples.values().any(|sample| sample.load.bytes > 0)) {
                 Some(at) => (walk.next, walk.until) = ((0, 0), at),
                 None => (self.walk, self.fresh_until) = (None, scene.now.after(LIFE)),
@@ -191,8 +193,8 @@ impl Walk {
     }
 }
 
-/// The bytes per second since the sample `before`. It counts records, since retention may have shrunk the log
-/// meanwhile.
+/// The bytes per second written since the sample `before`: the new records times the average record size. The
+/// difference in log size would be wrong, since retention may have shrunk the log meanwhile.
 fn rate(before: &Sample, size: &Size, now: Instant) -> u64 {
     let record_bytes = size.bytes as f64 / size.end.saturating_sub(size.start).max(1) as f64;
     let seconds = now.since(before.at).as_secs_f64().max(0.1);

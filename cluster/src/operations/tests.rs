@@ -71,7 +71,7 @@ fn a_dead_receiver_is_named_and_then_replaced() {
     world.finishes_moves = false;
     world.begin(decommission(2), None);
     world.run(1_000);
-    // Two of five brokers are gone, so neither is healed.
+    // Two of five brokers go down. That looks like a network partition, so neither is replaced automatically.
     [2, 5].into_iter().for_each(|id| world.set_down(id, true));
     world.finishes_moves = true;
     world.run(LOST_MS - 1_000);
@@ -83,7 +83,7 @@ fn a_dead_receiver_is_named_and_then_replaced() {
 #[test]
 fn moves_keep_to_the_rate_and_the_time_left_follows_from_it() {
     let mut world = World::new(&[""; 5], 30);
-    // The executor has no logs here, so another broker must report all sizes.
+    // In this test the executor has no logs of its own to measure. Let broker 2 lead, so that it reports all sizes.
     (world.partition_bytes, world.move_ms, world.leader) = (100 * MIB, 2_000, Some(BrokerId(2)));
     world.begin(decommission(2), Some(50 * MIB));
     world.run(5_000);

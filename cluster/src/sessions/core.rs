@@ -64,7 +64,8 @@ impl Sessions {
         sessions
     }
 
-    /// The brokers to keep sessions with: those with a contact, and those of the cluster file that were not removed.
+    /// The brokers to keep sessions with: those whose address is known, and those in the cluster file that were not
+    /// removed.
     fn wanted(&self) -> BTreeSet<BrokerId> {
         let image = self.directory.image();
         let listed =
@@ -205,8 +206,10 @@ impl Sessions {
         }
     }
 
-    /// Whether this broker has neither a cluster file nor an image yet. It then cannot tell a member from a stranger,
-    /// and a refusal would alert the member's operator.
+    /// Whether this broker has neither a cluster file nor any metadata yet. It then cannot tell a member from a
+    /// stranger.
+    ///
+    /// So it closes connections without a refusal, which would raise a false alert on a real member.
     fn is_joining(&self) -> bool {
         self.listed.is_empty() && self.directory.image().cluster_id().is_empty()
     }
@@ -216,7 +219,7 @@ impl Sessions {
         for (broker, peer) in self.peers.iter_mut().chain(&mut self.former) {
             peer.limit_catch_up(now, limits.get(broker).map_or(most, |limit| most.min(*limit)));
         }
-        // The timers of the peers follow the new rates.
+        // The closure has nothing to do: `with_each_peer` itself adjusts each peer's timer to its new rate.
         self.with_each_peer(now, out, |_, _| {});
     }
 
@@ -253,7 +256,8 @@ impl Core for Sessions {
             {
                 out.push(SocketEffect::Close { connection, why: "the broker was removed" }.into());
             }
-            // The write may have begun before the broker left, and no later one would report that it is durable.
+            // The broker has left while its process start was being written to the write-ahead log. Still record that
+            // the write is durable: if the broker returns, its session waits for this event, which comes only once.
             SessionsEvent::Peer { broker, event: event @ PeerEvent::Remembered { .. } }
                 if !self.peers.contains_key(&broker) =>
             {

@@ -20,7 +20,7 @@ pub type LinkId = u64;
 pub enum SessionsEvent {
     /// The first event: the core begins to dial.
     Start,
-    /// The directory has a newer image or a new contact, so brokers may have joined or left.
+    /// The directory has newer metadata or a new peer address, so brokers may have joined or left.
     BrokersChanged,
     /// The host reports the result of I/O for one peer.
     Peer {
@@ -59,8 +59,10 @@ pub enum SessionsEvent {
     /// The host has delivered all `Send` events of this event loop turn, so the core can batch the queued messages into
     /// frames.
     TurnEnded,
-    /// Operations limit the catch-up shards to these brokers, in bytes per second. Other brokers get the configured
-    /// rate again, and no limit exceeds it.
+    /// Sets the catch-up rate to each listed broker, in bytes per second, while operations move replicas. Brokers that
+    /// are not listed get the configured rate again.
+    ///
+    /// A limit above the configured rate has no effect.
     LimitCatchUp(BTreeMap<BrokerId, u64>),
     /// A replica of this partition was created on this broker.
     Hosted(TopicPartition),

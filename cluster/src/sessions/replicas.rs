@@ -12,7 +12,7 @@ use super::lost_leaders::LostLeaders;
 use super::settings::PeerSettings;
 use crate::directory::Directory;
 
-/// The replicas and witnesses that this broker hosts.
+/// The replicas that this broker hosts, including witnesses (voters that store no records).
 #[derive(Debug)]
 pub(super) struct LocalReplicas {
     directory: Arc<Directory>,

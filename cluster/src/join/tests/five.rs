@@ -21,9 +21,9 @@ enum Event {
     Start,
     Crash,
     Wipe,
-    /// An event for the core of this start.
+    /// An event for a `Joiner`. The number identifies the process start; events for an earlier start are dropped.
     Core(u64, JoinEvent),
-    /// A knock arrives from a place, whose start and token identify it.
+    /// A knock arrives. The fields are the sender's machine, the sender's process start, its token, and the knock.
     Knock(usize, u64, u64, Knock),
 }
 
@@ -47,7 +47,7 @@ struct World {
     machines: Vec<Machine>,
     /// The metadata of each cluster. All members share them, as if the log took no time.
     images: BTreeMap<String, Image>,
-    /// Each directory that has ever been bound.
+    /// Each data directory that has ever joined or founded a cluster.
     bound: BTreeMap<DirectoryId, Member>,
     reports: Vec<(u64, Wait)>,
 }

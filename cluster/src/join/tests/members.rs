@@ -1,4 +1,5 @@
-//! Tests of bound brokers: their answers, their greetings, and false starts (membership J3, J9, G7).
+//! Tests of brokers that have a cluster: their answers, their greetings, and restarts with seeds after founding a
+//! cluster alone (membership J3, J9, G7).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::sessions::{
     Start, hello_frame,
 };
 
-/// Returns the directory of a broker whose journal has the brokers 1 to `count`, followed by `changes`.
+/// Returns a `Directory` whose metadata has registered the brokers 1 to `count`, and has then applied `changes`.
 fn knowing(count: u16, changes: Vec<Change>) -> Directory {
     let mut image = founded(&member(1));
     let all = (1..=count).map(|id| registration(&member(id))).chain(changes).collect();

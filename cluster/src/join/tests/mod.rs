@@ -23,7 +23,7 @@ fn address(place: usize) -> PeerAddress {
     PeerAddress { host: String::new(), port: u16::try_from(place).unwrap() }
 }
 
-/// The first process of broker `id` in the cluster "c". Its directory and its address are its id.
+/// The first process of broker `id` in the cluster "c". Its directory id and its port both equal `id`.
 fn member(id: u16) -> Member {
     let (broker, address) = (BrokerId(id.into()), address(id.into()));
     let contact = Contact { broker, directory: directory(id.into()), incarnation: 1, address };

@@ -1,7 +1,9 @@
-//! Brokers without a clock, for searches and scripted races. Blank ones run the real rules.
+//! A model of brokers without a clock, for the state search and the scripted races. Blank brokers (those without a
+//! cluster) run the real rules.
 //!
-//! A bound broker admits every applicant. A cluster opens as the metadata log opens it: when most of its founding set
-//! is bound to it (membership J8). An answer stays with its receiver until the next one, so it gets arbitrarily old.
+//! A broker that has a cluster admits every broker that asks to join. A cluster is *open* once a majority of its
+//! founding brokers has joined it, as in the real metadata log (membership J8). A broker keeps an answer until the next
+//! one from the same address, so answers can be arbitrarily old.
 
 use millrace_types::{BrokerId, DirectoryId};
 
@@ -23,7 +25,7 @@ pub(super) enum Node {
 }
 
 impl Node {
-    /// A blank broker at `place`, whose directory has the id `id`.
+    /// A blank broker with the directory id `id`. `place` is the number that serves as its address, as are the `seeds`.
     pub(super) fn new(place: usize, id: u128, seeds: impl IntoIterator<Item = usize>) -> Self {
         let (directory, seeds) = (directory(id), seeds.into_iter().map(address).collect());
         let (address, new_cluster_id) = (address(place), directory.to_string());
@@ -67,7 +69,8 @@ impl Node {
         }
     }
 
-    /// Lets a blank broker take its next step. A bound one takes none, so no directory is bound twice (I25).
+    /// Lets a blank broker take its next step. A broker that has a cluster takes none, so no directory joins twice
+    /// (I25).
     pub(super) fn decide(&mut self) -> Option<Decision> {
         let Self::Blank { rules, stored } = self else { return None };
         let decision = rules.decide();
@@ -91,7 +94,8 @@ impl Node {
     }
 }
 
-/// The number of clusters that have more than half of a founding set of `size`. `founders` has an item for each broker.
+/// The number of clusters that more than half of `size` founding brokers have joined. `founders` holds, for each
+/// broker, the founder of its cluster, or `None` if it has no cluster.
 pub(super) fn open_clusters(founders: &[Option<DirectoryId>], size: usize) -> usize {
     let mut open: Vec<DirectoryId> = founders.iter().flatten().copied().collect();
     open.retain(|one| founders.iter().filter(|other| **other == Some(*one)).count() > size / 2);

@@ -6,11 +6,12 @@ use super::model::{Node, open_clusters};
 use super::{address, directory, member};
 use crate::mutation::{Mutation, assert_noticed};
 
-/// Brokers by place. A replaced directory lives on at a new last place, which is nobody's seed.
+/// The brokers, indexed by their *place*, which serves as their address. A replaced broker keeps running at a new place
+/// at the end, which no broker has as a seed.
 struct Places(Vec<Node>);
 
 impl Places {
-    /// Brokers with the directories 10, 20 and so on, each with all as its seeds.
+    /// Creates `count` brokers with the directory ids 10, 20 and so on. Each has all brokers as its seeds.
     fn new(count: usize) -> Self {
         Self((0..count).zip(1..).map(|(place, id)| Node::new(place, id * 10, 0..count)).collect())
     }
@@ -32,7 +33,8 @@ impl Places {
         }
     }
 
-    /// Lets each broker of `group` hear the others twice, so that its answers include what their seeds have led to.
+    /// Lets each broker of `group` knock at the others twice. In the second round, the answers also tell which
+    /// directory each broker has found at each of its seeds.
     fn exchange(&mut self, group: &[usize]) {
         group.iter().chain(group).for_each(|from| self.knock_around(*from, group));
     }
@@ -88,7 +90,8 @@ fn two_majorities_with_a_wiped_broker_in_common_do_not_found_twice() {
     assert_eq!(places.founders(), [Some(10), Some(10), Some(10), None]);
 }
 
-/// Returns three brokers of which the first has founded a cluster, and then moved away with its directory.
+/// Returns three brokers of which the first has founded a cluster that nobody has joined yet. The founder has then
+/// moved to place 3, and a new broker with an empty disk has taken place 0.
 fn with_a_founder_that_moved_away() -> Places {
     let mut places = Places::new(3);
     for _ in 0..2 {
@@ -100,7 +103,10 @@ fn with_a_founder_that_moved_away() -> Places {
     places
 }
 
-/// A cluster that opened at once, or counted the brokers that it has admitted, would be open beside the second one.
+/// The first founder admits a broker, which crashes before it stores that. The other brokers then found a second
+/// cluster.
+///
+/// Only the second may open, so a cluster must count the brokers that have joined, not those it has admitted.
 #[test]
 fn a_founder_that_nobody_has_joined_may_be_followed_by_another() {
     let mut places = with_a_founder_that_moved_away();

@@ -1,7 +1,9 @@
-//! A breadth-first search over all orders of knocks, decisions and crashes, with one replaced directory (I24, I25).
+//! A breadth-first search over all orders of knocks, decisions and crashes, with one replaced data directory. It checks
+//! that at most one cluster opens, and that no directory joins twice (I24, I25).
 //!
-//! The replaced directory lives on elsewhere: it still knocks and decides, and no seed leads to it. That includes the
-//! case that it is destroyed, since it may as well take no further step.
+//! The broker on the replaced directory keeps running at another address: it still knocks and decides, but no seed
+//! leads to it. This also covers a destroyed disk, because the search includes the orders in which that broker takes no
+//! further step.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -11,7 +13,7 @@ use super::super::{Answer, Knock};
 use super::address;
 use super::model::{Node, open_clusters};
 
-/// The ids of a replacement: below, between and above those of the first directories.
+/// The directory ids to try for the new disk: below, between and above the ids of the original directories.
 const REPLACEMENTS: [u128; 3] = [5, 15, 45];
 
 /// The brokers by place, as indexes into [`Steps::nodes`]. The last place holds the replaced directory.
@@ -23,7 +25,7 @@ const NOBODY: u32 = u32::MAX;
 enum Step {
     Decide,
     Crash,
-    /// A knock at this place, where that node answers.
+    /// A knock. The fields are the address (place) knocked at, and the index of the node that answers there.
     Knock(usize, u32),
 }
 
@@ -34,14 +36,15 @@ struct Steps {
     known: HashMap<String, u32>,
     answers: HashMap<(u32, String), (u32, Answer)>,
     answer_ids: HashMap<String, u32>,
-    /// The result of an answer, by the asking node, the place and the id of the answer.
+    /// The asking node's state after an answer. The key is its state before, the place knocked at, and the answer's id.
     noted: HashMap<(u32, usize, u32), u32>,
     taken: HashMap<(u32, Step), u32>,
 }
 
 impl Steps {
     fn add(&mut self, mut node: Node) -> u32 {
-        // A broker's knock at itself has one possible result, so it is no step of its own.
+        // A broker's knock at itself has only one possible result. Apply it here, instead of making it a step of the
+        // search.
         if let Some(rules) = node.rules() {
             let knock = rules.knock();
             let own = rules.answer(&knock);
@@ -95,7 +98,8 @@ impl Steps {
     }
 }
 
-/// Merges answers that no decision tells apart: a broker's own, and those of a broker with an unanswered seed.
+/// Shrinks the search by erasing details of an answer that affect no decision. This applies to a broker's answer to
+/// itself, and to the answer of a broker that has not reached all its seeds.
 fn vague(mut answer: Answer, is_own: bool) -> Answer {
     if let Answer::Blank(blank) = &mut answer
         && (is_own || blank.seeds.iter().any(|seed| seed.leads_to.is_none()))
@@ -118,7 +122,8 @@ struct Found {
 fn successors(steps: &mut Steps, state: State, size: usize, spares: &[Vec<u32>]) -> Vec<State> {
     let mut next = Vec::new();
     for at in (0..state.len()).filter(|at| state[*at] != NOBODY) {
-        // The replaced directory no longer knocks at its own place, where it has found itself.
+        // Skip a broker's knock at its own address. For the replaced broker, that is its original address, where it has
+        // already found itself.
         let own = steps.nodes[state[at] as usize].place();
         let knocks = (0..size).filter(|place| Some(*place) != own).map(|place| Step::Knock(place, state[place]));
         for step in [Step::Decide, Step::Crash].into_iter().chain(knocks) {

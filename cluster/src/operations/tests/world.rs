@@ -48,7 +48,7 @@ pub(super) struct World {
     pub(super) move_ms: u64,
     /// The time at which each metadata epoch began.
     epochs: BTreeMap<u64, u64>,
-    /// This broker leads all its partitions.
+    /// If set, this broker leads every partition of which it has a replica.
     pub(super) leader: Option<BrokerId>,
     pub(super) has_majority: bool,
     /// The number of effects of all cores.
@@ -57,7 +57,7 @@ pub(super) struct World {
 
 impl World {
     /// One broker for each of `racks`, where an empty name is no rack. All partitions are on brokers 1, 2 and 3, with
-    /// the leaders taking turns. Broker 1 is the acceptor.
+    /// the leaders taking turns. Broker 1 is the only voter (acceptor) of the metadata log.
     pub(super) fn new(racks: &[&str], partitions: i32) -> Self {
         let broker = |(id, rack): (i32, &&str)| {
             Change::RegisterBroker(Broker {
@@ -125,7 +125,7 @@ impl World {
         self.publish();
     }
 
-    /// Ends or begins all sessions of `broker`. A broker without sessions decides nothing.
+    /// Ends or begins all sessions of `broker`. The proposals of a broker without sessions are dropped.
     pub(super) fn set_down(&mut self, broker: i32, is_down: bool) {
         self.set_cut(broker, self.sides.keys().copied().collect::<Vec<_>>(), is_down);
     }
@@ -198,7 +198,8 @@ impl World {
         }
     }
 
-    /// Answers in the place of broker `from`, which has no logs here. New replicas are empty.
+    /// Answers an `Ask` for log sizes on behalf of broker `from`, since the test brokers have no logs. Replicas that
+    /// are still being added are left out, and so count as empty.
     fn answer(&mut self, from: BrokerId, to: i32, token: u64, mut partitions: Vec<TopicPartition>) {
         let topic = self.image.topic("t").unwrap();
         partitions.retain(|partition| topic.assignment(partition.partition).unwrap().replicas.contains(&from));

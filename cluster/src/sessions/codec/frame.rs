@@ -59,7 +59,7 @@ pub enum Plane {
 }
 
 impl Plane {
-    /// The first protocol version that has this plane.
+    /// The first protocol version in which brokers understand messages for this subsystem.
     #[must_use]
     pub const fn first_protocol(self) -> u16 {
         match self {
@@ -223,7 +223,8 @@ pub fn is_keepalive(frame: &Bytes) -> bool {
     frame.len() == HEADER_LEN + size_of::<u64>() && matches!(decode(frame.clone()), Ok(PeerFrame::Keepalive { .. }))
 }
 
-/// Encodes one frame of a knock, with its length prefix. Such frames have a connection of their own.
+/// Encodes one frame of a knock (a request between brokers without a session), with its length prefix. A knock uses a
+/// connection of its own.
 pub(crate) fn knock_frame(body: &[&[u8]]) -> Bytes {
     let mut out = begin(Kind::KNOCK);
     body.iter().for_each(|part| out.put_slice(part));

@@ -40,8 +40,8 @@ pub struct Hello {
     pub starts: Vec<Start>,
     /// Generation of the metadata log.
     pub generation: u32,
-    /// The shard that this connection carries. Shard 0 is the control shard, followed by the partition shards and then
-    /// the catch-up shard.
+    /// The number of this connection (shard) within the session. Shard 0 is for control messages. The partition shards
+    /// follow, and the last shard is for followers that catch up.
     pub shard: u8,
     /// The number of partition shards, which excludes the control and catch-up shards. The dialing broker chooses it.
     pub shards: u8,

@@ -35,7 +35,8 @@ impl Peer {
         }
     }
 
-    /// Sets the bytes per second of the catch-up shard.
+    /// Sets the rate limit, in bytes per second, of the catch-up shard: the connection for followers that are far
+    /// behind.
     pub(crate) fn limit_catch_up(&mut self, now: Instant, rate: u64) {
         self.quota.reprice(now, self.settings.catch_up_rate, rate);
         self.settings.catch_up_rate = rate;

@@ -1,4 +1,4 @@
-//! One shard of a session: its connection and its send queue.
+//! One shard of a session. A session has several connections, called shards, each with its own send queue.
 
 use millrace_types::Instant;
 

@@ -52,7 +52,8 @@ impl Quota {
         Instant::from_micros(self.paid.as_micros().saturating_sub(micros(BURST)))
     }
 
-    /// Changes the rate for the bytes that were sent ahead of it. A raised rate thus applies at once.
+    /// Changes the rate from `before` to `rate`. The wait for bytes that were already sent is recomputed at the new
+    /// rate, so a raised rate takes effect at once.
     pub(crate) fn reprice(&mut self, now: Instant, before: u64, rate: u64) {
         if self.paid > now && before != rate {
             let ahead = u128::from(micros(self.paid.since(now))) * u128::from(before) / u128::from(rate.max(1));

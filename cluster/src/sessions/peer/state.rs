@@ -318,7 +318,9 @@ impl Peer {
     }
 }
 
-/// Whether a peer with this `protocol` knows the plane. An unknown plane would end the session, and so start elections
+/// Whether a peer with this `protocol` version understands messages for the subsystem `plane`.
+///
+/// A peer ends the session when it gets a message that it does not understand, and that would start elections
 /// (membership U2).
 #[mutation(SendUnknownPlane => true)]
 fn is_known_plane(plane: Plane, protocol: u16) -> bool {

@@ -52,7 +52,7 @@ fn step(side: &mut Side, event: SessionsEvent) -> Vec<SessionsEffect> {
     out
 }
 
-/// Broker 2, with a session that broker 1 has opened with `protocol`.
+/// Returns broker 2 with an established session to broker 1, whose newest protocol version is `protocol`.
 fn greeted(protocol: u16) -> Side {
     let mut side = Side::new(2, 1);
     step(&mut side, hello(1, 2, protocol));
