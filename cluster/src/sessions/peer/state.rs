@@ -196,7 +196,7 @@ impl Peer {
         self.shards() + 1
     }
 
-    /// Replaces all links with new ones, one per shard: control (0), the partition shards (1 to `shards`), and catch-up.
+    /// Replaces all links, creating one per shard: control (0), the partition shards (1 to `shards`), and catch-up.
     pub(super) fn resize(&mut self, shards: u8) {
         let again = if self.dials() { Instant::ZERO } else { Instant::NEVER };
         self.links = (0..=shards + 1).map(|_| Link::new(again)).collect();
