@@ -2,8 +2,8 @@
 //!
 //! `cargo run --release -p millrace-storage --example group_flush -- DIRECTORY [ROUNDS]`. Each round dirties 4 KiB in
 //! each of N preallocated files and sends N flush jobs at once; the time runs until the last is done. Prints medians
-//! and 90th percentiles in microseconds. Run it where the data directory will be, with the other users of that
-//! filesystem as busy as they will be: `syncfs` writes their dirty pages too.
+//! and 90th percentiles in microseconds. Run it on the filesystem of the future data directory, while other programs
+//! put their usual load on it: `syncfs` writes their dirty pages too.
 
 use std::error::Error;
 use std::path::Path;

@@ -39,9 +39,10 @@ pub struct LogConfig {
     pub producer_expiration_ms: i64,
     /// Maximum number of known producers; those idle for the longest time are forgotten first.
     pub max_producers: usize,
-    /// The bound on open segment files, shared by all logs of a disk.
+    /// The limit on the number of open segment files, shared by all logs of a disk.
     pub open_segments: OpenSegments,
-    /// The rate of the scrub and its statistics, shared by all logs of the broker.
+    /// The rate limit and statistics of the scrub, which reads sealed segments in the background to find corruption.
+    /// Shared by all logs of the broker.
     pub upkeep: Upkeep,
 }
 
@@ -73,8 +74,10 @@ impl Default for LogConfig {
 impl LogConfig {
     /// Maximum size of a segment in bytes. As in Kafka, a file position must fit into an `i32`.
     pub(crate) const SEGMENT_MAX: u64 = i32::MAX as u64;
-    /// Size of a Kafka index entry, used to convert `segment.index.bytes` into a number of entries. Our entries are
-    /// larger because they also serve as the time index, but a topic moved from Kafka should roll at the same size.
+    /// Size of a Kafka index entry, used to convert `segment.index.bytes` into a number of entries.
+    ///
+    /// Our entries are larger, because they also serve as the time index. Counting with Kafka's size makes a topic roll
+    /// its segments at the same point as in Kafka.
     const INDEX_ENTRY: u64 = 8;
 
     /// Returns the size at which a segment is rolled: `segment_bytes`, capped so that file positions fit into an `i32`.

@@ -65,7 +65,8 @@ impl EpochCache {
         self.entries.len() < before
     }
 
-    /// Replaces all entries by `below`: the epoch that precedes the first record of a reset log, and its start offset.
+    /// Replaces all entries when the log is reset. `below` becomes the only entry: the last epoch that began before the
+    /// log's new first record, with its start offset.
     pub(crate) fn reset(&mut self, below: Option<(LeaderEpoch, Offset)>) {
         self.entries = below.into_iter().collect();
     }

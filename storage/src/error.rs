@@ -47,7 +47,7 @@ pub enum AppendError {
         /// The batch's first sequence.
         sequence: i32,
     },
-    /// A batch outside of the producer's open transaction.
+    /// The producer has an open transaction, but sent a batch that is not part of it.
     #[error("producer {0} has an open transaction and sent a batch outside of it")]
     InvalidTransactionState(ProducerId),
     /// The batch is larger than a segment.

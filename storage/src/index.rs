@@ -43,9 +43,10 @@ impl Index {
         }
     }
 
-    /// Updates the index after the batches at `positions` were replaced by one batch. `relative` is the relative base
-    /// offset of the batch that follows, and `newest` is the segment's greatest timestamp. Returns an upper bound for
-    /// the timestamps before the next entry.
+    /// Updates the index after the batches in the byte range `positions` were replaced by one batch.
+    ///
+    /// `relative` is the relative base offset of the batch that follows, and `newest` is the segment's greatest
+    /// timestamp. Returns an upper bound for the timestamps of all batches before `positions.end`.
     pub(crate) fn join(&mut self, positions: &Range<u64>, relative: u32, newest: Timestamp) -> Timestamp {
         let at = |entry: &Entry| u64::from(entry.position);
         self.entries.retain(|entry| at(entry) <= positions.start || at(entry) >= positions.end);
@@ -74,7 +75,8 @@ impl Index {
         self.floor(self.entries.partition_point(|entry| u64::from(entry.position) <= position))
     }
 
-    /// Finds the last entry that is preceded only by timestamps below `timestamp`, then steps `back` entries back.
+    /// Finds the last entry before which all batches have timestamps below `timestamp`. Returns the entry that lies
+    /// `back` entries before that one, or the segment's start.
     pub(crate) fn before_timestamp(&self, timestamp: Timestamp, back: usize) -> Entry {
         self.floor(self.entries.partition_point(|entry| entry.max_before < timestamp).saturating_sub(back))
     }
@@ -106,7 +108,7 @@ impl Index {
     }
 }
 
-/// The summary of a sealed segment, at the beginning of its sidecar.
+/// The summary of a sealed segment, stored at the beginning of its index file (the sidecar).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Summary {
     /// The segment's base offset.

@@ -3,7 +3,7 @@
 //! The attribute `#[mutation(...)]` on a function names the mutation that breaks the function's rule. The attribute has
 //! an effect only in tests or with the feature `mutations`.
 
-/// A way to break a rule.
+/// A deliberate bug that a test can switch on. Each variant describes the wrong behaviour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
@@ -29,13 +29,14 @@ pub enum Mutation {
     RetryFailedFlush,
     /// Recovery trusts the page cache after a failed flush.
     TrustSuspect,
-    /// A log that was truncated after a failed flush is treated as complete.
+    /// Recovery truncates a log after a failed flush, but does not report that acknowledged records may be lost.
     TrustFlushedNote,
     /// The first flush of a new segment does not sync its directory entry.
     NoDirectorySync,
     /// Producer snapshots above a truncation are kept.
     KeepSnapshotsAboveTruncation,
-    /// Recovery truncates the log at a corrupt segment although its extent is known.
+    /// Recovery ends the log at a corrupt sealed segment, although it knows the segment's offsets and could keep it for
+    /// repair.
     TruncateAtCorruptSegment,
     /// A repair accepts any records from another replica.
     TakeAnyRepair,
@@ -43,7 +44,7 @@ pub enum Mutation {
     RepairNotFlushed,
     /// A repaired file replaces the corrupt one although the segment was truncated or deleted in the meantime.
     RepairTooLate,
-    /// Complete records after a torn one stay in a journal.
+    /// Recovery of a journal does not erase the intact records that follow a torn one.
     JournalTailNotZeroed,
     /// Corruption of a journal is treated as a torn tail.
     TruncateCorruptJournal,
@@ -51,7 +52,7 @@ pub enum Mutation {
     SnapshotNotFlushed,
     /// A journal switches to a new snapshot file without syncing the directory.
     SnapshotNameNotSynced,
-    /// A truncation voids no epoch in the write-ahead log (rule T2).
+    /// The write-ahead log keeps the leader epochs that a truncation has removed (rule T2).
     TruncVoidsNothing,
     /// A process uses its incarnation number before the number is durable.
     IncarnationNotFlushed,

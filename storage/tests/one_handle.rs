@@ -1,7 +1,7 @@
 //! A segment's file has one open handle at a time, even while a storage thread allocates space ahead of need.
 //!
-//! Each handle remembers the file's length. A handle that fails to grow the file truncates it back to that length. That
-//! would remove acknowledged records that another handle had appended.
+//! Each handle remembers the file's length. A handle that fails to grow the file truncates it back to that length. With
+//! two handles, this could remove acknowledged records that were appended through the other one.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -74,7 +74,7 @@ fn the_scrub_finds_unreadable_pages_and_a_repair_does_not_read_them() {
     assert_eq!(std::fs::read(&path).unwrap(), good);
     assert_eq!(scrub(&mut log), None);
 
-    // Repair only the first batch (offset 7), while all pages after the third are unreadable again. The repair must
+    // Make all pages after the third unreadable again, but repair only the first batch (offset 7). The repair must
     // still succeed and copy the readable bytes.
     let corrupt = CorruptRange { to: 8, len: corrupt.position / 2, position: 0, from: 7, ..corrupt };
     let file = std::fs::File::options().write(true).open(&path).unwrap();

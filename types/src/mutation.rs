@@ -1,9 +1,9 @@
-//! The switch by which tests break a crate's rules on purpose.
+//! Lets a test switch on a deliberate bug (a mutation), to prove that the test would notice it.
 
-/// Defines the switch for `$mutation`, an enum of the calling crate:
+/// Defines the functions that switch deliberate bugs on and off. `$mutation` is the calling crate's enum of these bugs.
 ///
-/// - `with_broken` breaks a rule on this thread while a closure runs.
-/// - `broken` is called by the code of a rule, and `any_broken` by checks of invariants.
+/// - `with_broken` switches one bug on for this thread while a closure runs.
+/// - `broken` tells the affected code whether its bug is on. `any_broken` tells invariant checks whether any is.
 ///
 /// The crate declares a feature `mutations`. Without it, and outside the crate's own tests, `broken` is always false
 /// and `with_broken` does not exist.
@@ -29,8 +29,10 @@ macro_rules! mutation_switch {
             body()
         }
 
-        /// Runs each scenario with its mutation active, and asserts that the scenario panics. `finder` is the calling
-        /// test's name, printed for the report of which test catches which mutation.
+        /// Runs each scenario with its mutation active, and asserts that the scenario panics.
+        ///
+        /// `finder` is the calling test's name. It is printed, so that a report can list which test catches which
+        /// mutation.
         #[cfg(test)]
         #[allow(dead_code, reason = "not every crate tests its mutations with scenarios")]
         pub(crate) fn assert_noticed(finder: &str, scenarios: &[($mutation, fn())]) {

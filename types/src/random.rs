@@ -1,4 +1,4 @@
-//! Random numbers from a seed: a core is given its seed and has no other source of randomness.
+//! Random numbers from a seed. A deterministic state machine is given its seed and has no other source of randomness.
 
 use std::time::Duration;
 
@@ -10,9 +10,10 @@ pub struct Random {
 }
 
 impl Random {
-    /// Creates a generator from `seed`. Seeds close to each other, or a multiple of the SplitMix64 increment apart, may
-    /// give the same sequence with a shift. A program that needs many sequences makes their seeds with
-    /// [`Random::seed`].
+    /// Creates a generator from `seed`.
+    ///
+    /// Two seeds may give shifted copies of one sequence if they are close to each other, or a multiple of the
+    /// `SplitMix64` increment apart. A program that needs many sequences should make their seeds with [`Random::seed`].
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { state: seed }

@@ -1,11 +1,11 @@
-//! Time as an argument: a core is given the time and never reads a clock.
+//! Types for passing time as an argument. The deterministic state machines are given the time and never read a clock.
 
 use std::time::Duration;
 
 /// Wall-clock time in milliseconds since the Unix epoch, as in records. `-1` means none.
 pub type Timestamp = i64;
 
-/// A moment on the host's monotonic clock, in microseconds since an arbitrary start.
+/// A moment on the process's monotonic clock, in microseconds since an arbitrary start.
 ///
 /// Only moments of the same process can be compared with each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -66,7 +66,8 @@ impl Files {
         };
         for snapshot in self.snapshots.range(..=check.end) {
             let name = file_name(*snapshot, FileKind::Snapshot);
-            // Skip a snapshot that is gone: the check's trial recovery may have removed it together with its records.
+            // A listed snapshot may be gone by now. The check has run recovery, which removes the snapshots of records
+            // that it truncates.
             let bytes = match read_whole(disk, &dir.join(&name)) {
                 Err(error) if error.is_not_found() => continue,
                 bytes => bytes?,

@@ -10,7 +10,7 @@ use crate::corruption::Corruption;
 use crate::recovery::{Known, Recovery};
 use crate::segment::{FileKind, file_name};
 
-/// Adds findings about the recovery of a log.
+/// Adds a finding for each problem that `recovery` reports. `known` is the hard state that recovery was given.
 pub(super) fn recovery(check: &mut LogCheck, dir: &Path, known: &Known, recovery: &Recovery) {
     let end = check.end;
     for segment in &recovery.corrupt_segments {
@@ -108,14 +108,15 @@ pub(super) fn segments(check: &mut LogCheck, known: &Known, recovery: &Recovery,
     }
 }
 
-/// The finding about the sidecar of a sealed segment, if any.
+/// Returns a finding if the index file (sidecar) of a sealed segment is missing, unreadable or wrong.
 fn sidecar(segment: &Scanned) -> Option<Finding> {
     let rebuilt = "reads the segment and writes the file again";
     let (severity, what, next_start) = match &segment.sidecar {
         Sidecar::Good => return None,
         Sidecar::Missing => (Severity::Recovery, "the index of a sealed segment is missing", rebuilt),
         Sidecar::Unreadable(why) => (Severity::Recovery, why.as_str(), rebuilt),
-        // Keep the sidecar of a corrupt segment: it records the segment's size and offset range.
+        // The segment ends too early, so it is corrupt. Advise keeping the sidecar, which records the size and offset
+        // range that the segment should have.
         Sidecar::Wrong(why) if segment.following.is_some_and(|following| segment.next < following) => {
             (Severity::Corruption, why.as_str(), "relies on it; keep the file, since its segment is corrupt")
         }

@@ -51,15 +51,17 @@ pub struct LogCheck {
     pub end: Offset,
     /// Number of segments that were read.
     pub segments: usize,
-    /// Bytes of batches with matching checksums.
+    /// Total size in bytes of the batches whose checksums match.
     pub bytes: u64,
     /// The findings, grouped by kind of file and sorted by file name.
     pub findings: Vec<Finding>,
 }
 
-/// Reads every file of the log in `dir`, runs recovery, and returns the findings. Recovery writes, so `disk` should be
-/// an overlay, such as the disk of [`DataDir::inspect`](crate::DataDir::inspect). `known` is the hard state that the
-/// broker would pass to recovery at startup.
+/// Reads every file of the log in `dir`, runs recovery, and returns the findings.
+///
+/// Recovery writes, so `disk` should be an overlay that keeps the changes in memory, such as the disk of
+/// [`DataDir::inspect`](crate::DataDir::inspect). `known` is the hard state that the broker would pass to recovery at
+/// startup.
 ///
 /// # Errors
 /// The disk fails.

@@ -1,4 +1,4 @@
-//! Reading a complete segment and comparing its sidecar with it.
+//! Reads a whole segment and compares it with its index file, the sidecar.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -34,7 +34,7 @@ pub struct Space {
 
 /// A directory tree. Paths are relative to its root and contain neither `..` nor a leading `/`.
 pub trait Disk: Send + Sync + std::fmt::Debug {
-    /// Creates the file `path` with `len` allocated zero bytes, never sparse. Its mapping will have the length
+    /// Creates the file `path` with `len` allocated zero bytes, never sparse. Its memory mapping will have the length
     /// `map_len`, so that the file can grow to that length without being remapped.
     ///
     /// # Errors
@@ -42,7 +42,8 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// directory is missing.
     fn create(&self, path: &Path, len: u64, map_len: u64) -> Result<FileRef, DiskError>;
 
-    /// Opens the file `path`. A `map_len` of 0 means the length of the file. The first read creates the mapping.
+    /// Opens the file `path`. The first read maps the file into memory, with a mapping of at least `map_len` bytes.
+    /// With 0, the mapping is as long as the file.
     ///
     /// # Errors
     /// [`DiskError::NotFound`].
@@ -84,9 +85,10 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// [`DiskError::NotFound`], [`DiskError::Io`].
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError>;
 
-    /// Makes everything on the filesystem durable (`syncfs`), files and names alike. It reports write-back errors of
-    /// any file on the filesystem since the last call (Linux 5.8 and later), but only once. The next flush of each
-    /// affected file reports the error too; a second `sync_all` does not.
+    /// Makes everything on the filesystem durable (`syncfs`), files and names alike.
+    ///
+    /// On Linux 5.8 and later, it fails if the write-back of any file on the filesystem has failed since the last call.
+    /// A second `sync_all` does not report that error again, but the next flush of each affected file does.
     ///
     /// # Errors
     /// [`DiskError::Io`].
@@ -122,9 +124,10 @@ pub trait File: Send + Sync + std::fmt::Debug {
         self.len() == 0
     }
 
-    /// Grows the file to `len` bytes, filled with zeros. No effect if it is that long already. The length must not be
-    /// changed through another handle in the meantime: bytes beyond the length that this handle knows are treated as
-    /// free space.
+    /// Grows the file to `len` bytes, filled with zeros. No effect if it is that long already.
+    ///
+    /// No other handle may change the file's length while this handle is open. This handle remembers the length, and
+    /// treats all bytes beyond it as free space.
     ///
     /// # Errors
     /// [`DiskError::Full`]: the file is unchanged, and a later call may succeed.

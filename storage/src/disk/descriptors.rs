@@ -1,8 +1,9 @@
 //! A bounded cache of file descriptors for segments. A broker can have more partitions than its limit of open files.
 //!
 //! An evicted file is closed, possibly with dirty pages, and reopened on its next use. The kernel reports a failed
-//! write-back once to each open file description that existed at the time, so the reopened file could miss the error. A
-//! one-page mapping, which needs no descriptor, therefore keeps the old description alive for the next flush to check.
+//! write-back once to each open file description that existed at the time, so the reopened file could miss the error.
+//! Before it closes a dirty file, the cache therefore maps one page of it. The mapping needs no descriptor, but keeps
+//! the old description alive. The next flush checks that description for errors.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -20,8 +21,8 @@ use rustix::process::{Resource, getrlimit};
 use super::mmap::OldDescription;
 use super::real::retry;
 
-/// Minimum number of files that an eviction pass may examine. A pass examines at most `max(2 * surplus, CHECKS_MIN)`
-/// files, which keeps opening a file cheap even while many are in use.
+/// An eviction pass examines at most twice as many files as it has to close, or this many if that is more. The limit
+/// keeps opening a file cheap even while many are in use.
 const CHECKS_MIN: usize = 64;
 /// Number of files to close at once when the process runs out of file descriptors.
 const GIVE_UP: usize = 16;
@@ -41,8 +42,9 @@ pub(super) struct Descriptors {
     open: Mutex<VecDeque<Weak<Descriptor>>>,
     /// Number of open files.
     count: AtomicUsize,
-    /// The disk's root directory, kept open so that `syncfs` works when the process is out of descriptors. A write-back
-    /// error that the kernel reports here is still reported on the other descriptors too.
+    /// The disk's root directory, kept open so that `syncfs` works when the process is out of descriptors.
+    ///
+    /// This `syncfs` hides no write-back error: the kernel still reports the error on the other descriptors.
     root: fs::File,
     /// Whether the lack of descriptors was logged.
     reported: AtomicBool,
@@ -149,7 +151,7 @@ pub(super) fn lacks_descriptors(error: &io::Error) -> bool {
 /// closed, if that was [allowed](Self::allow_closing).
 #[derive(Debug)]
 pub(super) struct Descriptor {
-    /// The operating system's path.
+    /// The full path of the file, including the disk's root directory.
     path: PathBuf,
     read_only: bool,
     all: Arc<Descriptors>,
@@ -167,8 +169,8 @@ struct Slot {
     /// Device and inode number of the file, recorded when it is closed. Reopening compares them, so that it never uses
     /// another file that has taken the same name.
     identity: Option<(u64, u64)>,
-    /// The open file description from the first time that the file was closed with unflushed bytes. It is kept so that
-    /// the next flush sees its write-back errors.
+    /// Set when the cache closes the file with unflushed bytes. It keeps the oldest such open file description alive,
+    /// so that the next flush sees the write-back errors since then.
     old: Option<OldDescription>,
 }
 
@@ -216,8 +218,9 @@ impl Descriptor {
     pub(super) fn change<T>(self: &Arc<Self>, operation: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
         let file = self.file()?;
         let result = operation(&file);
-        // Set `changed` after the operation: a concurrent flush clears the flag, but may cover only part of the change.
-        // `file` is still held here, so the cache cannot close the file before the flag is set.
+        // Set `changed` only after the operation. A concurrent flush may cover just a part of the change, and would
+        // clear a flag that was set earlier. `file` is still held here, so the cache cannot close the file before the
+        // flag is set.
         self.changed.store(true, Ordering::Release);
         result
     }

@@ -2,8 +2,8 @@
 //! read.
 //!
 //! This is the only file with `unsafe`. A mapping returns byte slices that `pwrite` calls of other threads could
-//! change. That is sound because of the contract of [`super::File::read`]: bytes are only read when no thread writes to
-//! them any more, and the file is never truncated below bytes that a reader holds.
+//! change. The slices are sound nevertheless, because of the contract of [`super::File::read`]: bytes are only read
+//! when no thread writes to them any more, and the file is never truncated below bytes that a reader holds.
 //!
 //! A page that the device cannot read raises SIGBUS in the reading thread. A load cannot return an error, so the
 //! handler writes the name of the file to standard error and ends the process. It finds the name in a static table of
@@ -84,9 +84,9 @@ fn release(slot: usize) {
     TABLE[slot].end.store(0, Ordering::Release);
     let name = TABLE[slot].name.swap(std::ptr::null_mut(), Ordering::AcqRel);
     if !name.is_null() {
-        // SAFETY: the pointer came from `Box::into_raw` in `register` and the swap took it out exactly once. The
-        // handler reads a name only for a fault in its own mapping, whose owner is then still alive and so cannot be
-        // running this function.
+        // SAFETY: the pointer came from `Box::into_raw` in `register` and the swap took it out exactly once. The SIGBUS
+        // handler reads this name only while a thread reads through this slot's mapping. The mapping is then still
+        // alive, so its drop cannot be calling this function.
         drop(unsafe { Box::from_raw(name) });
     }
     FREE.lock().push(slot);
@@ -209,8 +209,8 @@ pub(crate) fn install_fault_handler() -> io::Result<()> {
     let mut outcome = Ok(());
     INSTALL.call_once(|| {
         // SAFETY: both structures are plain data for which zero is a valid value; `on_fault` has the signature that
-        // SA_SIGINFO demands and calls only async-signal-safe functions. The old action is stored before the new one
-        // can need it, because `PREVIOUS` is set from a first call that only queries the action.
+        // SA_SIGINFO demands and calls only async-signal-safe functions. The first `sigaction` call only queries the
+        // old action, so `PREVIOUS` is set before `on_fault` is installed and can need it.
         unsafe {
             let mut previous: libc::sigaction = std::mem::zeroed();
             if libc::sigaction(libc::SIGBUS, std::ptr::null(), &raw mut previous) != 0 {
@@ -239,8 +239,8 @@ const PATIENCE: libc::c_int = 1000;
 /// of the pipe cannot keep the process from exiting.
 fn write_stderr(text: &[u8]) {
     let mut room = libc::pollfd { fd: libc::STDERR_FILENO, events: libc::POLLOUT, revents: 0 };
-    // SAFETY: `poll` and `write` are async-signal-safe; the first is given one valid entry, the second reads
-    // `text.len()` bytes from a valid slice.
+    // SAFETY: `poll` and `write` are async-signal-safe; `poll` is given one valid entry, and `write` reads `text.len()`
+    // bytes from a valid slice.
     unsafe {
         if libc::poll(&raw mut room, 1, PATIENCE) == 1 {
             libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), text.len());

@@ -16,8 +16,8 @@ use super::{DirEntry, Disk, DiskError, FileRef, Space, mmap};
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
-    /// The root directory, kept open because `syncfs` reports the write-back errors since the last call on the same
-    /// descriptor.
+    /// The root directory. It stays open because `syncfs` only reports write-back errors that happened since its
+    /// descriptor was opened or last synced.
     root_dir: fs::File,
     descriptors: Arc<Descriptors>,
     /// Whether files are opened for reading alone.
@@ -144,8 +144,8 @@ impl Disk for RealDisk {
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError> {
         let full = self.full(dir)?;
         let synced = match self.descriptors.with_room(|| fs::File::open(&full)) {
-            // Running out of descriptors loses no data, so it must not count as a failed flush, which is permanent.
-            // `syncfs` makes all directory entries durable without a new descriptor.
+            // Running out of descriptors loses no data, so it must not count as a failed flush: that would stop all
+            // writes to the log until a restart. `syncfs` makes all directory entries durable without a new descriptor.
             Err(error) if lacks_descriptors(&error) && self.sync_all_reports => self.descriptors.sync_all(),
             opened => opened.and_then(|handle| retry(|| sys::fsync(&handle))),
         };

@@ -185,8 +185,8 @@ impl File for RealFile {
         if len >= self.len() {
             return Ok(());
         }
-        // Lower `len`, which reads are checked against, before shrinking the file, so that a concurrent read cannot
-        // fault.
+        // Reads are checked against `self.len`. Lower it before shrinking the file, so that a concurrent read cannot
+        // touch a removed page and raise SIGBUS.
         let old = self.len.swap(len, Ordering::AcqRel);
         self.descriptor.change(|file| file.set_len(len)).map_err(|error| {
             self.len.store(old, Ordering::Release);

@@ -17,9 +17,10 @@ use crate::disk::{Disk, DiskError, FileRef};
 
 /// Maximum number of jobs in one group; further ones wait for the next.
 const MAX_GROUP: usize = 16_384;
-/// Minimum interval at which the group commit requests a WAL flush, which makes the recorded flushed offsets durable. A
-/// power loss may lose the offsets recorded since, and recovery must then check more records. Flushing the WAL after
-/// every group would avoid that, but cost a second flush per group.
+/// Minimum interval at which the group commit requests a WAL flush, which makes the recorded flushed offsets durable.
+///
+/// A power loss may lose the offsets that were recorded after the last WAL flush. Recovery must then check more
+/// records. Flushing the WAL after every group would avoid that, but cost a second flush per group.
 const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum number of files queued for the helper threads. If the queue is full, the group commit thread flushes the
 /// file itself.
@@ -109,7 +110,8 @@ impl GroupCommit {
             Ok(()) => self.wal.record_flushed(recorded),
             Err(error) => self.wal.record_failed(&recorded, &error),
         }
-        // Decrement only now: at 0, the WAL thread assumes that no more flushed offsets are about to be recorded.
+        // Decrement the counter only after the offsets are recorded. When it is 0, the WAL thread assumes that no flush
+        // job is about to record an offset.
         self.stats.flushes_waiting.fetch_sub(jobs, Ordering::Release);
     }
 

@@ -61,8 +61,10 @@ impl StorageHandle {
         self.send("flush", &self.0.flushes, &self.0.stats.flushes_waiting, message)
     }
 
-    /// Queues a durable write of `records` to the write-ahead log. A `Truncating`, `Truncated` or `Forget` record
-    /// invalidates the flushed offsets of the partition's earlier flush jobs.
+    /// Queues a durable write of `records` to the write-ahead log.
+    ///
+    /// After a `Truncating`, `Truncated` or `Forget` record, flush jobs of that partition that were sent earlier no
+    /// longer record their flushed offsets.
     ///
     /// # Errors
     /// [`QueueFull`]: the records are dropped, `done` is not called.

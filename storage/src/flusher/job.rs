@@ -20,10 +20,12 @@ pub struct FlushWork {
     pub upto: Offset,
     /// The leader epoch when the flush was requested.
     pub epoch: LeaderEpoch,
-    /// Whether this is the startup flush of records that recovery has written again. If that flush fails, the log is
-    /// not marked as [`Suspect`](crate::wal::Record::Suspect): the next recovery rewrites the same records, so no later
-    /// flush can miss their pages. The mark would make that recovery truncate records that an earlier process
-    /// acknowledged but whose flushed offset was lost.
+    /// Whether this is the startup flush of records that recovery has written again.
+    ///
+    /// If that flush fails, the log is not marked as [`Suspect`](crate::wal::Record::Suspect), which would make the
+    /// next recovery truncate it at the recorded flushed offset. That offset can lag behind the records that an earlier
+    /// process acknowledged, so those would be lost. The mark is not needed either: the next recovery writes the same
+    /// records again, so its flush covers their pages.
     pub rewritten: bool,
 }
 

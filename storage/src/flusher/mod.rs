@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `flush` and its helpers | group commit: flushes the files of many partitions together | [`StorageHandle::flush`] |
 //! | `wal` | writes and flushes the write-ahead log | [`StorageHandle::write_wal`] |
-//! | `disk` | slow work that something waits for: allocation ahead, cold reads | [`StorageHandle::run`] |
+//! | `disk` | slow work that something waits for: preallocation, reads of uncached data | [`StorageHandle::run`] |
 //! | `background` | work that nothing waits for: finishing sealed segments, removal of files | the same, by the kind of the job |
 //!
 //! No job waits for a job in another queue. A failed flush is reported to every job in its group and never retried

@@ -129,7 +129,8 @@ impl StorageThreads {
 }
 
 impl Running {
-    /// Stops the threads, upstream first: the disk and background threads, then the group commit, then the WAL thread.
+    /// Stops each thread before the threads that it hands work to: first the disk and background threads, then the
+    /// group commit, then the WAL thread.
     pub(super) fn stop(self, queues: &Queues) -> Result<(), DiskError> {
         // A send or a join fails only when the thread has ended already. Then there is nothing to drain.
         for _ in &self.disk {

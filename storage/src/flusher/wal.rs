@@ -113,15 +113,16 @@ impl SharedWal {
             }
         }
         drop(flushed);
-        // A flushed offset must not overtake a queued WAL write. That write may begin the epoch of a flushed batch, and
-        // recovery reports a flushed batch of an unrecorded epoch as corrupt.
+        // A flushed offset must not reach the WAL before a write that is already queued. That write may record the
+        // leader epoch of a batch below the offset. If recovery finds a flushed batch whose epoch is not recorded, it
+        // reports corruption.
         if self.has_writes_waiting() {
             return;
         }
         if let Some(mut inner) = self.inner.try_lock() {
             self.append_flushed(&mut inner, self.take_flushed(|| false));
-            // Flush jobs arrive in ticket order, so no older job is in flight and older `voided` entries can be
-            // dropped.
+            // Flush jobs arrive in ticket order, so every job up to `last_ticket` is done. Drop the truncations and
+            // removals in `voided` that could only invalidate those jobs.
             if self.flushed.lock().is_empty() {
                 inner.voided.retain(|_, voided| voided.ticket > last_ticket + 1);
             }
@@ -129,7 +130,9 @@ impl SharedWal {
     }
 
     /// Marks the logs of a failed group flush as suspect, so that recovery does not trust unflushed records that it
-    /// finds in the page cache. Their flushed offsets from before the failure are recorded first.
+    /// finds in the page cache.
+    ///
+    /// The offsets that these logs had flushed before the failure are recorded first.
     pub(super) fn record_failed(&self, jobs: &[(TopicPartition, Offset, u64)], error: &DiskError) {
         let mut inner = self.inner.lock();
         inner.failure.get_or_insert_with(|| error.clone());
@@ -147,8 +150,8 @@ impl SharedWal {
         self.request_flush();
     }
 
-    /// Takes the pending flushed offsets, or none if an earlier WAL write is still queued. `waits` checks for such a
-    /// write, and is called after the offsets are taken.
+    /// Takes the flushed offsets that wait to be appended, then calls `waits`. If `waits` reports that an earlier WAL
+    /// write is still queued, puts the offsets back and returns none.
     fn take_flushed(&self, waits: impl FnOnce() -> bool) -> FlushedOffsets {
         let taken = std::mem::take(&mut *self.flushed.lock());
         if taken.is_empty() || !waits() {
@@ -203,8 +206,8 @@ impl SharedWal {
                 },
                 recv(woken) -> _ => {}
             }
-            // Lock the WAL before taking the flushed offsets. Otherwise a later failed flush could append its `Suspect`
-            // record first, and these valid offsets would be ignored.
+            // Lock the WAL before taking the flushed offsets. Otherwise a later flush could fail and append its
+            // `Suspect` record first. The WAL ignores flushed offsets after that record, although these ones are valid.
             let inner = self.inner.lock();
             // Take the flushed offsets before draining the queue. Then every WAL write that was sent before an offset
             // was flushed is appended ahead of that offset.

@@ -141,9 +141,10 @@ impl Journal {
         self.mark()
     }
 
-    /// Appends a mark: an empty frame that records up to which position the file is durable. Recovery can then tell
-    /// corruption of the last records from a torn tail. The mark itself is not flushed. On a full disk it is skipped,
-    /// to leave the space to records.
+    /// Appends a mark: an empty frame that records up to which position the file is durable.
+    ///
+    /// If a record below that position is bad, recovery then knows that it is corruption and not a torn write. The mark
+    /// itself is not flushed. On a full disk it is skipped, to leave the space to records.
     pub(crate) fn mark(&mut self) -> Result<(), JournalError> {
         if self.writer.is_marked() {
             return Ok(());

@@ -30,7 +30,7 @@ impl Default for JournalOptions {
 pub struct JournalReport {
     /// Whether the journal was created.
     pub created: bool,
-    /// Generation of the file, from 1.
+    /// Number of the journal's current file. It starts at 1 and grows with each snapshot.
     pub generation: u64,
     /// Records in the snapshot.
     pub snapshot_records: u64,

@@ -1,4 +1,4 @@
-//! Writing the file of one generation: frames at its end, or a new file for a snapshot.
+//! Writes journal files: appends frames to the current file, and writes the new file that each snapshot starts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -84,8 +84,8 @@ impl Writer {
     }
 }
 
-/// Writes the snapshot of `generation` into the spare file and makes it durable. The caller renames the file
-/// afterwards.
+/// Writes the snapshot of `generation` into the spare file (a preallocated file kept for this purpose) and makes it
+/// durable. The caller renames the file afterwards.
 pub(super) fn write_snapshot(
     disk: &dyn Disk,
     names: &Names,

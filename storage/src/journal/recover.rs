@@ -159,8 +159,8 @@ impl Found {
         }
     }
 
-    /// Durably zeroes the intact records after the first bad one. Otherwise they would become readable again if a new
-    /// record of the same length overwrote the bad one.
+    /// Durably zeroes the intact records after the first bad one. A new record of the same length may overwrite the bad
+    /// one, and the next recovery would then read on into these stale records.
     #[mutation(JournalTailNotZeroed => Ok(()))]
     fn zero_tail(&self) -> Result<(), DiskError> {
         let Some(end) = self.beyond.end else { return Ok(()) };
@@ -168,9 +168,10 @@ impl Found {
         self.file.flush()
     }
 
-    /// Rewrites the records that no frame marks as durable, so that the next flush covers them. If a flush failed in
-    /// the previous process, their pages may be clean in the cache and missing on the disk, and no later flush would
-    /// write them (consensus rules, 2.2).
+    /// Rewrites the records that no frame marks as durable, so that the next flush covers them.
+    ///
+    /// If a flush failed in the previous process, their pages may be marked clean in the page cache although they are
+    /// missing on the disk. No flush would write them unless they are made dirty again (consensus rules, 2.2).
     fn rewrite(&self) -> Result<(), DiskError> {
         let from = self.scan.durable.max(self.header.snapshot_end);
         let Some(len) = self.scan.end.checked_sub(from).filter(|len| *len > 0) else { return Ok(()) };

@@ -364,8 +364,8 @@ fn records_left_in_the_page_cache_by_a_failed_flush_are_written_again() {
     }
 }
 
-/// A process that is killed between a rename and the sync of the directory leaves a directory entry that is not
-/// durable.
+/// The process dies after renaming a snapshot's file but before syncing the directory. The next process must sync it,
+/// or a power loss could undo the rename and lose the records appended since.
 #[test]
 fn the_name_of_the_newest_file_is_durable_before_it_is_relied_upon() {
     for seed in 0..100 {
@@ -446,7 +446,8 @@ proptest! {
     }
 }
 
-/// Whether at least one of many test cases fails while `mutation` is on.
+/// Whether at least one of many random test cases fails while the deliberate bug `mutation` is on. `case` returns
+/// whether it passed.
 #[cfg(feature = "mutations")]
 fn is_caught(mutation: crate::mutation::Mutation, case: impl Fn(u64, &[(Vec<Step>, u64)]) -> bool) -> bool {
     use proptest::strategy::ValueTree;

@@ -45,7 +45,7 @@ pub enum DataDirError {
         /// A file that no broker has created.
         found: String,
     },
-    /// The file with the identity is missing.
+    /// The directory holds data, but the file that identifies the directory and its cluster is missing.
     #[error(
         "{file} is missing, but there are {held}: {file} names the cluster and the directory they belong to. Put it back \
          from a copy of this directory, or start on an empty directory; nothing was changed here"
@@ -127,7 +127,7 @@ impl LockedDir {
         &self.disk
     }
 
-    /// Opens the directory. If it is empty or blank, it gets the identity `new`.
+    /// Opens the directory. If it belongs to no cluster yet, it gets the identity `new`.
     ///
     /// # Errors
     /// [`DataDirError`].
@@ -197,15 +197,15 @@ impl DataDir {
         self.clean
     }
 
-    /// Identity of the operating system's boot and of the filesystem. If it is the same at two starts, everything
-    /// written in between is still in the page cache or on the disk.
+    /// Identity of the operating system's boot and of the filesystem. If two broker processes see the same value,
+    /// everything written in between is still in the page cache or on the disk.
     #[must_use]
     pub fn boot_id(&self) -> &str {
         &self.boot_id
     }
 
-    /// Whether the directory holds no state yet, so that a write-ahead log may be created in it. Otherwise a missing
-    /// WAL was lost and must not be replaced by an empty one.
+    /// Whether the directory holds no state yet, so that a write-ahead log may be created in it. If the directory does
+    /// hold state, a missing WAL has been lost and must not be replaced by an empty one.
     #[must_use]
     pub fn is_fresh(&self) -> bool {
         self.fresh

@@ -13,7 +13,10 @@ use crate::disk::{Disk, DiskError};
 pub(super) const IDENTITY: &str = "directory.json";
 pub(super) const CLEAN: &str = "clean";
 pub(super) const VERSION: u64 = 1;
-/// The version of an identity with [`Joined`]. The first release must refuse it, since it would found a cluster there.
+/// The format version of an identity that contains [`Joined`].
+///
+/// The first release of Millrace cannot join a cluster, and would found a new one in such a directory. The higher
+/// version makes it refuse the directory.
 pub(super) const JOINED_VERSION: u64 = 2;
 /// Maximum accepted size of these files, in bytes.
 const MAX_LEN: u64 = 64 << 10;

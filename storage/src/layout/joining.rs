@@ -1,11 +1,15 @@
-//! The steps of a data directory into a cluster and out of it (membership J1, J9).
+//! The states that a data directory goes through as its broker joins and leaves a cluster (membership J1, J9).
 //!
 //! ```text
 //! empty -> blank (joining.json) -> bound (directory.json) -> removed (removed.json)
 //!            ^---- a false start ----'
 //! ```
 //!
-//! Each step takes effect with the atomic write of one file. [`standing`] completes a step that a crash has interrupted.
+//! A blank directory has an id but no cluster; a bound one belongs to a cluster. In a false start, a broker has founded
+//! a cluster alone and then finds another one to join. Its directory gives up the first cluster and is blank again.
+//!
+//! Each step takes effect with the atomic write of one file. [`standing`] completes a step that a crash has
+//! interrupted.
 
 use std::path::Path;
 
@@ -19,28 +23,30 @@ use crate::disk::{Disk, DiskError};
 pub(super) const JOINING: &str = "joining.json";
 const REMOVED: &str = "removed.json";
 
-/// The state of a blank directory.
+/// The state of a blank directory: one that has an id, but belongs to no cluster yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Blank {
     /// Identity of the directory.
     pub directory_id: DirectoryId,
-    /// The directory that this one has named as the founder of its cluster.
+    /// The directory of the broker that this broker has chosen to found the cluster. `None` until it has chosen.
     pub names: Option<DirectoryId>,
 }
 
-/// The place of a directory that has joined its cluster, or was named to found it.
+/// The membership of a broker that has joined its cluster, or that was chosen to found it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joined {
     /// The broker id.
     pub broker_id: BrokerId,
-    /// The directory that was named to found the cluster; nil if the cluster began with one broker or a cluster file.
+    /// The directory of the broker that was chosen to found the cluster; nil if the cluster began with one broker or a
+    /// cluster file.
     pub founder: DirectoryId,
-    /// The founding set, in the founder's directory only. The founder needs it until it has written its first entry.
+    /// The brokers that form the new cluster together. Only the founder stores this list, and needs it until it has
+    /// written the first entry of the metadata log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub founders: Vec<CoFounder>,
 }
 
-/// A member of a founding set.
+/// One of the brokers that form a new cluster together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CoFounder {
     /// Its data directory.
@@ -69,7 +75,7 @@ struct JoiningFile {
     format_version: u64,
     #[serde(flatten)]
     blank: Blank,
-    /// The id that the directory had in the cluster that it gives up.
+    /// Set when the directory gives up its cluster: the id that it had in that cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replaces: Option<DirectoryId>,
 }
@@ -80,7 +86,7 @@ struct RemovedFile {
     directory_id: DirectoryId,
 }
 
-/// Reads the standing of a directory, and completes an interrupted step.
+/// Reads whether the directory belongs to a cluster. Completes a change of that state if a crash has interrupted it.
 ///
 /// # Errors
 /// A file is malformed or of a later version, the directory has data but no identity, or the disk fails.
@@ -109,7 +115,7 @@ pub fn standing(disk: &dyn Disk) -> Result<Standing, DataDirError> {
     Ok(if is_removed { Standing::Removed(identity) } else { Standing::Bound(identity) })
 }
 
-/// Durably stores the state of an empty or blank directory.
+/// Durably stores `blank` in a directory that belongs to no cluster yet.
 ///
 /// # Errors
 /// [`DiskError`].
@@ -117,7 +123,7 @@ pub fn store_blank(disk: &dyn Disk, blank: Blank) -> Result<(), DiskError> {
     identity::write(disk, JOINING, &JoiningFile { format_version: VERSION, blank, replaces: None })
 }
 
-/// Durably binds the blank directory `directory_id` to a cluster.
+/// Durably records that the directory `directory_id`, which had no cluster, now belongs to the cluster `cluster_id`.
 ///
 /// # Errors
 /// [`DiskError`].
@@ -127,7 +133,8 @@ pub fn bind(disk: &dyn Disk, directory_id: DirectoryId, cluster_id: String, join
     remove(disk, JOINING)
 }
 
-/// Makes the bound directory `old` blank, under the id `new`, and removes all that it holds. No journal may be open.
+/// Takes the directory with the id `old` out of its cluster: removes all its data, and gives it the id `new`. No
+/// journal may be open.
 ///
 /// # Errors
 /// [`DiskError`].
@@ -145,7 +152,8 @@ pub fn mark_removed(disk: &dyn Disk, directory_id: DirectoryId) -> Result<(), Di
     identity::write(disk, REMOVED, &RemovedFile { format_version: VERSION, directory_id })
 }
 
-/// Removes the identity last, since a directory with journals and no identity is refused.
+/// Removes all data of the cluster. The identity file goes last: after a crash midway, a broker would refuse a
+/// directory that has journals but no identity.
 fn remove_cluster(disk: &dyn Disk) -> Result<(), DiskError> {
     for dir in [names::WAL_DIR, names::METADATA_DIR, names::TOPICS_DIR] {
         match disk.remove_dir_all(Path::new(dir)) {

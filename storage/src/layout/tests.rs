@@ -171,7 +171,8 @@ fn a_directory_that_never_joined_keeps_the_first_format() {
     assert_eq!(open(&disk_with("directory.json", first), 2).unwrap().identity(), written.identity());
 }
 
-/// Takes a directory with a false start through all steps, and returns the standing after each step that succeeded.
+/// Makes the directory give up its cluster, choose a founder, join a new cluster, and be removed from it. Stops at the
+/// first failure, and returns the state after each successful step.
 fn steps(disk: &SimDisk) -> Vec<Standing> {
     let (old, id) = (new(1).directory_id, new(2).directory_id);
     let founders = vec![CoFounder { directory_id: id, host: "a".into(), port: 1 }];

@@ -96,7 +96,7 @@ impl Allocation {
     }
 }
 
-/// Preallocates the file for the next segment, with `least` to `most` bytes, and returns its length.
+/// Preallocates the file for the next segment (the spare file), with `least` to `most` bytes, and returns its length.
 ///
 /// # Errors
 /// The disk has no room, or fails.
@@ -112,8 +112,10 @@ pub(super) fn make_spare(home: &Home, (least, most): (u64, u64)) -> Result<u64, 
     home.disk.create(&path, len, len).map(|_| len)
 }
 
-/// Shrinks the file of the active segment to a little more than its content. A truncated segment keeps its length:
-/// readers may still hold mapped bytes after its end.
+/// Shrinks the file of the active segment to a little more than its content.
+///
+/// If the log was truncated inside this segment, the file keeps its length: readers may still hold mapped bytes of the
+/// removed records.
 pub(super) fn give_space_back(segment: &Arc<Segment>) {
     let wanted = segment.used().saturating_add(GROWTH_MAX);
     let keeps = segment.is_sealed() || segment.life() != 0;

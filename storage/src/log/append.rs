@@ -1,5 +1,5 @@
-//! Appends: the header of a batch is patched on the stack, the batch is written by one gathered write, then the
-//! in-memory state is updated.
+//! Appends batches to a log. The header gets its offset and epoch in a copy on the stack. One vectored write stores
+//! header and payload, and then the in-memory state is updated.
 
 use bytes::Bytes;
 use millrace_protocol::{BatchError, BatchHeader, HEADER_LEN, ValidBatches};
@@ -20,7 +20,7 @@ pub struct Appended {
     pub base_offset: Offset,
     /// Offset of the last record.
     pub last_offset: Offset,
-    /// The timestamp given by the leader, -1 with CreateTime.
+    /// The timestamp that the leader has assigned, or -1 if the topic uses `CreateTime`.
     pub log_append_time: Timestamp,
     /// Whether the batch was in the log already; the offsets are those of the first append.
     pub duplicate: bool,
@@ -130,7 +130,7 @@ impl Log {
         Ok(checked)
     }
 
-    /// Gives an empty log a first segment at `base`, which is below the log start offset.
+    /// Gives an empty log a first segment at `base`, for a fetched batch that begins below the log start offset.
     fn begin_at(&mut self, base: Offset, now: Now) {
         let content = Content::new(base, self.config.index_interval_bytes);
         self.active = Segment::new(&self.home, content, self.config.segment_limit(), false, now.wall);
@@ -148,8 +148,10 @@ impl Log {
     }
 
     /// Writes `size` bytes after the last batch, into allocated space. A failed write leaves unknown contents in the
-    /// page cache, so it poisons the log. There are two exceptions: the file could not be opened, or the disk is full
-    /// and the partial write could be zeroed.
+    /// page cache, so it poisons the log.
+    ///
+    /// The log stays usable in two cases: the file could not be opened, or the disk was full and zeroing the partial
+    /// write succeeded.
     fn write(&mut self, parts: &[&[u8]], size: u64) -> Result<(), AppendError> {
         let position = self.active.used();
         let file = self.active.file().map_err(AppendError::disk)?;

@@ -40,8 +40,8 @@ impl FlushState {
     pub(super) fn recovered(&mut self, segments: &[Arc<Segment>], now: Instant) {
         let flushed = self.flushed;
         for segment in segments.iter().filter(|segment| segment.is_created()) {
-            // An empty file comes from an append that created it but never wrote, so its directory entry may not be
-            // durable.
+            // An empty file was created by an append that never got to write. No flush has covered the file, so its
+            // directory entry may not be durable.
             if segment.used() == 0 || segment.next() > flushed {
                 self.created(segment);
             }
@@ -90,8 +90,8 @@ impl FlushState {
             });
         }
         self.taken = end;
-        // Clear `since_take` only if this flush covers all records. The append times of records above `end` are not
-        // tracked, so the old value stays as their lower bound.
+        // `since_take` is the time of the first append that no flush covers. If records above `end` remain, their
+        // append times are unknown, so keep the old value: it is no later than any of them.
         if self.dirty.last().is_none_or(|last| last.next() <= end) {
             self.since_take = None;
         }
@@ -112,7 +112,7 @@ impl FlushState {
         }
     }
 
-    /// Updates the flush state after the log was truncated to `to`, and its last segment flushed.
+    /// Updates the flush state for a truncation of the log to `to`. `segments` are the segments that remain.
     pub(super) fn truncate(&mut self, to: Offset, segments: &[Arc<Segment>]) {
         self.flushed = self.flushed.min(to);
         self.taken = self.taken.min(to);
@@ -160,8 +160,10 @@ impl Log {
         self.take_flush_below(self.log_end())
     }
 
-    /// Returns the work that flushes all sealed segments, or `None` if they are already durable or being flushed. As in
-    /// Kafka, a rolled segment is flushed even if no request waits for it: until then, it has to stay open and mapped.
+    /// Returns the work that flushes all sealed segments, or `None` if they are already durable or being flushed.
+    ///
+    /// As in Kafka, a rolled segment is flushed even if no request waits for it: until it is flushed, it has to stay
+    /// open and mapped.
     pub fn take_rolled_flush(&mut self) -> Option<FlushWork> {
         self.take_flush_below(self.active.base())
     }

@@ -1,8 +1,8 @@
 //! The log of one partition. One owner appends, rolls, flushes, deletes and truncates; any number of views read.
 //!
-//! Appends go into the page cache. Flushes and work on files are returned as jobs for the storage threads. So nothing
-//! here blocks, with these exceptions: the first append to a segment, which creates its file; an append that finds no
-//! space allocated; and [`Log::apply_truncation`].
+//! Appends go into the page cache. Flushes and work on files are returned as jobs for the storage threads. So only
+//! three things block here: the first append to a segment, which creates its file; an append that finds no space
+//! allocated; and [`Log::apply_truncation`].
 
 mod allocation;
 mod append;
@@ -58,10 +58,10 @@ pub struct Log {
     flush: FlushState,
     poison: Poison,
     ahead: Ahead,
-    /// The log end offset when the log was opened or last truncated. Records below it may have been read back from the
-    /// disk.
+    /// The log end offset when the log was opened or last truncated. Records below it were not appended since then, so
+    /// their bytes may come from the disk and not from the page cache.
     grown_from: Offset,
-    /// Position of the scrub.
+    /// How far the scrub, the background check for corruption, has read this log.
     scrub_at: upkeep::ScrubAt,
     removal: Removal,
 }

@@ -23,8 +23,8 @@ impl Log {
     /// Opens and recovers the log in `dir`, after a clean stop or a crash. `dir` is relative to the disk's root and
     /// holds only this log; if it is missing, the first append creates it. This may block on disk I/O.
     ///
-    /// The caller makes `Recovery::records` durable before anything is appended or acknowledged, and runs
-    /// `Recovery::flush` before it calls [`Log::flushed`] with the log end offset.
+    /// The caller must write `Recovery::records` durably to the write-ahead log before anything is appended or
+    /// acknowledged. It must also run `Recovery::flush` before it calls [`Log::flushed`] with the log end offset.
     ///
     /// # Errors
     /// When the disk fails. Corruption is not an error, see `Recovery::corruption`.
@@ -59,7 +59,7 @@ impl Log {
         published.set_first_undecided(opened.producers.first_undecided());
         let mut ahead = Ahead::new(opened.unfinished);
         // If the log was growing fast before the restart, its active segment may still have much unused preallocated
-        // space. Note that, so that the space is freed once the log is no longer growing fast.
+        // space. Remember this, so that the space is freed once the log is no longer growing fast.
         ahead.is_generous = active.is_created()
             && active.file().is_ok_and(|file| file.len() > active.used().saturating_add(GROWTH_MAX));
         let (producers, poison) = (opened.producers, Poison::default());

@@ -17,7 +17,8 @@ use crate::flusher::StorageJob;
 use crate::producer_state::{ProducerState, encode_snapshot};
 use crate::segment::{FileKind, Home, Segment, file_name, write_whole};
 
-/// A sealed segment to finish: truncate its file to the used length, write its sidecar and the producer snapshot.
+/// A sealed segment to finish: truncate its file to the used length, write its index file (sidecar) and the producer
+/// snapshot.
 #[derive(Debug)]
 struct Seal {
     generation: u64,
@@ -34,7 +35,8 @@ struct Backlog {
     generation: Mutex<u64>,
     /// Whether preallocation has failed. It is not retried or logged again until an append finds free space.
     refused: AtomicBool,
-    /// Held by an append from its space check to the end of its write, and by a job that shrinks the file.
+    /// Keeps a job from shrinking the active segment's file during an append. The append holds it from its space check
+    /// to the end of its write.
     room: Arc<Mutex<()>>,
 }
 
@@ -44,8 +46,8 @@ pub(super) struct Ahead {
     backlog: Arc<Backlog>,
     /// The current job generation. A truncation increments it to invalidate older jobs.
     generation: u64,
-    /// Token of the job that grows the active segment. Its strong count is above 0 until the job's result is reported
-    /// or dropped, and no second such job starts meanwhile.
+    /// Tells whether a job to grow the active segment is under way, so that no second one starts. The job and then its
+    /// result hold the strong reference.
     allocating: Weak<()>,
     /// As `allocating`, for the job that preallocates the next segment's file.
     making: Weak<()>,
@@ -111,7 +113,8 @@ impl Ahead {
     }
 }
 
-/// Preparation and finishing of segments, for a storage thread. It may block on the device.
+/// A job for a storage thread: it preallocates space for appends, and writes the index files and producer snapshots of
+/// sealed segments. It may block on the device.
 pub struct PrepareJob {
     home: Home,
     backlog: Arc<Backlog>,
@@ -213,7 +216,8 @@ impl Log {
             *slot = Arc::downgrade(&token);
             token
         };
-        // Decide on the spare file first: a large active segment does not grow while the spare is being allocated.
+        // Decide on the next segment's file (the spare) first. The growth of the active segment depends on it: a large
+        // segment does not grow while the spare is being allocated.
         let spare = if self.ahead.making.strong_count() == 0 { self.spare() } else { None };
         let spare = spare.map(|lens| (lens, token(&mut self.ahead.making)));
         let allocation = if self.ahead.allocating.strong_count() == 0 { self.allocation() } else { None };
@@ -299,9 +303,11 @@ impl Log {
         wants_one.then(|| (self.config.initial_segment_bytes.min(limit), limit))
     }
 
-    /// Whether a large, fast-growing segment of file length `len` should roll before it is full, because a preallocated
-    /// next file has room for `size` bytes. Growing the current file instead would block appends, for half a second on
-    /// a busy disk.
+    /// Whether to roll the active segment, whose file has `len` bytes, instead of growing it for an append of `size`
+    /// bytes.
+    ///
+    /// This is done if the file is large, the log grows fast, and the next segment's file is already preallocated.
+    /// Growing the file would block appends, for half a second on a busy disk.
     pub(super) fn rolls_early(&self, size: u64, len: u64, now: Instant) -> bool {
         len >= GROWTH_MAX && self.ahead.spare.is_some_and(|spare| spare >= size) && self.grows_fast(now)
     }

@@ -43,8 +43,8 @@ impl Removal {
         self.waiting.front().map(|(due, _)| *due)
     }
 
-    /// Cancels pending removals and waits for the one in progress. Called for a log reset, which may reuse file names
-    /// and therefore removes all old files itself.
+    /// Cancels pending removals and waits for the one in progress. A log reset calls this: its new segments may reuse
+    /// the old file names, so the reset removes all old files itself.
     pub(super) fn void(&mut self) {
         let waiting = self.waiting.drain(..).map(|(_, segment)| segment);
         waiting.chain(self.due.lock().segments.drain(..)).for_each(|segment| segment.end_life());

@@ -30,7 +30,7 @@ pub struct Maintenance {
 }
 
 impl Log {
-    /// Forgets idle producers, and returns jobs that remove files of deleted segments. No visible record is deleted.
+    /// Forgets idle producers, and returns jobs that remove files of deleted segments. It does not apply retention.
     pub fn tidy(&mut self, now: Now) -> Maintenance {
         let mut maintenance = Maintenance { jobs: self.due_removals(now.instant), ..Maintenance::default() };
         if self.is_readable() {
@@ -87,8 +87,10 @@ impl Log {
         Ok((before.max(start), record))
     }
 
-    /// Raises the log start offset to `start`. The WAL record for it must already be durable: if the log started lower
-    /// again after a crash, a reader that begins at the log start would get records that it has read already.
+    /// Raises the log start offset to `start`. The WAL record for it must already be durable.
+    ///
+    /// Otherwise a crash could lower the log start offset again. A reader that begins at the log start would then get
+    /// records that it has read already.
     pub fn raise_start(&mut self, start: Offset, now: Instant) {
         if start > self.log_start() {
             self.published.set_start(start);

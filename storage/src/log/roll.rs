@@ -100,8 +100,8 @@ impl Log {
         self.published.segments.store(Arc::new(segments));
     }
 
-    /// Creates the file of an empty segment with room for `size` bytes, using the spare file if possible. For the log's
-    /// first file, also creates the directory.
+    /// Creates the file of an empty segment with room for `size` bytes, using the preallocated spare file if possible.
+    /// For the log's first file, also creates the directory.
     fn create(&mut self, segment: &Arc<Segment>, size: u64) -> Result<(), DiskError> {
         segment.raise_limit(size);
         if let Some(len) = self.ahead.spare.take() {

@@ -18,7 +18,8 @@ use crate::wal;
 #[derive(Debug)]
 #[must_use = "the records must be durable before the truncation is applied"]
 pub struct Truncation {
-    /// WAL records to make durable, in one write, before the truncation is applied (rule T1).
+    /// WAL records to make durable, in one write, before the truncation is applied. They let recovery finish the
+    /// truncation after a crash (rule T1).
     pub records: Vec<wal::Record>,
     /// The log end offset after the truncation: the start of a batch, at or below the requested offset, or the log
     /// start offset.
@@ -27,8 +28,8 @@ pub struct Truncation {
     /// `Some` if all records are dropped and the log restarts at `to`. The inner value is the epoch that precedes `to`,
     /// with its start offset, if there is one.
     reset: Option<Option<(LeaderEpoch, Offset)>>,
-    /// Whether the log is truncated at the point of corruption. If so, later segment files exist that the log has not
-    /// loaded.
+    /// Whether the log is truncated at its first corrupt offset. Recovery stopped loading segments there, so the
+    /// directory may hold later segment files that the log does not know.
     to_corruption: bool,
 }
 
@@ -124,14 +125,16 @@ impl Log {
         self.finish_truncation(done)
     }
 
-    /// Truncates the log in memory, and returns the job that truncates it on the disk. Nothing may be appended, flushed
-    /// or removed before [`Log::finish_truncation`] has taken the result.
+    /// Truncates the log in memory, and returns the job that truncates it on the disk.
+    ///
+    /// Nothing may be appended, flushed or removed until the job's result has been passed to
+    /// [`Log::finish_truncation`].
     pub fn begin_truncation(&mut self, truncation: Truncation) -> TruncationJob {
         let to = truncation.to;
         self.ahead.void();
-        // If `known` is set, the job removes every segment file that it does not list. For a corrupt log it lists the
-        // current segments, so files that recovery did not load are removed. For a reset it is empty: leftover files of
-        // deleted segments must go too, since their names may be used again.
+        // If `known` is `Some`, the job removes every segment file that is not in that list. For a corrupt log, the
+        // list holds the current segments, so the files that recovery did not load are removed. For a reset, the list
+        // is empty: leftover files of deleted segments must go too, since their names may be used again.
         let current = || self.segments().iter().map(|segment| segment.base()).collect();
         let known = if truncation.reset.is_some() { Some(Vec::new()) } else { truncation.to_corruption.then(current) };
         if truncation.reset.is_some() {

@@ -1,4 +1,5 @@
-//! Scrubbing and repair as the log sees them: which segment is checked next, and which records are known to be corrupt.
+//! The log's part in the scrub (the background search for corruption) and in repairs: which segment is checked next,
+//! and which records are known to be corrupt.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -75,8 +76,10 @@ impl Log {
     }
 
     /// Number of steps that the scrub takes in this log before it turns to the next one; 0 when there is nothing to
-    /// check. Even the smallest log counts as one whole step. Otherwise many small logs would keep waking an idle
-    /// broker.
+    /// check.
+    ///
+    /// The scrub's rate limit charges even the smallest log one whole step. Otherwise the scrub would move through
+    /// small logs in quick succession, and keep waking an idle broker.
     #[must_use]
     pub fn scrub_steps(&self) -> u32 {
         let has_flushed = self.flushed_offset() > self.log_start();
@@ -106,8 +109,8 @@ impl Log {
         (!rest.is_empty()).then_some(rest)
     }
 
-    /// Quarantines the range `corrupt` and begins its repair. Returns `None` if the range is no longer in a sealed,
-    /// flushed segment of this log.
+    /// Refuses reads of the range `corrupt` from now on, and begins its repair. Returns `None` if the range is no
+    /// longer in a sealed, flushed segment of this log.
     pub fn begin_repair(&self, corrupt: &CorruptRange) -> Option<SegmentRepair> {
         let segments = self.segments();
         let segment = segments.into_iter().find(|segment| segment.base() == corrupt.segment && segment.is_sealed())?;

@@ -12,7 +12,8 @@ use crate::segment::{FileKind, Home, Segment, file_name, parse_file_name, read_w
 /// snapshots, sorted. If a snapshot cannot be read, an older one is used.
 ///
 /// Snapshots below the first segment are ignored. The batches right after such a snapshot have been deleted, so its
-/// sequence numbers may be stale. A stale sequence would reject valid batches, whereas an unknown producer is accepted.
+/// sequence numbers may be stale. With a stale sequence, the log would reject the producer's valid batches. Forgetting
+/// the producer is safe, because an unknown producer may begin with any sequence.
 ///
 /// # Errors
 /// When a segment cannot be read.

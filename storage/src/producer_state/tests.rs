@@ -100,7 +100,8 @@ fn an_open_transaction_limits_the_last_stable_offset() {
     assert_eq!(state.len(), 1, "an open transaction does not expire");
     let mut marker = batch(0, -1, 1, 6);
     marker.attributes = 0x30;
-    // Length 16, attributes, deltas, key of 4 bytes (version, commit), value of 6 bytes (version, coordinator epoch 9).
+    // The record of a commit marker: length 16, attributes, deltas, key of 4 bytes (version, commit), value of 6 bytes
+    // (version, coordinator epoch 9).
     let payload = [32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 9, 0];
     state.update(&marker, &payload, 100);
     assert_eq!(state.first_undecided(), None);

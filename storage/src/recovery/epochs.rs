@@ -21,13 +21,15 @@ impl<'a> Epochs<'a> {
     /// Whether `epoch` is a valid leader epoch for the batch at `offset`. Normally it must equal the epoch that the WAL
     /// records for that offset.
     ///
-    /// An unflushed batch at or after the start of the last recorded epoch may have a newer epoch, up to the replica's
-    /// current one. The WAL records an epoch's start only after its first batch is appended, though before that batch
-    /// is acknowledged or recorded as flushed.
+    /// The exception is an unflushed batch at or after the start of the last recorded epoch. It may have a newer epoch,
+    /// up to the replica's current one. The reason is that an epoch's first batch is appended before the WAL records
+    /// the epoch's start, so a crash can come in between. The start is always recorded before that batch is
+    /// acknowledged or recorded as flushed.
     #[mutation(AcceptAnyEpoch => true)]
     pub(crate) fn allow(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
         let Some((known, latest)) = self.known.and_then(|known| Some((known, known.epoch?))) else { return true };
-        // Accept any epoch below the log start offset: the write-ahead log does not keep the epochs of deleted records.
+        // For a batch below the log start offset, accept any epoch: the write-ahead log does not keep the epochs of
+        // deleted records.
         if offset < known.log_start.unwrap_or(0) {
             return true;
         }

@@ -46,8 +46,8 @@ impl Files {
         Ok(Some(files))
     }
 
-    /// Removes the producer snapshots above `offset`, the end of the log. Otherwise one of them would be used once the
-    /// log has grown past it. Returns whether there were any.
+    /// Removes the producer snapshots above `offset`, the end of the log. They describe truncated records, but would
+    /// look valid once the log has grown past them. Returns whether there were any.
     #[mutation(KeepSnapshotsAboveTruncation => Ok(false))]
     pub(super) fn remove_snapshots_above(&self, home: &Home, offset: Offset) -> Result<bool, DiskError> {
         let mut above = self.snapshots.range(offset.saturating_add(1)..).peekable();

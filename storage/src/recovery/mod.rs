@@ -34,9 +34,10 @@ pub struct Known {
     /// The replica's current leader epoch; no batch may have a later one. If `None`, the batches' epochs are accepted
     /// as they are.
     pub epoch: Option<LeaderEpoch>,
-    /// A truncation that was begun and may not be finished: opening the log finishes it (rule T1).
+    /// The target offset and last leader epoch of a truncation that a crash may have interrupted. Opening the log
+    /// finishes that truncation (rule T1).
     pub truncating: Option<(Offset, LeaderEpoch)>,
-    /// Whether records may have been acknowledged from the page cache.
+    /// Whether records may have been acknowledged before they were flushed.
     pub volatile: bool,
     /// Whether all writes of the previous process can still be read. Either it stopped cleanly and flushed them, or
     /// only the process crashed and the page cache survived.
@@ -47,9 +48,11 @@ pub struct Known {
 }
 
 impl Known {
-    /// Builds the recovery input from a partition's hard state. Pass `clean` as true if the previous process stopped
-    /// cleanly or ran in the same boot of the operating system. `clean` is ignored if the page cache was lost earlier
-    /// and no process has opened the log since (`missed_loss`).
+    /// Builds the recovery input from a partition's hard state.
+    ///
+    /// Pass `clean` as true if the previous process stopped cleanly or ran in the same boot of the operating system. If
+    /// `state.missed_loss` is set, `clean` counts as false: the page cache was lost at an earlier restart, and no
+    /// process has opened this log since.
     #[must_use]
     pub fn from_state(state: &HardState, clean: bool) -> Self {
         Self {
@@ -70,9 +73,10 @@ impl Known {
 pub struct Recovery {
     /// The tail that recovery truncated, if any.
     pub truncated: Option<TruncatedTail>,
-    /// Records to make durable in the write-ahead log before anything is appended, acknowledged or voted (rule T2).
+    /// WAL records that describe what recovery has truncated. They must be durable before the replica appends,
+    /// acknowledges or votes (rule T2).
     pub records: Vec<wal::Record>,
-    /// Bytes whose checksums were computed.
+    /// Number of bytes whose checksums recovery has verified.
     pub scanned_bytes: u64,
     /// The flush to run before everything below the log end offset counts as flushed.
     pub flush: Option<FlushWork>,

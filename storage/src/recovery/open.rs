@@ -20,7 +20,8 @@ use crate::producer_state::{ProducerState, rebuild};
 use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::wal;
 
-/// Maximum bytes above the flushed offset that recovery rewrites.
+/// Recovery writes unflushed records again, in case a failed flush has skipped their pages. It does so only if they
+/// take at most this many bytes.
 const REWRITE_MAX: u64 = 64 << 20;
 
 /// The reason reported when a valid batch is truncated because a flush failed.
@@ -238,8 +239,9 @@ impl Opening<'_> {
         }
         self.segments.push(segment);
         let Some(bad) = scan.bad else { return Ok(true) };
-        // If the next segment continues the log, the trailing bytes are an old torn batch. Its truncation had reached
-        // only the page cache when the log rolled. Finishing the sealed segment removes these bytes.
+        // If the next segment continues the log, the trailing bytes are a torn batch from an earlier crash. An earlier
+        // recovery zeroed it, but the zeros were not flushed yet when the log rolled. The bytes go away when the sealed
+        // segment's file is shrunk to its used length.
         if following == Some(scan.next) {
             return Ok(true);
         }
@@ -249,9 +251,11 @@ impl Opening<'_> {
         Ok(false)
     }
 
-    /// Whether a scan that skipped checksums has ended at corruption, at offset `end`. The corruption may begin inside
-    /// the last accepted batch, and falsify its offset count. The log would then end in the middle of a batch of the
-    /// leader, and this replica could never append the records that it fetches.
+    /// Whether the last batch before `end` needs its checksum verified, because the scan skipped checksums and then
+    /// stopped at corruption.
+    ///
+    /// The corruption may begin inside that batch's header and falsify its last offset. The log would then end in the
+    /// middle of one of the leader's batches, and this replica could never append the records that it fetches.
     fn must_verify_last_batch(&self, end: Offset, following: Option<Offset>) -> bool {
         self.known.clean && following != Some(end) && self.lacks_flushed(end)
     }
@@ -293,10 +297,13 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Rewrites the records above the flushed offset, so that the next flush covers them. The previous process may have
-    /// died after a failed flush, before it marked the log as suspect. The pages are then clean in the cache but
-    /// missing on disk, and no later flush would write them. Returns `false` without rewriting if the suffix is long:
-    /// such a suffix comes from a topic that acknowledges from the page cache.
+    /// Rewrites the records above the flushed offset, so that the next flush covers them.
+    ///
+    /// The previous process may have died after a failed flush, before it recorded the failure in the WAL. The pages
+    /// are then clean in the cache but missing on disk, and no later flush would write them.
+    ///
+    /// Returns `false` without rewriting if these records exceed `REWRITE_MAX` bytes. Only a topic that acknowledges
+    /// records before flushing them has that many.
     fn rewrite(&self) -> Result<bool, DiskError> {
         let is_unflushed = |segment: &&Arc<Segment>| segment.next() > self.flushed() && segment.used() > 0;
         let mut ranges = Vec::new();
@@ -363,7 +370,10 @@ impl Opening<'_> {
     }
 
     /// Returns the `Truncated` WAL record if recovery truncated the log, dropped an epoch (rule T2) or finished a
-    /// truncation. A suspect log gets one even if nothing was truncated, since the record clears the suspect flag.
+    /// truncation.
+    ///
+    /// After a failed flush the record is returned even if nothing was truncated, since it clears the log's `suspect`
+    /// flag in the WAL.
     #[mutation(NoTruncRecord => None)]
     fn truncation_record(
         &self,

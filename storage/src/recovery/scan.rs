@@ -7,7 +7,8 @@ use millrace_types::{LeaderEpoch, Offset};
 use super::epochs::Epochs;
 use crate::disk::ReadAhead;
 
-/// The offset and epochs that the batches of a segment must continue, and how thoroughly the scan checks them.
+/// The parameters of a scan: the offset and leader epochs that it expects in a segment, and how thoroughly it checks
+/// the batches.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Expected<'a> {
     /// Base offset of the first batch.

@@ -1,8 +1,8 @@
-//! Loads a sealed segment from its sidecar, without scanning the segment.
+//! Loads a sealed segment from its index file (the sidecar), without scanning the segment.
 //!
 //! Only the two ends of the segment file are checked. This catches the typical ways in which disks and filesystems lose
-//! whole pages: a shortened file, a zeroed first or last page, or data from another file. The scrub finds flipped bits
-//! in between.
+//! whole pages: a shortened file, a zeroed first or last page, or data from another file. Flipped bits in between are
+//! found later by the scrub, which reads whole segments in the background.
 
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN};
@@ -16,7 +16,8 @@ use crate::index::{Entry, Summary};
 use crate::producer_state::has_snapshot;
 use crate::segment::{Content, FileKind, Home, Segment, Walk, file_name, sidecar_head};
 
-/// Files up to this many bytes are copied rather than mapped.
+/// The batches at the end of a segment are copied for the check if they take at most this many bytes. Otherwise they
+/// are read through a mapping.
 const COPY_MAX: u64 = 4 << 20;
 
 impl Opening<'_> {
@@ -35,7 +36,10 @@ impl Opening<'_> {
     }
 
     /// Loads a sealed, fully flushed segment with the offsets `base..next` from its sidecar, and returns whether it
-    /// succeeded. A corrupt segment is accepted too, for later repair, if the log can be opened without its records.
+    /// succeeded.
+    ///
+    /// A corrupt segment is accepted too, for later repair, if a snapshot at `next` supplies the producer state without
+    /// reading it.
     pub(super) fn accept_sealed(&mut self, base: Offset, next: Offset) -> bool {
         let len = self.lens.get(&base).copied().unwrap_or(0);
         let Some(sidecar) = sidecar_head(&self.home.disk, &self.home.dir, base) else { return false };
@@ -67,8 +71,8 @@ impl Opening<'_> {
         true
     }
 
-    /// Whether a snapshot holds the producer state after a corrupt sealed segment, so that recovery can continue past
-    /// that segment.
+    /// Whether a valid producer snapshot exists at `next`, the end of a corrupt sealed segment. With it, recovery needs
+    /// none of that segment's records and can continue past it.
     #[mutation(TruncateAtCorruptSegment => false)]
     fn can_open_without_records_below(&self, next: Offset) -> bool {
         has_snapshot(self.home, next)
@@ -78,8 +82,9 @@ impl Opening<'_> {
 /// Result of a check of the two ends of a file.
 #[derive(Debug, Clone, Copy, Default)]
 struct Ends {
-    /// The greatest timestamp in the checked batches. Set only if the sidecar's timestamp is unreliable: earlier
-    /// versions of Millrace took it from the batch headers even where those had no valid max timestamp.
+    /// The greatest timestamp in the checked batches. Set only if the sidecar's max timestamp may be too low.
+    ///
+    /// Earlier versions of Millrace left out the batches whose headers have no max timestamp.
     uncounted: Option<Timestamp>,
 }
 

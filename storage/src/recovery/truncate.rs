@@ -54,8 +54,9 @@ impl Opening<'_> {
             segment.set_sealed(false);
             let file = segment.file()?;
             zero_from(&file, tail.position)?;
-            // If only the process crashed, a torn batch was never fully written, so it cannot reappear as a valid
-            // batch. The flush, which waits for all dirty pages of the file, can then be skipped.
+            // If only the process crashed, a torn batch was never fully written, not even to the page cache. So it
+            // cannot reappear as a valid batch if the zeros are lost. That saves a flush, which would wait for all
+            // dirty pages of the file.
             let harmless = self.known.clean && !in_doubt && later.is_empty() && tail.bad.one_torn_batch;
             if !harmless {
                 flush_truncated(&file)?;

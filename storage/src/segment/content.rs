@@ -16,8 +16,8 @@ pub(crate) struct Content {
     interval: u32,
     /// The greatest timestamp of the first batch. Time-based rolling measures the segment's age from it.
     first_timestamp: Option<Timestamp>,
-    /// The greatest known timestamp. Set only if the sidecar omits the timestamps of batches whose headers have no max
-    /// timestamp.
+    /// The greatest timestamp that recovery saw in the segment. Set only for an index file from an earlier version of
+    /// Millrace, which leaves out the batches whose headers have no max timestamp.
     uncounted: Option<Timestamp>,
 }
 
@@ -29,8 +29,8 @@ impl Content {
         Self { summary, index: Some(Index::default()), interval, first_timestamp: None, uncounted: None }
     }
 
-    /// A sealed segment with only its summary in memory. `uncounted` is the greatest timestamp of batches that the
-    /// summary wrongly omits.
+    /// A sealed segment with only its summary in memory. If the summary's max timestamp leaves out some batches,
+    /// `uncounted` is the greatest timestamp that recovery saw in the segment.
     pub(crate) const fn sealed(summary: Summary, interval: u32, uncounted: Option<Timestamp>) -> Self {
         Self { summary, index: None, interval, first_timestamp: None, uncounted }
     }
@@ -59,8 +59,10 @@ impl Content {
         epochs.iter().rev().find(|(_, start)| *start <= offset).map_or(0, |(epoch, _)| *epoch)
     }
 
-    /// Updates the epochs and the index after the batches at `positions`, which cover `offsets`, were replaced by a
-    /// single batch. Returns an upper bound for the timestamps of the replaced batches.
+    /// Updates the epochs and the index after the batches in the byte range `positions`, which cover `offsets`, were
+    /// replaced by a single batch.
+    ///
+    /// Returns an upper bound for the timestamps of the replaced batches.
     pub(crate) fn join(&mut self, positions: &Range<u64>, offsets: &Range<Offset>) -> Timestamp {
         // Epochs that began inside the range lose their batches. Only the last of them is kept, and it now starts at
         // the end of the range.

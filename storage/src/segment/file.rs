@@ -49,7 +49,8 @@ impl Segment {
         Ok(file)
     }
 
-    /// Takes the empty, preallocated spare file as this segment's file.
+    /// Renames the empty file that was preallocated for the next segment (the spare file), so that it becomes this
+    /// segment's file.
     ///
     /// # Errors
     /// There is no spare file, or the disk fails. The segment has no file then.
@@ -75,7 +76,7 @@ impl Segment {
         remove_if_there(&self.disk, &self.path)
     }
 
-    /// Sets whether the segment has unflushed bytes.
+    /// Sets whether the segment has unflushed bytes. While it has, its file is pinned: it is not closed as idle.
     pub(crate) fn set_pinned(&self, pinned: bool) {
         if self.pinned.swap(pinned, Ordering::AcqRel) && !pinned {
             self.pool.unpinned();

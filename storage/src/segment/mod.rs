@@ -1,4 +1,5 @@
-//! One segment of a log: a file of record batches and its index. Also the bound on open segments of all logs.
+//! One segment of a log: a file of record batches and its index. Also the limit on open segment files, which all logs
+//! share.
 
 mod content;
 mod durable;
@@ -62,7 +63,7 @@ pub(crate) struct Segment {
     opened_at: AtomicI64,
 }
 
-/// The directory of a segment, and the resources that are needed to open the segment.
+/// Where the segments of a log are stored: the disk, the log's directory, and the shared limit on open segment files.
 #[derive(Debug, Clone)]
 pub(crate) struct Home {
     pub(crate) disk: Arc<dyn Disk>,

@@ -1,4 +1,4 @@
-//! The bound on open segments: files are opened on demand, and closed when they were not used recently.
+//! Limits the number of open segments: files are opened on demand, and closed when they were not used recently.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,9 @@ use super::Segment;
 const TRIM_MAX: usize = 64;
 
 /// Limits the number of open segment files across all logs of a disk. Segments with unflushed bytes may exceed the
-/// capacity. Clones share one bound. Readers that hold bytes of a closed segment keep its mapping until they drop them.
+/// capacity. Clones share one limit.
+///
+/// A closed segment stays mapped as long as a reader holds bytes of it.
 #[derive(Debug, Clone)]
 pub struct OpenSegments {
     inner: Arc<Inner>,
@@ -86,9 +88,10 @@ impl Segment {
     /// Closes the file, unless it was used recently, has unflushed bytes, is being opened, or is referenced elsewhere.
     /// Returns whether it is closed.
     ///
-    /// A referenced file stays open because reopening it would create a second handle. Each handle caches the file's
-    /// length and truncates to that length after a failed allocation, which could destroy the other handle's writes.
-    /// References are only cloned from the slot, so a count of 1 cannot grow while the slot is locked.
+    /// A file that is referenced elsewhere must stay in the slot, or the next use would open a second handle. Each
+    /// handle caches the file's length, and truncates the file to that length after a failed allocation. That could
+    /// destroy the other handle's writes. References are only cloned from the slot, so a count of 1 cannot grow while
+    /// the slot is locked.
     fn close_if_idle(&self) -> bool {
         if self.touched.swap(false, Ordering::Relaxed) || self.pinned.load(Ordering::Acquire) {
             return false;

@@ -63,7 +63,8 @@ impl Segment {
         self.is_sealed() || self.used().saturating_sub(position) > WARM_TAIL
     }
 
-    /// Returns and clears the error of the latest attempt to load pages, so that a read of cold pages can report it.
+    /// Returns and clears the error of the latest attempt to load pages into memory. A read that finds its pages
+    /// missing calls this to report why.
     pub(super) fn warm_failed(&self) -> Result<(), DiskError> {
         self.warm_failure.lock().take().map_or(Ok(()), Err)
     }
@@ -90,7 +91,7 @@ impl Segment {
         file.warm(start..touched)
     }
 
-    /// The positions between which the batches of `range` lie; `None` while the index is not in memory.
+    /// The file positions between which the batches of `range` lie; `None` while the index is not in memory.
     fn window(&self, range: Range) -> Option<(u64, u64)> {
         let content = self.content().read();
         let index = content.index()?;
@@ -105,8 +106,11 @@ impl Segment {
         Some((start, end.max(start)))
     }
 
-    /// Extends a read from batch `first` as far as `range` allows, and returns its end position and next offset. The
-    /// index skips most batches, so a large read touches only a few pages here.
+    /// Finds where a read ends: returns the position in `bytes` and the offset after the last batch that `range`
+    /// allows.
+    ///
+    /// `bytes` begins at file position `start`. `first` is the position in `bytes` and the base offset of the read's
+    /// first batch. The index lets the search skip most batches, so a large read touches only a few pages here.
     fn extend(&self, bytes: &[u8], start: u64, first: (usize, Offset), range: Range) -> (usize, Offset) {
         let (position, offset) = first;
         let room = position.saturating_add(range.max_bytes);

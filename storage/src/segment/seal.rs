@@ -1,5 +1,5 @@
-//! Finishes a sealed segment by shrinking its file to the used length and writing its index to a sidecar. Also reloads
-//! the index when a read needs it.
+//! Finishes a sealed segment by shrinking its file to the used length and writing its index to a separate file, the
+//! sidecar. Also reloads the index when a read needs it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,8 +16,10 @@ impl Segment {
         self.raise_limit(limit);
     }
 
-    /// Writes the sidecar and shrinks the file to its used length, unless a reader may still hold bytes past that
-    /// length. Does nothing if the segment has become active again. Call this on a storage thread.
+    /// Writes the sidecar, and shrinks the segment's file to its used length. The file is not shrunk if a reader may
+    /// still hold bytes past that length.
+    ///
+    /// Does nothing if the segment has become active again. Call this on a storage thread.
     ///
     /// # Errors
     /// The disk fails. The segment remains usable after the error.
@@ -102,7 +104,8 @@ impl Segment {
         Ok(self.rebuild()?.take_index())
     }
 
-    /// Loads an index that includes the timestamps of every batch. Rewrites the sidecar if it omits some.
+    /// Loads an index that includes the timestamps of every batch. A sidecar from an earlier version of Millrace may
+    /// omit some; it is then rebuilt from the segment.
     ///
     /// # Errors
     /// When the segment cannot be read.

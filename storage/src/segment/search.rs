@@ -18,7 +18,7 @@ pub(crate) type Stamped = (Timestamp, Offset, LeaderEpoch);
 /// How a search treats pages that are not in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pages {
-    /// The search stops at the first cold page, so it never waits for the device.
+    /// The search stops at the first page that is not in memory, so it never waits for the device.
     Resident,
     /// The search reads cold pages from the disk. Use this on a storage thread.
     ReadIn,
@@ -47,8 +47,10 @@ pub(crate) struct Sought {
     pub(crate) upto: Offset,
 }
 
-/// How many preceding batches a search also decompresses if their headers have no max timestamp. Sized for the number
-/// of producers that write to one partition concurrently.
+/// How many batches before the first matching header a search also decompresses. Only batches whose headers have no max
+/// timestamp need this, since they may hide a matching record.
+///
+/// The value is sized for the number of producers that write to one partition concurrently.
 const MAX_DOUBTED: usize = 8;
 
 impl Segment {
@@ -88,8 +90,8 @@ impl Segment {
             let back = if content.is_estimated() { MAX_DOUBTED } else { 0 };
             content.index().map_or(0, |index| u64::from(index.before_timestamp(sought.timestamp, back).position))
         };
-        // Candidate batches to decompress. A batch whose header has no max timestamp may hold the sought record even if
-        // its header's timestamps are too low.
+        // Candidate batches to decompress. If a header has no max timestamp, it shows only the time of the batch's
+        // first record. A later record of that batch may still match.
         let mut doubted: VecDeque<Bytes> = VecDeque::new();
         // Scan one index interval at a time. The record is in the first interval, unless the header timestamps are
         // wrong.

@@ -10,7 +10,8 @@ use crate::disk::DiskError;
 use crate::index::encode_sidecar;
 
 impl Segment {
-    /// How often the file was truncated or removed. A replacement is refused if this count has changed since it began.
+    /// How often the file was truncated or removed. A repair may replace the file only if this count has not changed
+    /// since the repair began.
     pub(crate) fn life(&self) -> u64 {
         *self.life.lock()
     }
@@ -21,12 +22,14 @@ impl Segment {
         *self.life.lock() += 1;
     }
 
-    /// Durably replaces this segment's file with the already flushed file at `by`. Returns `false` if the segment was
-    /// truncated or removed since the caller read `life`. Bytes already read from the old file stay valid; later reads
-    /// open the new file.
+    /// Durably replaces this segment's file with the already flushed file at `by`.
     ///
-    /// `content` is the new file's summary and index, if they differ. The new sidecar becomes durable first. That
-    /// sidecar is also correct for those parts of the old file that can still be read.
+    /// `life` is the result of `Segment::life` from when the repair began. Returns `false` if the segment was truncated
+    /// or removed since then. Bytes already read from the old file stay valid; later reads open the new file.
+    ///
+    /// `content` is the new file's summary and index, if they differ from the old file's. They are written durably to
+    /// the sidecar (the index file) before the rename. A crash in between is safe: the new sidecar is also correct for
+    /// the readable parts of the old file.
     ///
     /// # Errors
     /// An outer error means that writing the sidecar or renaming failed, and the old file is still in place. An inner

@@ -46,7 +46,7 @@ pub(crate) fn remove_if_there(disk: &Arc<dyn Disk>, path: &Path) -> Result<(), D
     }
 }
 
-/// Bytes at both ends of a sidecar that recovery reads.
+/// Number of bytes that recovery reads at each end of a sidecar (a segment's index file).
 const END: u64 = 64 << 10;
 
 /// Reads the summary and the last index entry from the sidecar of segment `base`. Returns `None` if the sidecar is

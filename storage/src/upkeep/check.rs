@@ -125,8 +125,10 @@ pub(crate) fn check(
     Ok(Checked { next: position + at as u64, due: offset, bytes: at as u64, corrupt: None })
 }
 
-/// Returns the position and offset at which the corruption from position `from` ends: the next good batch with an index
-/// entry, or `end`. Everything in between counts as one range, since each separate repair would copy the whole segment.
+/// Finds the end of the corruption that begins at position `from`. Returns the position and offset of the next good
+/// batch that has an index entry, or `end` if there is none.
+///
+/// Everything in between counts as one corrupt range, since each separate repair would copy the whole segment.
 fn end_of_corruption(
     segment: &Segment,
     from: u64,
@@ -141,7 +143,7 @@ fn end_of_corruption(
 }
 
 /// Returns the length of the valid prefix of `records`, up to the first incomplete batch or checksum mismatch. Also
-/// returns the prefix's end offset, given that it starts at `from`.
+/// returns the offset after the prefix, or `from` if it is empty.
 #[must_use]
 pub fn intact_prefix(records: &[u8], from: Offset) -> (usize, Offset) {
     let (mut end, mut next) = (0, from);

@@ -1,4 +1,5 @@
-//! The rate of the scrub, and statistics of corruption and repair. All logs of a broker share them.
+//! The rate limit of the scrub (the background search for corruption), and statistics of corruption and repair. All
+//! logs of a broker share them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -57,7 +58,7 @@ impl Tally {
 struct Inner {
     /// The scrub rate in bytes per second; 0 disables scrubbing.
     rate: u64,
-    /// The time at which the last reserved scrub turn ends.
+    /// Logs take turns at the scrub. This is the time at which the last turn reserved so far ends.
     reserved: Mutex<Instant>,
     scrubbed: AtomicU64,
     found: [Tally; DetectedBy::ALL.len()],
@@ -84,7 +85,7 @@ pub struct UpkeepSnapshot {
     pub given_up: [u64; DetectedBy::ALL.len()],
 }
 
-/// The steps that the scrub may take in one log before the next log has its turn.
+/// One log's turn at the scrub: a number of steps, spaced to keep to the rate limit. Each step checks about 1 MiB.
 #[derive(Debug)]
 pub struct ScrubTurn {
     last: Instant,
@@ -109,8 +110,8 @@ impl Upkeep {
         Self(Arc::new(Inner { rate: bytes_per_second, ..Inner::default() }))
     }
 
-    /// Reserves the next `steps` for one log. Logs take turns, and no two are scrubbed at the same time. `None` if
-    /// scrubbing is disabled.
+    /// Reserves a turn of `steps` scrub steps for one log. Logs take turns, and no two are scrubbed at the same time.
+    /// `None` if scrubbing is disabled.
     #[must_use]
     pub fn reserve(&self, now: Instant, steps: u32) -> Option<ScrubTurn> {
         if self.0.rate == 0 {

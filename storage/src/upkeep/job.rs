@@ -53,7 +53,8 @@ pub enum UpkeepResult {
         /// The corruption that was found.
         corrupt: Option<CorruptRange>,
     },
-    /// Records were written for a repair; more are needed.
+    /// Records from another replica were written to the repair's replacement file, but the corrupt range is not filled
+    /// yet.
     Filled {
         /// The file position and offset of the next record that the repair needs.
         next: (u64, Offset),
@@ -70,7 +71,7 @@ pub enum UpkeepResult {
     },
     /// The segment is repaired.
     Repaired,
-    /// The segment was truncated or deleted in the meantime.
+    /// The repair was abandoned, because the segment was truncated or deleted while it ran.
     Late,
     /// The records that the other replica sent do not match the corrupt range.
     Refused {
@@ -81,7 +82,8 @@ pub enum UpkeepResult {
     Failed {
         /// The failure.
         error: DiskError,
-        /// Whether the directory entries of other files may not be durable: then the log must take no more writes.
+        /// Whether syncing the directory has failed. The entries of the log's other files may then not be durable, so
+        /// the log must take no more writes.
         fatal: bool,
     },
 }
@@ -141,8 +143,9 @@ fn lend(view: &LogView, from: Offset, upto: Offset) -> (Bytes, Option<Offset>) {
     for _ in 0..=MAX_WARM_ROUNDS {
         match view.read_kept((from, upto), LEND, true) {
             Ok(Slice { cold: Some(job), .. }) => job.run(),
-            // The first batch may begin below `from` if the other replica's log starts mid-batch. An empty batch is a
-            // placeholder for records deleted here, so it is not sent.
+            // The first batch may begin below `from` if the other replica's log starts mid-batch. A batch without
+            // records is not sent: an earlier repair wrote it as a placeholder for records that this replica has
+            // deleted.
             Ok(slice)
                 if slice.first <= from && BatchHeader::parse(&slice.bytes).is_ok_and(|first| first.records > 0) =>
             {

@@ -1,9 +1,9 @@
 //! Scrubbing and repair of flushed records. The scrub rereads them continuously at a bounded rate, and a repair
 //! replaces corrupt records with copies from another replica.
 //!
-//! A sealed segment never changes, and its metadata is stored separately: its size, offsets and index in the sidecar,
-//! its epochs in the epoch cache. With this metadata, a check can recognise a corrupt batch and find the next good
-//! batch without parsing the bytes in between. If the active segment is corrupt, it is sealed first.
+//! A sealed segment never changes, and its metadata is stored separately: its size, offsets and index in its index file
+//! (the sidecar), and its epochs in the epoch cache. With this metadata, a check can recognise a corrupt batch and find
+//! the next good batch without parsing the bytes in between. If the active segment is corrupt, it is sealed first.
 
 mod check;
 mod handle;

@@ -63,9 +63,9 @@ struct Inner {
     /// The first offset to fetch: the start of the corrupt range, or the log start offset if it was higher when the
     /// repair began.
     needed: Offset,
-    /// Base offset of the first batch that another replica has sent.
+    /// Base offset of the first batch that another replica has sent for this repair.
     first: AtomicI64,
-    /// The file that is being written.
+    /// The replacement file, while it is being written.
     file: Mutex<Option<FileRef>>,
 }
 
@@ -117,8 +117,8 @@ impl SegmentRepair {
 }
 
 impl Inner {
-    /// The segment's count of truncations and removals when the repair began. If the count changes, the repair is
-    /// abandoned so that it cannot bring the file back.
+    /// The segment's count of truncations and removals when the repair began. If it changes, the repair is abandoned,
+    /// so that it cannot bring removed records back.
     #[mutation(RepairTooLate => self.segment.life())]
     fn life(&self) -> u64 {
         self.life

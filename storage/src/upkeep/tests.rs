@@ -220,8 +220,8 @@ fn corruption_of_the_active_segment_is_repaired_after_it_was_sealed() {
     assert_eq!(log.view().read(base, 46, 1 << 20, true).unwrap().next, 44, "the log goes on in the next segment");
 }
 
-/// Recovery finds a sealed segment corrupt: the log is opened with all other records, and the segment is repaired in
-/// place.
+/// A sealed segment is corrupted while the log is closed. Recovery must open the log with all other records, and a
+/// repair must then restore the segment.
 fn opened_with_a_corrupt_segment() {
     type Harm = fn(&SimDisk, &Path);
     let harms: [(&str, Harm); 4] = [
@@ -435,7 +435,8 @@ fn a_repair_that_the_disk_fails_leaves_the_old_file() {
     );
 }
 
-/// The segment is deleted, or truncated, while its repair is under way.
+/// The segment is deleted (if `deletes`) or truncated while its repair is under way. The repair must give up, and must
+/// not bring the removed records back.
 fn too_late(deletes: bool) {
     let (disk, mut log) = written();
     let (base, good, offsets) = second(&disk, &log);

@@ -1,4 +1,5 @@
-//! Reading by offset: the records of the log, and deleted ones whose files still exist.
+//! Reads records by offset. For repairs, it can also read records below the log start offset that a segment still
+//! holds.
 
 use std::sync::Arc;
 
@@ -20,8 +21,10 @@ impl LogView {
         self.read_since(self.log_start(), (from, upto), max_bytes, at_least_one)
     }
 
-    /// As [`LogView::read`], but also returns deleted records that are not removed yet. Another replica may need them
-    /// to repair the segment that holds its log start offset.
+    /// As [`LogView::read`], but also returns records below the log start offset that a segment still holds.
+    ///
+    /// `range` is `(from, upto)`. Another replica may need those records to repair the segment that holds its log start
+    /// offset.
     ///
     /// # Errors
     /// See [`ReadError`].

@@ -50,7 +50,7 @@ impl LogView {
         self.published.high_watermark()
     }
 
-    /// Publishes the high watermark. Only the replica's core calls this.
+    /// Publishes the high watermark. Only the replica's state machine calls this.
     pub fn set_high_watermark(&self, to: Offset) {
         debug_assert!(to <= self.log_end(), "the high watermark {to} is above the log's end");
         self.published.set_high_watermark(to);
@@ -97,7 +97,8 @@ impl LogView {
         self.published.epochs.read().epoch_at(offset)
     }
 
-    /// Ranges that cannot be read: their records are corrupt and wait for their repair, or were not checked yet.
+    /// Offset ranges whose reads are refused. Their records are corrupt and wait for repair, or may be corrupt and have
+    /// not been checked yet.
     #[must_use]
     pub fn quarantined(&self) -> Vec<Range<Offset>> {
         self.published.quarantined()

@@ -126,7 +126,8 @@ impl PublishedLog {
         self.change_quarantined(|ranges| ranges.retain(|one| one.start != range.start || one.end > range.end));
     }
 
-    /// Lifts the quarantine at and above `to` after a truncation. Ranges below `to` stay quarantined.
+    /// After a truncation to `to`, forgets the unreadable (quarantined) ranges at and above `to`. Their parts below
+    /// `to` stay unreadable.
     pub(crate) fn truncate_quarantine(&self, to: Offset) {
         self.change_quarantined(|ranges| {
             ranges.iter_mut().for_each(|range| range.end = range.end.min(to));

@@ -180,8 +180,10 @@ fn timestamps_are_found_in_batches_that_leave_out_their_greatest() {
     }
 }
 
-/// Earlier versions of Millrace copied the max timestamps of batch headers into the sidecars even where the producer
-/// had left them unset (-1).
+/// Earlier versions of Millrace copied the max timestamps of batch headers into the index files (sidecars), even where
+/// the producer had left them unset (-1).
+///
+/// Retention and searches by time must work with such a sidecar, and the first search must rewrite it.
 #[test]
 fn sidecars_with_wrong_timestamps_are_corrected_at_the_first_search() {
     for offsets in [0..120, 0..60, 60..120] {

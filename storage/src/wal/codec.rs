@@ -4,7 +4,7 @@
 //! 0  1  kind; an unknown kind of 128 or more is skipped, an unknown one below is refused
 //! 1  1  version of the kind's body, from 1
 //! 2  2  length of the body
-//! 4     body; numbers little endian; tp = topic id (16), partition (4); an optional field is a byte 0 or 1, then it
+//! 4     body; numbers little endian; tp = topic id (16), partition (4); an optional field follows a flag byte, 0 or 1
 //! ```
 //!
 //! | kind | [`Record`] | body, version 1 |

@@ -36,8 +36,10 @@ pub struct NewStart {
 #[derive(Debug, Clone, Error)]
 #[non_exhaustive]
 pub enum WalError {
-    /// The WAL's journal is missing, corrupt or on a failing disk. A lost log is never replaced by an empty one: that
-    /// would forget votes. Such a data directory has to be recreated, with another identity (consensus rules, 2.1).
+    /// The WAL's journal is missing, corrupt or on a failing disk.
+    ///
+    /// A lost WAL is never replaced by an empty one, because the broker would forget its votes. Such a data directory
+    /// has to be recreated, with another identity (consensus rules, 2.1).
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A record cannot be decoded.
@@ -97,8 +99,8 @@ pub struct Wal {
     pub(super) state: State,
     starts: ProcessStarts,
     report: JournalReport,
-    /// Partitions whose `Suspect` record could not be written because the disk was full, each with its flushed offset
-    /// from before the failed flush.
+    /// Partitions whose failed flush is not yet recorded (by a `Suspect` record), because the disk was full. The value
+    /// is the flushed offset from before the failure.
     unrecorded_suspects: BTreeMap<TopicPartition, Option<Offset>>,
 }
 
@@ -177,9 +179,11 @@ impl Wal {
         record.partition().is_some_and(|partition| self.unrecorded_suspects.contains_key(&partition))
     }
 
-    /// Writes each partition's last good flushed offset, followed by a `Suspect` record for its failed flush. If the
-    /// disk is full, these records are retried ahead of later writes. The order matters, since a later truncation or
-    /// removal clears the suspect flag.
+    /// Writes each partition's last good flushed offset, followed by a `Suspect` record for its failed flush.
+    ///
+    /// If the disk is full, these records are kept and written ahead of the partition's later records. That order
+    /// matters: a later truncation or removal clears the `suspect` flag, and a delayed `Suspect` record would set it
+    /// again.
     ///
     /// # Errors
     /// As for [`Wal::write`].

@@ -8,9 +8,9 @@ use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, To
 pub enum VoterRole {
     /// Votes, and holds the log.
     Data,
-    /// Votes, and holds epochs and offsets only (rule R14).
+    /// Votes, but stores no records: it keeps only leader epochs and offsets (rule R14).
     Witness,
-    /// Holds the log, and gets a vote once it has caught up (rule R15).
+    /// Holds the log, but does not vote yet. It becomes a voter once it has caught up (rule R15).
     Learner,
 }
 
@@ -19,7 +19,7 @@ pub enum VoterRole {
 pub struct Voter {
     /// The broker.
     pub broker: BrokerId,
-    /// The data directory of the broker: a broker with a wiped disk is another voter.
+    /// The data directory of the broker: after its disk is wiped, the broker counts as a different voter.
     pub directory: DirectoryId,
     /// The member's role.
     pub role: VoterRole,
@@ -28,7 +28,7 @@ pub struct Voter {
 /// The members of a partition. Configurations are ordered by (`generation`, `epoch`, `version`) (rule R15).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Configuration {
-    /// Incremented only when an operator forces a configuration.
+    /// Incremented only when an operator forces a new configuration, to give up lost voters.
     pub generation: u32,
     /// Epoch of the leader that installed this configuration.
     pub epoch: LeaderEpoch,
@@ -52,8 +52,10 @@ pub struct ProcessStart {
     pub nonce: u64,
 }
 
-/// The latest process start of a peer that this broker has seen. From then on, this broker refuses an older incarnation
-/// of that data directory, or a different start with the same incarnation (consensus rules, 2.5).
+/// The latest process start of a peer that this broker has seen.
+///
+/// This broker then refuses that data directory if it reports an earlier start, or a different start with the same
+/// number. Either means that the directory was restored or copied (consensus rules, 2.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeenStart {
     /// The other broker.
@@ -66,8 +68,10 @@ pub struct SeenStart {
     pub nonce: u64,
 }
 
-/// The latest process start of this broker that a peer has recorded. Every hello frame to the peer must list this
-/// start.
+/// The latest process start of this broker that a peer has recorded.
+///
+/// This broker must list that start whenever it connects to the peer, to show that its data directory was not restored
+/// from an older copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReportedStart {
     /// The other broker.
@@ -110,8 +114,10 @@ pub enum Record {
         epoch: LeaderEpoch,
     },
     /// The log is about to be truncated; `Truncated` follows when that is done. If recovery finds no later `Truncated`,
-    /// it finishes the truncation: the rest of the old suffix must not be read as part of the log (consensus rules,
-    /// 1.7).
+    /// it finishes the truncation.
+    ///
+    /// Without this record, a crash could leave some of the truncated records behind, and they would be read as part of
+    /// the log (consensus rules, 1.7).
     Truncating {
         /// The partition.
         tp: TopicPartition,
@@ -142,10 +148,11 @@ pub enum Record {
         /// The flushed offset (exclusive).
         upto: Offset,
     },
-    /// A flush of the log failed. Records above the flushed offset may read back from the page cache and still be
-    /// missing on the disk, and a later flush would report success (consensus rules, 2.2). Recovery within the same
-    /// boot of the operating system truncates the log to the flushed offset. A `Truncated`, or another boot, voids this
-    /// record.
+    /// A flush of the log failed.
+    ///
+    /// Records above the flushed offset may read back from the page cache and still be missing on the disk, and a later
+    /// flush would report success (consensus rules, 2.2). Recovery within the same boot of the operating system
+    /// truncates the log to the flushed offset. A later `Truncated` record or a reboot cancels this record.
     Suspect {
         /// The partition.
         tp: TopicPartition,
@@ -166,7 +173,8 @@ pub enum Record {
         /// The new log start offset.
         offset: Offset,
     },
-    /// The log end offset that a witness uses in elections; a witness holds no log itself (rule R14).
+    /// The log end offset that a witness, a voter that stores no records, compares with a candidate's in elections
+    /// (rule R14).
     WitnessEnd {
         /// The partition.
         tp: TopicPartition,
@@ -182,8 +190,10 @@ pub enum Record {
     ProcessStart(ProcessStart),
     /// A peer's process has started. This record must be durable before any message from that process is accepted.
     Seen(SeenStart),
-    /// A peer has recorded a process start of this broker. Nothing waits for this record to be durable. If the record
-    /// is lost, the peer must reconnect within 32 restarts of this broker, while that start is still in the history.
+    /// A peer has recorded a process start of this broker. Nothing waits for this record to be durable.
+    ///
+    /// To be accepted by the peer, this broker must list that start when it connects. If this record is lost, the
+    /// broker forgets the start after 32 restarts, so the peer must reconnect before then.
     Reported(ReportedStart),
 }
 

@@ -7,8 +7,10 @@ use millrace_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition}
 
 use super::record::{Configuration, ProcessStart, Record, ReportedStart, SeenStart};
 
-/// Number of recent process starts to keep. A broker sends them to each peer (consensus rules, 2.5), together with the
-/// start that the peer has recorded.
+/// Number of recent process starts to keep.
+///
+/// A broker sends them to each peer, together with the start that this peer has recorded. The peer can then detect a
+/// data directory that was restored or copied (consensus rules, 2.5).
 pub(super) const STARTS_KEPT: usize = 32;
 
 /// The hard state of one partition.
@@ -18,7 +20,7 @@ pub struct HardState {
     pub epoch: LeaderEpoch,
     /// The candidate that this replica voted for in `epoch`.
     pub voted_for: Option<(BrokerId, DirectoryId)>,
-    /// Leader epochs and their first offsets. Invariant: both grow, the epochs strictly.
+    /// Leader epochs and their first offsets. Invariant: epochs strictly increase, and offsets never decrease.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The log end offset and last epoch after the latest truncation. Cleared once records above that offset are
     /// flushed, because the truncation was durable before they were appended (consensus rules, 1.7).
@@ -38,12 +40,14 @@ pub struct HardState {
     /// Whether the machine has rebooted, losing the page cache, since the log was last opened. An `Epoch` or
     /// `Recovering` record clears the flag, since it shows that the log was opened.
     pub(super) lost_cache: bool,
-    /// Whether an earlier process started after a page cache loss, and no process has opened the log since. An
-    /// unchanged boot id then does not prove that the log is complete.
+    /// Whether a reboot before the previous process lost the page cache, and no process has opened the log since.
+    ///
+    /// The log may then lack records, even if the previous process ran in the same boot as this one.
     pub missed_loss: bool,
     /// The log start offset, or `None` if none is recorded and the log starts with its first segment.
     pub log_start: Option<Offset>,
-    /// The log end offset that a witness uses in elections; `None` for a replica with a log.
+    /// The log end offset that a witness (a voter that stores no records) uses in elections; `None` for a replica with
+    /// a log.
     pub witness_end: Option<Offset>,
     /// The latest configuration.
     pub configuration: Option<Configuration>,
@@ -118,9 +122,11 @@ impl State {
         self.starts.drain(..surplus);
     }
 
-    /// Returns the records that rebuild this state from scratch. Partitions that lost their page cache come before the
-    /// process start that shows the reboot, so that replay detects the loss. Once that start drops out of the history,
-    /// the loss is forgotten too.
+    /// Returns the records that rebuild this state from scratch.
+    ///
+    /// The `lost_cache` flag has no record: replay sets it for all partitions that precede a process start with a new
+    /// boot id. So partitions with that flag are written before the start that followed the last reboot. Once the kept
+    /// starts no longer show that reboot, the flag is lost too.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let differ = |pair: &[ProcessStart]| matches!(pair, [a, b] if a.boot_id != b.boot_id);
         let reboot = self.starts.windows(2).rposition(differ);

@@ -15,7 +15,8 @@ pub(crate) struct Model {
     pub(crate) batches: Vec<Stored>,
     /// A batch whose append failed. It may be in the log after a crash.
     pub(crate) attempt: Option<Stored>,
-    /// Epochs that are valid, or may be valid after a failed truncation.
+    /// The leader epochs that recovery may find. This includes epochs that a failed truncation may or may not have
+    /// dropped.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
     /// All records below this offset were flushed.
     pub(crate) flushed: Offset,

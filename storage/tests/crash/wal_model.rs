@@ -35,7 +35,10 @@ impl WalModel {
         self.records.len() - self.durable
     }
 
-    /// The state of the log according to the records.
+    /// Replays the records into the input for the log's recovery.
+    ///
+    /// `clean` tells whether the page cache survived. `ignore_truncations` is a deliberate bug: truncations drop no
+    /// epochs and are not finished by recovery.
     pub(crate) fn known(&self, clean: bool, ignore_truncations: bool) -> Known {
         let mut known = Known { clean, ..Known::default() };
         for record in &self.records {

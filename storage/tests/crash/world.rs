@@ -1,4 +1,4 @@
-//! One seed: random work, crashes, recoveries.
+//! Runs the crash test for one seed: several rounds of recovery, random work on the log, and a crash.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::batches::{Shape, produced, stored};
 use crate::model::Model;
 use crate::wal_model::WalModel;
 
-/// Rules outside of the log that a test breaks.
+/// Deliberate bugs in the test's model of the write-ahead log. A test switches them on to show that it notices them.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Break {
     /// Makes the WAL model keep the epochs that a `Truncated` record should drop.
@@ -199,8 +199,8 @@ impl World {
         Ok(log)
     }
 
-    /// Writes a complete batch of an older epoch, or with a wrong offset, after the end of the log, as a misdirected
-    /// write would.
+    /// Simulates a misdirected write: puts a complete batch with an older epoch or a wrong offset after the end of the
+    /// log. Recovery must not accept it.
     fn plant_stale_batch(&mut self) -> Result<(), Stop> {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let Ok(entries) = disk.list(Path::new(DIR)) else { return Ok(()) };

@@ -8,7 +8,7 @@ use bytes::Bytes;
 /// The in-memory changes to a file, as patches over the base file.
 ///
 /// Invariant: patches do not overlap and do not reach beyond `len`. Every byte beyond the end of the base file is
-/// covered by one.
+/// covered by a patch.
 #[derive(Debug, Default)]
 pub(super) struct Content {
     len: u64,

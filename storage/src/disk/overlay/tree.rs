@@ -60,8 +60,8 @@ impl OverlayDisk {
         if self.has_dir(names, parent) { Ok(()) } else { Err(not_found(path)) }
     }
 
-    /// Looks up the overlay file at `path` and opens its base file. The base file never grows, so it is mapped at its
-    /// current length.
+    /// Looks up the overlay file at `path` and opens its base file. The base file, which is the underlying file on the
+    /// base disk, never grows. So it is mapped at its current length.
     fn find(&self, names: &mut Names, path: &Path) -> Result<(Named, Option<FileRef>), DiskError> {
         match names.files.get(path) {
             Some(None) => return Err(not_found(path)),

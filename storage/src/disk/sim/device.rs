@@ -39,13 +39,15 @@ impl SimDisk {
     }
 
     /// Returns a copy of the disk as the next process would find it after a crash now. Pending injected faults are not
-    /// copied. Only the random generator of `self` advances, so another call can give a different result.
+    /// copied.
+    ///
+    /// `self` is unchanged except that its random generator advances, so another call can give a different result.
     #[must_use]
     pub fn crash(&self, kind: CrashKind) -> Self {
         Self(Arc::new(Mutex::new(self.0.lock().crash(kind))))
     }
 
-    /// Injects a fault. Only calls made from now on count towards its `nth` call.
+    /// Injects a fault. The fault fails the `nth` matching call, counted from now.
     pub fn inject(&self, fault: Fault) {
         self.0.lock().plan.faults.push(fault);
     }

@@ -11,8 +11,8 @@ type Page = Box<[u8; PAGE as usize]>;
 /// Contents by page number. A missing page is all zeros.
 type Pages = BTreeMap<u64, Page>;
 
-/// Invariant: if a page is not dirty and differs between `cache` and `disk`, it was lost by a failed flush or waits for
-/// a pending length change in `lengths`.
+/// Invariant: a clean page differs between `cache` and `disk` only if a failed flush did not write it, or if a length
+/// change in `lengths` has not reached the disk yet.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Inode {
     len: u64,

@@ -22,8 +22,9 @@ pub(super) enum Node {
     Dir(DirId),
 }
 
-/// An atomic change of directory entries. `sets` lists the new value of each entry, where `None` removes it. After a
-/// power loss the change can only be on the disk if the entries there had the values in `needs`.
+/// An atomic change of directory entries. `sets` lists the new value of each entry, where `None` removes it.
+///
+/// `needs` is the precondition: the change can survive a power loss only if the entries on the disk have these values.
 #[derive(Debug, Clone)]
 struct Change {
     needs: Vec<(Key, Option<Node>)>,

@@ -2,8 +2,10 @@
 
 use super::*;
 
-/// Zeros that begin inside a header make a batch of three records look like a batch of one. A log that ended after that
-/// record could not be continued with the batches of another replica.
+/// The file is zeroed from the middle of the second batch's header on, so that this batch of three records looks like a
+/// batch of one. Recovery must end the log before that batch.
+///
+/// If the log ended after the batch's first record, it could not be continued with the batches of another replica.
 #[test]
 fn a_corrupt_log_ends_at_a_batch_boundary() {
     let disk = sim();

@@ -4,7 +4,9 @@ use super::*;
 use crate::check::{Severity, check_log};
 
 /// Repairs a zeroed segment whose first `deleted` records are below the log start offset, so no other replica has them.
-/// If `by_start` is set, recovery detects the corruption; otherwise the scrub does.
+///
+/// If `by_start` is set, recovery detects the corruption; otherwise the scrub does. With `in_pieces`, the good records
+/// arrive in two parts.
 fn repaired_from(deleted: Offset, by_start: bool, in_pieces: bool) {
     let (disk, mut log) = written();
     let (base, good, offsets) = second(&disk, &log);

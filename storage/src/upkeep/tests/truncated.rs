@@ -29,7 +29,8 @@ fn a_truncation_fails_if_corruption_hides_its_position() {
     let refused = log.truncate_to(offsets.end - 2).and_then(|truncation| log.apply_truncation(truncation));
     assert!(refused.is_err() && log.is_poisoned(), "{refused:?}");
     assert!(contents(&disk, base)[200..].iter().any(|byte| *byte != 0), "nothing is zeroed");
-    // The next startup finds the truncation in the write-ahead log, and the corruption before it.
+    // The next startup finds the unfinished truncation in the write-ahead log. It must report the corrupt batch, which
+    // lies below the truncation offset, and end the log there.
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let to = offsets.end - 2;
     let known = Known { flushed: Some(to), truncating: Some((to, 2)), clean: true, ..Known::default() };
