@@ -5,7 +5,7 @@ use serde::Serialize;
 
 /// Highest latency that the histogram distinguishes, in microseconds: one hour.
 const LATENCY_US_MAX: u64 = 3_600_000_000;
-/// Percentiles for plots.
+/// The percentiles at which a latency curve is plotted.
 const CURVE: &[f64] = &[
     0.0, 10.0, 20.0, 30.0, 40.0, 50.0, 60.0, 70.0, 75.0, 80.0, 85.0, 90.0, 92.5, 95.0, 96.0, 97.0, 98.0, 99.0, 99.3,
     99.5, 99.7, 99.8, 99.9, 99.93, 99.95, 99.97, 99.99, 99.995, 99.999, 100.0,
@@ -67,7 +67,7 @@ pub(crate) struct LatencySummary {
     pub(crate) curve: Vec<(f64, u64)>,
 }
 
-/// Median and spread of one figure over several runs.
+/// Median, minimum and maximum of one measurement over several runs.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(crate) struct Spread {
     /// The middle value, or the mean of the two middle ones.

@@ -37,7 +37,7 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Updates the mirror from the log. Returns the base offsets of the new batches.
+    /// Updates this copy from the replica's log in `view`. Returns the base offsets of the new batches.
     ///
     /// # Errors
     /// The log cannot be read.
@@ -73,14 +73,14 @@ impl Mirror {
         Ok(added)
     }
 
-    /// Empties the mirror after the log was reopened, so that the whole log is read again. Returns the old mirror.
+    /// Empties this copy after the log was reopened, so that the whole log is read again. Returns the old copy.
     pub fn reopen(&mut self) -> Self {
         let acknowledged = self.acknowledged;
         std::mem::replace(self, Self { acknowledged, ..Self::default() })
     }
 
-    /// Records that the replica has acknowledged the offsets below `upto`. `end` is the log end offset after any
-    /// truncation in progress.
+    /// Records that the replica has acknowledged the offsets below `upto`, and caps the acknowledged offset at `end`.
+    /// If a truncation is in progress, `end` is the log end offset that it will leave.
     pub fn acknowledges(&mut self, upto: Offset, end: Offset) {
         self.acknowledged = self.acknowledged.max(upto).min(end);
     }
@@ -123,12 +123,14 @@ pub struct Ghost {
 }
 
 impl Ghost {
-    /// Records the log position that replica `key` acknowledges. It counts for the current epoch only if the position
-    /// is in that epoch (rule R4) and the replica is not recovering.
+    /// Records the log position that replica `key` acknowledges.
+    ///
+    /// The position counts as an acknowledgement in the current epoch only if it lies in that epoch (rule R4) and the
+    /// replica is not recovering lost records.
     pub fn record_acknowledged(&mut self, key: ReplicaKey, mirror: &mut Mirror, status: &Status) {
         let Status { epoch, acknowledged: held, .. } = status;
-        // A replica that must delete all its records acknowledges its log start offset, even if it never flushed the
-        // records below. So an offset at the log start counts as no records acknowledged.
+        // A replica that must delete all its records acknowledges its log start offset, although it may never have
+        // flushed the records below that offset. So treat an acknowledgement at the log start as covering no records.
         let held_records = if held.offset > status.log_start { held.offset } else { 0 };
         mirror.acknowledges(held_records, status.position.offset);
         if held.epoch == *epoch && !status.recovering {

@@ -85,14 +85,16 @@ impl History {
         }
     }
 
-    /// Records that a client saw `value` at `offset`.
+    /// Records that a client saw `value` at `offset`. `who` names the client in the message of a violation.
     pub fn saw(&mut self, part: &Part, offset: Offset, value: Value, who: &str) {
         let result = function::check(self.parts.entry(part.clone()).or_default(), part, offset, value, who);
         self.check(result);
     }
 
-    /// Checks the log of `part`, which was reopened with log end offset `end`. `may_lose` is set after a power loss or
-    /// a failed flush: records acknowledged from the page cache may then be missing.
+    /// Checks the log of `part`, which was reopened with log end offset `end`.
+    ///
+    /// `may_lose` is set after a power loss or a failed flush: records acknowledged from the page cache may then be
+    /// missing. `loss_reported` tells whether the broker's recovery has reported such a loss.
     pub fn check_reopened(&mut self, part: &Part, end: Offset, may_lose: bool, loss_reported: bool) {
         let Some(partition) = self.parts.get_mut(part) else { return };
         let result = suffix::check_reopened(partition, part, end, may_lose, loss_reported);

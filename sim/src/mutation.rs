@@ -34,7 +34,7 @@ pub struct Rule {
     pub single: Option<Catcher>,
     /// The test that detects the mutation in a cluster. `None` if a single broker is enough to detect it.
     pub cluster: Option<Catcher>,
-    /// Whether only runs whose brokers join and leave reach the rule.
+    /// Whether the rule is exercised only in runs whose brokers join and leave.
     pub is_of_membership: bool,
 }
 
@@ -157,8 +157,8 @@ mod table {
         Rule { name: format!("{mutation:?}"), single: None, cluster: Some(catcher), is_of_membership: false }
     }
 
-    /// Returns the Raft mutations, each with the test that detects it. The `raft` crate also has a seed or script for
-    /// each.
+    /// Returns the Raft mutations, each with the test that detects it. The `raft` crate's own tests also detect each of
+    /// them, with a seed or a script.
     pub(super) fn raft() -> impl Iterator<Item = (Raft, Catcher)> {
         let of = |mutation: &Raft| {
             let caught = CAUGHT.contains(mutation);
@@ -222,7 +222,8 @@ mod table {
     const GROUPS: &[(Node, Catcher)] =
         &[(Node::AnswerMetadataBeforeDurable, Simulator), (Node::AnswerGroupBeforeCommit, Simulator)];
 
-    /// Mutations of the targets and retirement requests that the metadata store sends to replicas.
+    /// Mutations of the messages by which the metadata store tells a replica its intended voters, or tells it to
+    /// retire.
     const TARGETS: &[(Node, Catcher)] = &[
         (Node::TargetOfFirstDirectories, DIRECTORIES),
         (Node::RetargetNobody, DIRECTORIES),

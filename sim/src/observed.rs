@@ -132,8 +132,8 @@ pub struct Commit {
     pub invoked: Tick,
     /// When the commit was acknowledged, if it was.
     pub acked: Option<Tick>,
-    /// An upper bound on the coordinator epoch that acknowledged the commit: the responding broker's latest epoch when
-    /// the response arrived.
+    /// An upper bound on the epoch of the coordinator that acknowledged the commit. It is the latest epoch that the
+    /// responding broker had coordinated when the response arrived.
     pub epoch: LeaderEpoch,
 }
 

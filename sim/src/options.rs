@@ -211,7 +211,8 @@ impl Options {
         options
     }
 
-    /// In some runs, lets disks stay full until their brokers hand over leadership. Such runs get a longer fault phase.
+    /// In some runs, keeps a full disk full for so long that its broker hands over leadership. Such runs get a longer
+    /// fault phase.
     fn fill_disks_for_long(&mut self, dice: &mut Dice) {
         if self.faults.full_ms > 0 && dice.chance(40) {
             self.faults.full_long_percent = dice.pick(&[20, 60]);
@@ -307,7 +308,8 @@ impl Options {
         }
     }
 
-    /// Makes one or two brokers witness-only. Most topics get an even number of replicas, so that they need a witness.
+    /// Makes one or two brokers witness-only: they vote, but store no records. Most topics get an even number of
+    /// replicas, so that they need a witness to break ties.
     fn add_witnesses(&mut self, dice: &mut Dice) {
         let brokers = self.cluster.brokers;
         let most = if self.cluster.replaced.is_some() { brokers.saturating_sub(3) } else { brokers - 2 };

@@ -32,8 +32,10 @@ fn checked(seed: u64, profile: Profile) -> Report {
     report
 }
 
-/// Parses a seed file. Each line is `[moves] [BROKERS] SEED`, where `moves` forces reassignments and `BROKERS` selects
-/// a cluster, or it is `membership SEED`. `#` begins a comment.
+/// Parses a seed file.
+///
+/// A line is either `[moves] [BROKERS] SEED` or `membership SEED`, and `#` begins a comment. `BROKERS` is the size of a
+/// cluster (0 lets the seed decide), and `moves` forces reassignments.
 fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let text = std::fs::read_to_string(file).unwrap();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());

@@ -156,7 +156,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Starts a new measurement.
+    /// Starts a new measurement of the longest gap between acknowledgements.
     pub(super) fn begin(&self) {
         self.results.lock().longest_ns = 0;
     }

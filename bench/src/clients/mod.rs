@@ -95,7 +95,7 @@ impl<'a> TestCluster<'a> {
         Ok(measured)
     }
 
-    /// Runs one trial. It starts a new client process, because earlier trials would have increased a client's backoffs.
+    /// Runs one trial with a new client process. A reused client would keep the longer backoffs of earlier trials.
     fn trial(&mut self, driver: &Driver, action: Action) -> Result<(Trial, Outcomes), BenchError> {
         let options = self.options;
         let log = self.logs.join(format!("{}.log", driver.name));

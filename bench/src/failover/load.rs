@@ -38,12 +38,12 @@ struct Progress {
     stop: AtomicBool,
 }
 
-/// The records of a producer that has stopped.
+/// The record counts of a producer that has stopped.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Totals {
-    /// All records.
+    /// The number of records sent, including those that failed.
     pub(crate) sent: u64,
-    /// The records that the client has failed to deliver.
+    /// The number of records that the client has failed to deliver.
     pub(crate) failed: u64,
 }
 
@@ -70,7 +70,7 @@ impl Load {
         Ok(load)
     }
 
-    /// Starts a new measurement, and returns the number of records sent so far.
+    /// Starts a new measurement of the longest gap between acknowledgements. Returns the number of records sent so far.
     pub(crate) fn begin(&self) -> u64 {
         let mut acknowledged = self.lock();
         acknowledged.longest_ns = 0;

@@ -48,7 +48,7 @@ pub(crate) fn run(options: &Failover) -> Result<(), BenchError> {
     let load = Load::start(load::producer_config(options)?, record, options.rate)?;
     let mut trials = Vec::new();
     for number in 1..=options.trials {
-        // The steady figure must not include the previous failure.
+        // Reset the longest gap, so that this trial's baseline (`steady_ms`) does not include the previous failure.
         load.begin();
         pause(options.settle);
         let trial = trial(options, &mut brokers, &cluster, &load)?;

@@ -46,7 +46,8 @@ impl<'a> Waves<'a> {
         })
     }
 
-    /// Runs one trial: the broker that leads all partitions fails.
+    /// Runs one trial, in which `broker`, the leader of all partitions, fails. Adds the undelivered records to
+    /// `failed`.
     fn trial(&self, broker: i32, brokers: &mut Brokers, failed: &mut u64) -> Result<Trial, BenchError> {
         let steady = clock::now_ns();
         let (given_up, done) = self.send()?;

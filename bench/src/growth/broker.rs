@@ -113,8 +113,10 @@ impl Broker {
         Ok(text.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR ")).count())
     }
 
-    /// Runs the `millrace` command line against this broker, and returns how long it took. Standard input comes from
-    /// the file `input`, if given, and standard output goes to the file `output`, both in the broker's folder.
+    /// Runs the `millrace` command line against this broker, and returns how long it took.
+    ///
+    /// Standard input comes from the file named by `input`, if given. Standard output goes to a file called "output".
+    /// Both are in the broker's folder.
     pub(super) fn command(&self, arguments: &[&str], input: Option<&str>) -> Result<Duration, BenchError> {
         let file = |name| File::create(self.path(name)).map_err(failed(1, "make a file for the command line of"));
         let input = input.map_or(Ok(Stdio::null()), |name| File::open(self.path(name)).map(Stdio::from));

@@ -13,8 +13,8 @@ use crate::failover::pause;
 
 /// How long the broker waits before it retries `accept` after running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// File descriptor limits that are too low to accept all clients. If each connection needs two descriptors, the broker
-/// can run out at either one, so both an even and an odd limit are tested.
+/// File descriptor limits that are too low to accept all clients. If a connection needs two descriptors, the broker can
+/// run out at the first or at the second. An even and an odd limit cover both cases.
 const DESCRIPTORS: [u32; 2] = [256, 257];
 /// Number of client connections, enough to exceed both descriptor limits.
 const CONNECTIONS: usize = 300;

@@ -13,7 +13,7 @@ use crate::machine::{Machine, commit};
 use crate::report;
 use crate::stats::ratio;
 
-/// Unit of a figure.
+/// The unit of a measured value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Unit {
@@ -22,7 +22,7 @@ pub(super) enum Unit {
     Number,
 }
 
-/// One measured figure.
+/// One measured value, with its name and unit.
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct Figure {
     /// Name of the figure.
@@ -87,7 +87,8 @@ pub(super) struct Row {
 }
 
 impl Row {
-    /// Returns the rows of a job.
+    /// Returns one row for each measurement of `job`. `figures` holds the results at the smaller and the larger size.
+    /// If either run has failed, returns a single row with the reason.
     pub(super) fn of(job: Job, sizes: (u32, u32), figures: [Result<Vec<Figure>, BenchError>; 2]) -> Vec<Self> {
         match figures {
             [Ok(small), Ok(large)] => {

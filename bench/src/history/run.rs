@@ -38,7 +38,7 @@ const READERS: [u32; 2] = [300, 301];
 /// Performs a run and publishes its verdict.
 ///
 /// # Errors
-/// The run has failed or was interrupted, or the verdict is not good.
+/// The run has failed or was interrupted, or the cluster has not passed all checks.
 pub(crate) fn run(options: &Run) -> Result<(), BenchError> {
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(|_| BenchError::Worker)?;
     let outcome = runtime.block_on(async {
@@ -209,7 +209,7 @@ impl<'a> Experiment<'a> {
         faults
     }
 
-    /// Stops the clients.
+    /// Stops the clients. If some do not stop in time, adds a description of that problem to `faults`.
     async fn stop(&self, mut clients: Clients, faults: &mut Vec<String>) -> Result<(), BenchError> {
         self.load.stop.store(true, Ordering::Release);
         let all = async {
@@ -274,7 +274,7 @@ impl<'a> Experiment<'a> {
     }
 }
 
-/// Returns the error of a process that has failed, if there is one.
+/// Returns the error of a client task that has failed, if there is one. Does not wait for running tasks.
 fn failed(clients: &mut Clients) -> Result<(), BenchError> {
     match clients.try_join_next() {
         Some(ended) => ended.map_err(|_| BenchError::Worker)?,

@@ -1,4 +1,4 @@
-//! Measures how long a change of metadata takes: after the death of a broker, and until all brokers know it.
+//! Measures how long a metadata change takes: right after a broker is killed, and until all brokers know of the change.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,10 @@ use crate::error::BenchError;
 use crate::failover::PATIENCE;
 use crate::raw::Cluster;
 
-/// Kills each of three brokers in turn, and at once creates a topic through one survivor or the other. The victim has
-/// made the previous change, so the survivor must take the next slot from it.
+/// Kills each of three brokers in turn, and times the creation of a topic through a survivor right afterwards.
+///
+/// The killed broker has made the previous metadata change, which gives it the right to propose the next one. So the
+/// survivor must first take that right over.
 pub(super) fn after_kills(options: &Membership, fleet: &mut Fleet) -> Result<Vec<(String, Duration)>, BenchError> {
     (1..=3).try_for_each(|n| fleet.start(n))?;
     let mut figures = Vec::new();
@@ -32,7 +34,8 @@ pub(super) fn after_kills(options: &Membership, fleet: &mut Fleet) -> Result<Vec
     Ok(figures)
 }
 
-/// Creates topics through five brokers in turn, and times each request until every broker lists the topic.
+/// Creates topics through each of five brokers in turn. Measures the time from each request until every broker lists
+/// the topic.
 pub(super) fn spread(options: &Membership, fleet: &mut Fleet) -> Result<Vec<(String, Duration)>, BenchError> {
     (1..=5).try_for_each(|n| fleet.start(n))?;
     (1..=5).try_for_each(|n| fleet.await_size(n, 5, 3))?;
@@ -56,7 +59,7 @@ pub(super) fn spread(options: &Membership, fleet: &mut Fleet) -> Result<Vec<(Str
     Ok(summary("from the request until five brokers list a new topic", times, 99))
 }
 
-/// The median and the `upper` percentile of `times`.
+/// Returns the median and the `upper` percentile of `times`, each with a label that ends in `what`.
 fn summary(what: &str, mut times: Vec<Duration>, upper: usize) -> Vec<(String, Duration)> {
     times.sort_unstable();
     let figure = |percent: usize| {

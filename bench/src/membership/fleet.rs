@@ -1,4 +1,4 @@
-//! The broker processes of one story, and the commands that an operator gives them.
+//! The broker processes of one scenario (a `Story`), and the commands that an operator gives them.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,10 +16,10 @@ use crate::failover::{PATIENCE, pause};
 use crate::owned::{Folder, Process};
 use crate::raw::Cluster;
 
-/// The most brokers in a story.
+/// The maximum number of brokers in a scenario.
 const BROKERS: u16 = 6;
 
-/// The lines of each broker's log that are shown after a failure.
+/// How many lines from the end of each broker's log are shown after a failure.
 const LOG_LINES: usize = 15;
 
 /// Brokers on the loopback address. They are started one after the other, so broker `n` gets the id `n`.
@@ -44,7 +44,7 @@ impl Fleet {
         self.socket(n, 0)
     }
 
-    /// The addresses that any broker of the story may have.
+    /// The client addresses of all brokers that a scenario may start, separated by commas.
     pub(super) fn bootstrap(&self) -> String {
         (1..=BROKERS).map(|n| self.address(n)).collect::<Vec<_>>().join(",")
     }
@@ -64,7 +64,8 @@ impl Fleet {
         self.await_answer(n)
     }
 
-    /// Starts `program` as broker `n` of a cluster file that lists three brokers. It stops the running one first.
+    /// Starts `program` as broker `n` of a cluster file that lists three brokers. If broker `n` is running, stops it
+    /// first.
     pub(super) fn start_listed(&mut self, n: u16, program: &Path) -> Result<(), BenchError> {
         if let Some(process) = self.running.get_mut(&n) {
             process.signal(Signal::TERM).map_err(failed(n, "signal"))?;
@@ -94,7 +95,8 @@ impl Fleet {
         until(&format!("broker {n} does not answer"), || Cluster::open(&self.address(n)).is_ok())
     }
 
-    /// Ends broker `n` as `kill -9` does, without waiting for its end. The caller drops the returned process.
+    /// Sends SIGKILL to broker `n`, and returns without waiting for it to exit. Dropping the returned process waits for
+    /// that.
     pub(super) fn kill(&mut self, n: u16) -> Result<Process, BenchError> {
         let mut process = self.take(n)?;
         process.signal(Signal::KILL).map_err(failed(n, "signal"))?;
@@ -116,12 +118,13 @@ impl Fleet {
         self.running.remove(&n).ok_or_else(|| BenchError::Options(format!("broker {n} does not run")))
     }
 
-    /// Runs `millrace cluster` with the words of `line` at broker `n`.
+    /// Runs `millrace cluster` against the admin interface of broker `n`, with `line` as its arguments. Returns the
+    /// output.
     pub(super) fn cluster(&self, n: u16, line: &str) -> Result<String, BenchError> {
         self.command(&format!("cluster {line} --admin {}", self.socket(n, 2)))
     }
 
-    /// Waits until broker `n` reaches `brokers` brokers, of which `acceptors` are acceptors.
+    /// Waits until broker `n` reports `brokers` reachable brokers and `acceptors` voters of the metadata log.
     pub(super) fn await_size(&self, n: u16, brokers: usize, acceptors: usize) -> Result<(), BenchError> {
         until(&format!("the cluster has not reached {brokers} brokers and {acceptors} acceptors"), || {
             let status = self.cluster(n, "status --json").ok().and_then(|text| serde_json::from_str(&text).ok());
@@ -131,7 +134,7 @@ impl Fleet {
         })
     }
 
-    /// Runs `millrace` with the words of `line`, and returns its standard output.
+    /// Runs `millrace` with `line`, split at spaces, as its arguments. Returns the standard output.
     pub(super) fn command(&self, line: &str) -> Result<String, BenchError> {
         let [out, err] = ["out", "err"].map(|name| self.folder.path().join(name));
         let io = |source| BenchError::Io { address: format!("millrace {line}"), operation: "run", source };
@@ -160,7 +163,7 @@ impl Fleet {
     }
 }
 
-/// Waits until `holds` returns true. `what` describes the timeout.
+/// Waits until `holds` returns true. After a timeout, fails with `what` as the message.
 fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), BenchError> {
     let deadline = Instant::now() + PATIENCE;
     while !holds() {

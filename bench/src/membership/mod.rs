@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::error::BenchError;
 use crate::report;
 
-/// A story with its own cluster.
+/// A scenario to measure. Each one starts its own cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum Story {
@@ -69,7 +69,7 @@ struct Figure {
     milliseconds: f64,
 }
 
-/// Runs the stories and writes their figures.
+/// Runs the selected scenarios and writes the measured times.
 ///
 /// # Errors
 /// A step fails, or a record is refused, lost or read twice.

@@ -1,4 +1,5 @@
-//! Changes the brokers of a cluster under an `acks=all` load, and measures the longest pause of each step.
+//! Adds, removes and upgrades brokers under an `acks=all` load. For each step, measures the longest time without an
+//! acknowledgement.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ struct Run<'a> {
     fleet: &'a mut Fleet,
     producers: Vec<Load>,
     pauses: Vec<(String, Duration)>,
-    /// The records that a consumer group has read. It reads on after each step, so its offsets must survive them.
+    /// The number of records that a consumer group has read. The group resumes after each step, so this count is right
+    /// only if its committed offsets survive every step.
     read: u64,
 }
 
@@ -69,7 +71,7 @@ pub(super) fn upgrade(options: &Membership, fleet: &mut Fleet) -> Result<Vec<(St
                 let bootstrap = fleet.address(n);
                 let in_sync = |partition| Watched { bootstrap: &bootstrap, topic: TOPIC, partition }.in_order(3);
                 (0..options.partitions).try_for_each(in_sync)?;
-                // Each mix of releases must also decide metadata.
+                // Create a topic, to check that every mix of old and new brokers can still change the metadata.
                 Cluster::open(&bootstrap)?.create_plain(&format!("mixed-{round}-{n}"), 1, 3, &[])
             })
         })?;
@@ -102,7 +104,7 @@ impl<'a> Run<'a> {
             producer.begin();
         }
         work(self.fleet)?;
-        // A pause that the end of the step causes must count too.
+        // Keep measuring for a while, because the end of the step may stall the producers too.
         pause(Duration::from_secs(2));
         let longest = self.producers.iter().map(Load::longest).max().unwrap_or_default();
         self.pauses.push((format!("longest pause while {name}"), longest));

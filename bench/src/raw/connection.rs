@@ -91,7 +91,7 @@ impl Connection {
 }
 
 impl Sender {
-    /// Writes a frame that consists of two parts.
+    /// Writes one frame, which consists of `head` followed by `tail`.
     pub(crate) fn send(&mut self, head: &[u8], tail: &[u8]) -> Result<(), BenchError> {
         write_both(&mut self.stream, head, tail).map_err(|source| BenchError::Io {
             address: self.address.clone(),

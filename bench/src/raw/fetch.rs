@@ -61,7 +61,7 @@ pub(crate) struct Fetched<'a> {
     pub(crate) error: i16,
     /// The partition's high watermark.
     pub(crate) high_watermark: Offset,
-    /// Complete batches, and possibly a part of another one.
+    /// Complete batches, possibly followed by the beginning of another one.
     pub(crate) records: &'a [u8],
 }
 

@@ -24,8 +24,8 @@ use crate::raw::produce::{Head, error_code};
 use crate::raw::{Connection, Led, Receiver, Sender};
 use crate::tally::{Outcome, Tally};
 
-/// The minimum time between two requests on a connection, in nanoseconds. Rates above one record per tick are reached
-/// by sending several records per request.
+/// The minimum time between two requests on a connection, in nanoseconds. If the rate needs more than one record in
+/// this time, each request carries several records.
 const TICK_NS: f64 = 1e6;
 /// Time that consumers wait for the last records, in nanoseconds.
 const DRAIN_NS: u64 = 30_000_000_000;

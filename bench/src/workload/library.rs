@@ -157,15 +157,16 @@ type Offsets = BTreeMap<TopicPartition, Offset>;
 async fn consumer(bench_topic: &BenchTopic, start: OffsetSpec) -> Result<(Consumer, Offsets, Offsets), BenchError> {
     let mut config = ConsumerConfig::new(&bench_topic.bootstrap);
     if start == OffsetSpec::Earliest {
-        // Keep the fetch wait short. The topic gets no new records, so a fetch at the end of a partition would wait for
-        // the whole time and block other fetches on the same connection.
+        // Keep the fetch wait short. The topic gets no new records, so a fetch at the end of a partition always waits
+        // for the full `fetch_max_wait`. Meanwhile it blocks the other fetches on its connection.
         config.fetch_max_wait = Duration::from_millis(1);
     }
     let consumer = Consumer::connect(config).await?;
     let numbers = bench_topic.leaders.iter().flat_map(|led| &led.partitions);
     let partitions: Vec<TopicPartition> =
         numbers.map(|partition| TopicPartition::new(bench_topic.topic.as_str(), *partition)).collect();
-    // Look up the offsets before the first fetch, or these requests would queue behind it on the connection.
+    // Look up the offsets before the first fetch. Otherwise the lookups would queue behind that fetch on the
+    // connection.
     let starts = offsets(&consumer, &partitions, start).await?;
     let ends = offsets(&consumer, &partitions, OffsetSpec::Latest).await?;
     consumer.assign(&partitions)?;

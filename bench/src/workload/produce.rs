@@ -13,7 +13,7 @@ use crate::raw::produce::{Head, error_code};
 use crate::raw::{Connection, Led, Receiver, Sender};
 use crate::tally::{Outcome, Tally};
 
-/// Number of different batches, which are sent in turn.
+/// The number of distinct batches that are built in advance. The workload sends them in turn.
 const BATCHES: u64 = 4;
 
 /// Runs the workload.

@@ -35,16 +35,16 @@ use crate::dice::Dice;
 /// The name of the listener that clients connect to.
 pub(super) const LISTENER: &str = "PLAINTEXT";
 
-/// The flags by which a broker finds its cluster.
+/// How a broker finds its cluster. Each variant stands for a choice of command-line flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Entry {
-    /// The broker has the cluster file, or is the standalone broker of the run.
+    /// The broker is started with a cluster file that lists all brokers, or is the standalone broker of the run.
     File,
-    /// The broker has no flags, and founds a cluster that others can join.
+    /// The broker has neither a cluster file nor `--join`. It founds a cluster that others can join.
     Alone,
     /// The broker has `--join`.
     Join {
-        /// The addresses to knock at.
+        /// The peer addresses given to `--join`, at which the broker asks to be admitted.
         seeds: Vec<PeerAddress>,
         /// Its `node.id`, if that is set.
         id: Option<BrokerId>,
@@ -65,7 +65,7 @@ impl Entry {
 /// The parameters for starting a broker process.
 #[derive(Debug)]
 pub struct Start<'a> {
-    /// Number of the process, from 1.
+    /// The number of this process. A run numbers all its process starts, from 1.
     pub number: u64,
     /// The cluster that the broker belongs to.
     pub cluster: &'a Cluster,
@@ -75,9 +75,10 @@ pub struct Start<'a> {
     pub entry: &'a Entry,
     /// The address for other brokers. Clients use the same host.
     pub peer: &'a PeerAddress,
-    /// Whether the broker reports this release's feature level and its peer address.
+    /// Whether the broker runs this release. If not, it imitates the previous release, and registers without a feature
+    /// level or a peer address.
     pub is_upgraded: bool,
-    /// The members that the admitting broker knows, if this process has just joined.
+    /// If this process has just joined the cluster: the members that it learned of from the broker that admitted it.
     pub contacts: Vec<Contact>,
     /// The disk.
     pub disk: &'a SimDisk,
@@ -100,7 +101,7 @@ pub struct Start<'a> {
 pub struct Cluster {
     /// The brokers of the cluster file; empty if there is none.
     pub brokers: Vec<BrokerId>,
-    /// The brokers that hold only witnesses.
+    /// The witness-only brokers. They vote in the elections of partitions, but store no records.
     pub witnesses: BTreeSet<BrokerId>,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
@@ -225,8 +226,8 @@ fn remembered(data_dir: &DataDir, wal: &Wal) -> BTreeMap<TopicPartition, Remembe
     wal.partitions().map(|(tp, state)| (tp, Remembered::of(state, clean))).collect()
 }
 
-/// Finds partitions on this disk that were deleted or reassigned to other brokers, and drops their hard state. Also
-/// removes the directories of the reassigned partitions.
+/// Finds the partitions on this disk that were deleted or reassigned to other brokers, and drops their hard state (vote
+/// and epochs). Also removes the directories of the reassigned partitions.
 fn orphans(
     disk: &Arc<dyn Disk>,
     store: &MetadataStore,

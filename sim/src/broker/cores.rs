@@ -17,9 +17,10 @@ use super::Notice;
 use super::port::{Event, Port};
 use super::process::Process;
 
-/// The sender address used for results from the storage threads. Messages are ordered only between one sender and one
-/// receiver. The metadata core starts and stops the other cores, so sharing its address keeps a result from overtaking
-/// a start or stop message.
+/// The sender address of results from the storage threads.
+///
+/// Messages stay in order only if they have the same sender and receiver. The metadata core sends the messages that
+/// start and stop the other cores. Storage results use the same sender, so that they cannot overtake those messages.
 const STORAGE: Address = Address::Metadata;
 
 impl Process {

@@ -253,8 +253,9 @@ impl StorageThreads {
         }
     }
 
-    /// Immediately records in the WAL that the logs of `partitions` are suspect, because their flush has failed. If the
-    /// broker restarts without a reboot, it must not trust their data in the page cache.
+    /// Immediately records in the WAL that a flush of the logs of `partitions` has failed, which makes them "suspect".
+    ///
+    /// If the broker restarts without a reboot, it must not trust the data of these logs in the page cache.
     fn record_suspects(&mut self, partitions: Vec<TopicPartition>) {
         let suspects: Vec<_> = partitions.into_iter().map(|tp| (tp, self.flushed_offsets.remove(&tp))).collect();
         // If this write fails, the write-ahead log records the suspect logs with its next write.

@@ -40,7 +40,8 @@ pub(super) struct Services {
     pub(super) has_offline_log: bool,
     /// Whether a log was closed with records that may not be durable.
     pub(super) has_unflushed_log: bool,
-    /// Whether another broker has refused this process because a clone has the same incarnation.
+    /// Whether another broker has refused this process, because it has seen the same incarnation number from a copy of
+    /// this disk.
     pub(super) is_cloned: bool,
     /// The current process of each peer broker with which this broker has a session.
     pub(super) reachable: BTreeMap<BrokerId, ReplicaInstance>,
@@ -71,8 +72,10 @@ impl Services {
         }
     }
 
-    /// Calls `act` with a host for the core `from`. All messages that `act` sends to the sessions core are then
-    /// delivered as one event, as in the real broker.
+    /// Calls `act` with a `SimHost` that carries out the effects of the core at address `from`.
+    ///
+    /// The messages that `act` sends to the sessions core are collected and delivered as one event, as in the real
+    /// broker.
     pub(super) fn turn(&mut self, port: &mut Port<'_>, from: Address, act: impl FnOnce(&mut SimHost<'_, '_>)) {
         let mut host = SimHost { services: self, port, from, for_sessions: Vec::new() };
         act(&mut host);

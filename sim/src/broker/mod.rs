@@ -26,13 +26,13 @@ pub use process::Process;
 /// The output of a process to the network.
 #[derive(Debug)]
 pub enum Sent {
-    /// A frame for a client, without its length prefix.
+    /// A frame for the client on this connection, without its length prefix.
     Frame(u64, Bytes),
     /// The broker has closed this client connection.
     Closed(u64),
     /// An operation on the sockets to other brokers.
     Peer(SocketEffect),
-    /// A datagram of gossip for this broker.
+    /// A gossip datagram to send to the given broker.
     Datagram(BrokerId, Bytes),
 }
 

@@ -66,7 +66,7 @@ pub enum Wire {
         machines: (usize, usize),
         /// The broker that is dialed.
         to: BrokerId,
-        /// The shard that will use the connection.
+        /// The index of this connection among the parallel connections (shards) between the two brokers.
         shard: u8,
         /// The number of the connection attempt.
         attempt: u64,
@@ -123,7 +123,8 @@ pub enum Wire {
     },
 }
 
-/// The origin of a knock.
+/// The sender of a knock. A knock is one request and one response between brokers that have no session, used to join a
+/// cluster or to announce an address.
 #[derive(Debug, Clone, Copy)]
 pub struct Knocker {
     /// The index of the machine.
@@ -134,16 +135,16 @@ pub struct Knocker {
     pub knock: u64,
 }
 
-/// An event of the knocks of one process.
+/// An event for one process that concerns knocks, the one-off requests between brokers that have no session.
 #[derive(Debug)]
 pub enum Knocking {
-    /// Another broker knocks.
+    /// A knock from another broker arrives.
     Arrives(Knocker, Knock),
-    /// The own knock with this number has an answer or has failed, unless it has ended before.
+    /// The knock that this process sent under this number is answered or fails. Ignored if it has already ended.
     Ends(u64, Answers),
     /// The join core's timer fires, unless the core has since set it to a different time.
     Timer(Instant),
-    /// A bound broker greets the members that it cannot reach, if that is due.
+    /// A broker that belongs to a cluster checks whether it is time to knock at the members that it cannot reach.
     Greet,
 }
 
@@ -157,7 +158,7 @@ pub enum Happening {
     Net(Net),
     /// An event on the network between brokers.
     Wire(Wire),
-    /// An event of the knocks of the process with this number.
+    /// An event for the process with this number that concerns a knock (a request between brokers without a session).
     Knocking(u64, Box<Knocking>),
     /// A client wakes up.
     Client(usize),

@@ -113,10 +113,11 @@ impl Process {
         self.notify_sessions(port, SessionsEvent::Start);
     }
 
-    /// Reports the retired replicas that were removed at startup, and queues the removal of deleted partitions.
+    /// Tells the checkers about the reassigned replicas that were removed at startup, and queues the removal of deleted
+    /// partitions.
     fn clear_orphans(&mut self, port: &mut Port<'_>) {
-        // The disk does not show whether a retired member was a data replica or a witness. Report it as a witness, for
-        // which the `deleted` invariant is less strict.
+        // The disk does not show whether the removed member was a data replica or a witness (a voter without records).
+        // Report it as a witness, because the `deleted` invariant is less strict for witnesses.
         for (partition, _) in self.orphans.retired() {
             port.note(format_args!("{partition} had moved away"));
             port.notices.push(Notice::Removed { partition: *partition, retired: Some(Part::Witness) });
@@ -151,7 +152,7 @@ impl Process {
         self.directory().image()
     }
 
-    /// Returns the metadata on the broker's disk. A broker publishes it only once it is registered.
+    /// Returns the metadata on the broker's disk. The broker publishes this metadata only after it has registered.
     #[must_use]
     pub const fn durable_image(&self) -> &Arc<Image> {
         self.metadata.store().image()
@@ -163,13 +164,14 @@ impl Process {
         &self.services.context.front.directory
     }
 
-    /// Returns the id of the cluster that the data directory is bound to.
+    /// Returns the id of the cluster that the data directory belongs to.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
         &self.data_dir.identity().cluster_id
     }
 
-    /// Returns this process as it presents itself in knocks.
+    /// Returns the identity that this process presents to brokers that have no session with it, with `address` as its
+    /// peer address.
     #[must_use]
     pub fn member(&self, address: PeerAddress) -> Member {
         let (ReplicaKey { broker, directory }, incarnation) = (self.key(), self.incarnation());
@@ -179,7 +181,8 @@ impl Process {
         Member { cluster_id: self.cluster_id().to_owned(), founder, contact }
     }
 
-    /// Whether other brokers refuse this process because it has a clone. Only a restart ends that.
+    /// Whether other brokers refuse this process because a copy of its disk has also been started. They refuse it until
+    /// it restarts.
     #[must_use]
     pub const fn is_cloned(&self) -> bool {
         self.services.is_cloned

@@ -1,5 +1,5 @@
-//! Invariant I25: a data directory is bound once, to one cluster and one broker id. An id is given to a second
-//! directory only if that asks for it by `node.id`.
+//! Invariant I25: a data directory never changes its cluster or its broker id. A second directory gets an id that was
+//! already given out only if it asks for that id with `node.id`.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ const NAME: &str = "bound";
 pub struct Bindings(BTreeMap<DirectoryId, (String, BrokerId)>);
 
 impl Bindings {
-    /// Records the start of `broker`. `has_node_id` tells whether the operator has chosen the id.
+    /// Records that `broker` of `cluster` has started on `directory`. `has_node_id` tells whether the operator has
+    /// chosen the id with `node.id`.
     ///
     /// # Errors
     /// The directory had another cluster or id before, or the id belonged to another directory.

@@ -10,12 +10,13 @@ use millrace_types::BrokerId;
 use super::{replayed, violation};
 use crate::observed::Violation;
 
-/// For each cluster and metadata epoch, the first image seen and the broker that had it.
+/// For each cluster and metadata epoch: the first metadata state (`Image`) seen, and the broker that had it.
 #[derive(Debug, Default)]
 pub struct Chains(BTreeMap<(String, u64), (Arc<Image>, BrokerId)>);
 
 impl Chains {
-    /// Checks the image of `broker`. Its hash covers all entries that the broker has applied.
+    /// Compares the metadata `image` of `broker` with that of other brokers at the same epoch. The hash of an image
+    /// covers all entries that the broker has applied.
     ///
     /// # Errors
     /// Another broker has a different hash at this epoch, or a different state (I15).

@@ -27,8 +27,8 @@ pub fn check(
         .map(|commit| commit.invoked)
         .max();
     let explains = |commit: &Commit| match (commit.acked, last_begun) {
-        // A commit that was acknowledged before the commit at `last_begun` was sent has been overwritten, so it cannot
-        // explain `found`.
+        // `last_begun` is the send time of the newest commit that the coordinator must know. That commit overwrites
+        // every commit acknowledged before it was sent, so those cannot explain `found`.
         (Some(acked), Some(begun)) => acked >= begun || commit.invoked == begun,
         _ => true,
     };

@@ -9,7 +9,7 @@ use millrace_raft::{Configuration, ReplicaKey};
 
 use crate::ghost::Ghost;
 
-/// Checks all configurations after a replica has stored a new one.
+/// Checks all configurations after a replica has stored a new one. `gone` lists the replicas whose disks are lost.
 ///
 /// # Errors
 /// Two disjoint groups of voters can each elect a leader.

@@ -28,15 +28,15 @@ impl Copies<'_> {
     /// Counts the copies of the batch at `base` for the leader of `epoch`.
     ///
     /// A voter can lose a batch right after acknowledging it: the batch was only in the page cache, or the disk is
-    /// replaced or corrupted. The acknowledgement then counts as a copy. In the page cache case, it must have been sent
-    /// in `epoch` (rules R1 and R4).
+    /// replaced or corrupted. Its acknowledgement still counts as a copy. In the page cache case, the acknowledgement
+    /// must be from `epoch`, because a leader counts no acknowledgements from earlier epochs (rules R1 and R4).
     fn of(&self, ghost: &Ghost, epoch: LeaderEpoch, base: Offset, batch: &Rec) -> usize {
         let holds = |mirror: &Mirror| {
             base < mirror.start || (mirror.batches.get(&base) == Some(batch) && batch.last < mirror.acknowledged)
         };
         let acked_in = |epoch, key: &ReplicaKey| ghost.acks.get(&(epoch, *key)).is_some_and(|upto| batch.last < *upto);
         // For a voter whose disk has lost data, accept an acknowledgement from any epoch since the batch was appended.
-        // The leader may have inherited its high watermark without the checkers seeing it advance.
+        // The high watermark may have passed the batch under an earlier leader, without the checkers seeing it.
         let ever_acked = |key: &ReplicaKey| (batch.epoch..=epoch).any(|epoch| acked_in(epoch, key));
         // An isolated leader can receive late acknowledgements from replicas that have since been removed.
         let acked_before_removal =

@@ -1,5 +1,6 @@
-//! Membership U4 and U5: a cluster is finalized only when all its brokers run this release. Until then the log has no
-//! state of membership, which the previous release could not read.
+//! An upgrade is finalized only when all brokers run this release (membership rule U4).
+//!
+//! Until then, the metadata log holds no membership state, because the previous release could not read it (rule U5).
 
 use millrace_metadata::Image;
 use millrace_metadata::membership::Membership;
@@ -7,7 +8,7 @@ use millrace_metadata::membership::Membership;
 use super::violation;
 use crate::observed::Violation;
 
-/// Checks one image.
+/// Checks one state of the metadata.
 ///
 /// # Errors
 /// The image has a feature that one of its brokers does not support.

@@ -1,14 +1,14 @@
-//! Invariant I24: the brokers of a run open at most one cluster, and a cluster has no topics before it is open.
+//! Invariant I24: the brokers of a run open at most one cluster to clients. A cluster has no topics before it opens.
 
 use millrace_metadata::Image;
 
 use super::violation;
 use crate::observed::Violation;
 
-/// Checks an image of any broker. `open` is the id of the cluster that has opened, if one has.
+/// Checks the metadata `image` of any broker. `open` is the id of the cluster that already serves clients, if any.
 ///
 /// # Errors
-/// A second cluster is open, or a closed one has served a client.
+/// A second cluster is open, or a cluster has topics although it is not open yet.
 pub fn check(open: Option<&str>, image: &Image) -> Result<(), Violation> {
     let id = image.cluster_id();
     match open {

@@ -1,7 +1,10 @@
-//! Invariant I27: no operation leaves a partition fewer in-sync replicas than it found, faults apart.
+//! Invariant I27: an operation, such as a decommission or a rebalance, never lowers a partition's number of in-sync
+//! replicas. Only faults may do that.
 //!
-//! Any replica may lag for a moment. So the checker notes the high watermark when a move begins, and counts the voters
-//! that have the records below it. An operation also keeps a partition's number of replicas and of racks.
+//! Any replica may lag for a moment, so the checker does not use the in-sync set itself. It records the high watermark
+//! when a reassignment begins, and from then on counts the voters that have all records below that offset.
+//!
+//! An operation must also preserve a partition's number of replicas and its number of racks.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +15,12 @@ use millrace_types::{BrokerId, Offset};
 /// The state of a partition when an operation began to move it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Found {
-    /// The metadata epoch that set the target.
+    /// The metadata epoch in which the reassignment's target was set.
     pub epoch: u64,
     /// The high watermark.
     pub high_watermark: Offset,
-    /// The number of voters that had all records below the high watermark, at most the size of the target.
+    /// The number of voters that had all records below the high watermark, less the number of voters by which the
+    /// reassignment shrinks the partition.
     pub copies: usize,
 }
 
@@ -26,7 +30,8 @@ pub fn copies(ends: &[Offset], high_watermark: Offset) -> usize {
     ends.iter().filter(|end| **end >= high_watermark).count()
 }
 
-/// Checks the end offsets of the present data voters.
+/// Checks that at least `found.copies` data voters still have all records below `found.high_watermark`. `ends` has the
+/// end offsets of the current data voters.
 ///
 /// # Errors
 /// Fewer voters have the records than when the move began.
@@ -37,10 +42,11 @@ pub fn check(found: Found, ends: &[Offset]) -> Result<(), String> {
     Err(format!("the logs of the voters end at {ends:?}, but an operation began with {found:?}"))
 }
 
-/// Checks the target `to` that an operation of `kind` has set for the assignment `before` of a partition of `topic`.
+/// Checks the brokers `to` that an operation of `kind` has chosen for a partition of `topic`. `before` is the
+/// partition's previous assignment.
 ///
 /// # Errors
-/// The target has fewer replicas although no operator has allowed that, or a rebalance loses a rack.
+/// `to` has fewer replicas although no operator has allowed that, or a rebalance lowers the number of racks.
 pub fn check_target(
     image: &Image,
     topic: &Topic,
@@ -48,19 +54,21 @@ pub fn check_target(
     kind: OperationKind,
 ) -> Result<(), String> {
     let from = before.target_replicas();
-    // The permission of one decommission holds for all operations, since they share the remaining brokers. The offsets
-    // of groups follow the size of the cluster by themselves.
+    // If any decommission has `reduce_replicas`, every operation may reduce replicas, because all share the remaining
+    // brokers. The internal offsets topic needs no permission: its replicas follow the size of the cluster.
     let permits = |one: &Operation| matches!(one.kind, OperationKind::Decommission { reduce_replicas: true, .. });
     let may_reduce = topic.internal || image.membership().operations.values().any(permits);
     let fewest = if may_reduce { from.len().min(image.data_brokers().count()) } else { from.len() };
     if to.len() < fewest {
         return Err(format!("{kind:?} reduces the replicas from {from:?} to {to:?}"));
     }
-    // A broker that leaves may be the only one in its rack, and the operator chooses the rack of a replacement.
+    // Only a rebalance must keep the number of racks. A broker that leaves may be the only one in its rack, and the
+    // operator chooses the rack of a replacement.
     let racks = |brokers: &[BrokerId]| {
         brokers.iter().filter_map(|id| image.broker(*id)?.rack.as_deref()).collect::<BTreeSet<_>>().len()
     };
-    // The receiver of an unfinished move may be lost too, so only brokers that already have a replica count.
+    // Count only the racks of brokers that already have a replica. The destination of an unfinished reassignment may
+    // itself have been lost.
     let stays = |id: &BrokerId| before.replicas.contains(id) && !image.membership().is_leaving(*id);
     let staying: Vec<BrokerId> = from.iter().copied().filter(stays).collect();
     if matches!(kind, OperationKind::Rebalance { .. }) && racks(to) < racks(&staying) {

@@ -3,7 +3,7 @@
 
 use crate::ghost::Mirror;
 
-/// Compares a reopened log with its state `before` the restart.
+/// Compares a reopened log (`now`) with its state `before` the restart.
 ///
 /// # Errors
 /// An acknowledged batch is missing.

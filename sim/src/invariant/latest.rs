@@ -12,8 +12,10 @@ use crate::observed::{Part, Partition, Tick, Violation};
 pub struct LatestRequest {
     /// When the request was sent.
     pub invoked: Tick,
-    /// The high watermark of each epoch, copied when the request was sent. Later values would be too strict: delayed
-    /// follower acknowledgements can still raise an isolated leader's high watermark after it has responded.
+    /// The high watermark of each epoch, copied when the request was sent.
+    ///
+    /// Checking against later values would be too strict. An isolated leader can respond first, and then raise its high
+    /// watermark on delayed acknowledgements.
     pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
 }
 

@@ -1,4 +1,7 @@
-//! Invariant I28: operations stay within their limits (membership P4 and P6).
+//! Invariant I28: operations, such as a decommission or a rebalance, stay within their limits.
+//!
+//! A broker has at most one operation and a few concurrent reassignments (membership rule P4). The cluster replaces
+//! lost brokers by itself only if few are lost (rule P6).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +14,13 @@ use crate::observed::Violation;
 
 const NAME: &str = "limits";
 
-/// The most moves of operations into one broker, and out of one broker.
+/// The maximum number of partitions that operations may move into one broker at once. The same limit applies out of it.
 const MAX_MOVES: usize = 4;
 
-/// Checks the operations and their moves in one image.
+/// Checks the operations in one state of the metadata, and the reassignments that they have begun.
 ///
 /// # Errors
-/// A broker is the subject of two operations, or has too many moves.
+/// Two operations are about the same broker, or too many partitions move into or out of one broker.
 pub fn check(image: &Image) -> Result<(), Violation> {
     let operations = &image.membership().operations;
     let mut subjects = BTreeSet::new();
@@ -43,10 +46,11 @@ pub fn check(image: &Image) -> Result<(), Violation> {
     }
 }
 
-/// Checks an operation that has just begun. `was_disturbed` tells whether a fault has ever hit its subject.
+/// Checks a new `operation` if it is a heal, the automatic replacement of a lost broker. `was_disturbed` tells whether
+/// the run has any faults.
 ///
 /// # Errors
-/// A broker is healed that was never away, or a third of the brokers is healed at once.
+/// A broker is healed in a run without faults, or at least a third of the brokers are being healed at once.
 pub fn check_heal(image: &Image, operation: &Operation, was_disturbed: bool) -> Result<(), Violation> {
     let OperationKind::Heal { broker, .. } = operation.kind else { return Ok(()) };
     if !was_disturbed {

@@ -1,7 +1,8 @@
-//! Invariant I17: administrative commands take effect in the order of the metadata epochs, between request and answer.
+//! Invariant I17: administrative commands are linearizable. Each takes effect between its request and its answer, in
+//! the order of the metadata epochs.
 //!
-//! An entry that any broker has applied is chosen. So the broker that answers a command must have applied every entry
-//! that any broker had applied before the request, even if the command changes nothing.
+//! Once any broker has applied an entry of the metadata log, that entry is final. So the broker that answers a command
+//! must have applied every entry that any broker had applied before the request, even if the command changes nothing.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,8 @@ impl Asked {
         self.0.insert(call, newest);
     }
 
-    /// Checks an answer that is not a failure. `applied` is the epoch of the answering broker.
+    /// Checks the successful answer to `call`. `applied` is the highest metadata epoch that the answering broker has
+    /// applied.
     ///
     /// # Errors
     /// The answer is based on an outdated state.

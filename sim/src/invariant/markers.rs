@@ -4,7 +4,7 @@
 use millrace_raft::Raft;
 use millrace_types::Offset;
 
-/// Checks a replica that has just started.
+/// Checks a replica that has just started. `end` is its log end offset.
 ///
 /// # Errors
 /// Its epochs contradict its log.

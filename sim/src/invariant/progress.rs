@@ -1,4 +1,4 @@
-//! The invariants of liveness that have a time limit. They hold after the faults have ended.
+//! Liveness invariants with a time limit: once the faults have ended, none of the states in `Wait` may last for long.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,18 @@ use crate::queue::Micros;
 /// A state that may last only for a limited time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wait {
-    /// L2: the command with this token has no answer, although all acceptors are reachable.
+    /// The metadata command with this token has no answer, although all voters of the metadata log are reachable (L2).
     Decision(u64),
-    /// L3: the broker on this machine has not applied this metadata epoch.
+    /// The broker on this machine has not applied this metadata epoch (L3).
     Epoch(usize, u64),
-    /// L5: the blank broker on this machine has not joined.
+    /// The new broker on this machine has not joined the cluster (L5).
     Join(usize),
-    /// L5: the blank broker on this machine does not say why it waits.
+    /// The new broker on this machine has not joined, and reports no reason for the delay (L5).
     SilentJoin(usize),
-    /// L6: the operation with this number has not advanced since it finished this many moves, and does not say why.
+    /// An operation makes no progress and reports no reason (L6). The fields are the operation's number and the number
+    /// of reassignments that it has finished.
     SilentOperation(u64, u64),
-    /// L7: the gossip of the broker on this machine differs from the members, although all have sessions.
+    /// Gossip tells the broker on this machine that a member is not alive, although all members are connected (L7).
     Gossip(usize),
 }
 
@@ -42,7 +43,8 @@ impl Wait {
 pub struct Waits(BTreeMap<Wait, Micros>);
 
 impl Waits {
-    /// Replaces the waits by those that last at `now`, each with a description.
+    /// Takes all `waits` that are in progress at `now`, each with a description. A wait that is missing from the list
+    /// has ended, and is forgotten.
     ///
     /// # Errors
     /// A wait has lasted beyond its limit.

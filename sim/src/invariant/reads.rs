@@ -34,8 +34,8 @@ impl Position {
         }
         let expected = next.unwrap_or(if self.anywhere { offset } else { 0 });
         // A consumer may go backwards if the record at its position was deleted. The consumer then resets to the
-        // leader's log start offset, which can be lower if a new leader has not seen the deletion. The new offset must
-        // be at least `trimmed`, because all in-sync replicas know of an acknowledged deletion.
+        // leader's log start offset. If a new leader has not seen the deletion, that offset can be below the consumer's
+        // position. It must still be at least `trimmed`, because all in-sync replicas know of an acknowledged deletion.
         let deleted = !partition.high_watermarks.is_empty() && expected < partition.trim_asked && offset >= trimmed;
         if next.is_some() && offset < expected && !deleted {
             return violation("reads", format!("a consumer of {part} went back from {expected} to {offset}"));

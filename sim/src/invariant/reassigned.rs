@@ -19,7 +19,7 @@ pub struct Held {
     pub directories: BTreeSet<TopicPartition>,
 }
 
-/// Compares the partitions that `broker` has with its metadata `image`.
+/// Compares the partitions that `broker` has (`held`) with those that its metadata `image` assigns to it.
 ///
 /// # Errors
 /// A reassignment is still in progress, or the broker has missing or leftover partitions.

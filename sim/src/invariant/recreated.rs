@@ -30,9 +30,10 @@ pub struct Recreated {
     pub deleted: u64,
 }
 
-/// The offset that a consumer expects next, for each topic id that has had the consumer's topic name. The checker
-/// cannot always tell which log is being read: a value can be in several logs, and a broker with stale metadata can
-/// briefly serve a deleted topic.
+/// The offset that a consumer expects next, for each topic id that its topic name has referred to.
+///
+/// The checker cannot always tell which of these logs the consumer reads: a value can be in several logs, and a broker
+/// with stale metadata can briefly serve a deleted topic.
 pub type Reading = BTreeMap<TopicPartition, Offset>;
 
 impl Recreated {

@@ -1,4 +1,5 @@
-//! Invariant I26: a removed broker is named nowhere. I16 covers assignments and targets.
+//! Invariant I26: a removed broker is not registered, votes nowhere, and has no operation in progress. The `consistent`
+//! invariant (I16) checks that no partition is assigned to it.
 
 use millrace_metadata::Image;
 use millrace_raft::ReplicaKey;
@@ -8,10 +9,10 @@ use super::violation;
 use crate::ghost::Ghosts;
 use crate::observed::Violation;
 
-/// Checks the newest image, and the newest configuration of each of its partitions.
+/// Checks the newest metadata `image`, and the newest configuration that `ghosts` records for each partition.
 ///
 /// # Errors
-/// A registration, an acceptor, an operation or a partition's voters name a removed broker.
+/// A removed broker is still registered, votes in the metadata log or in a partition, or has an operation.
 pub fn check(image: &Image, ghosts: &Ghosts) -> Result<(), Violation> {
     for removed in &image.membership().removed {
         let key = ReplicaKey { broker: removed.broker, directory: removed.directory };

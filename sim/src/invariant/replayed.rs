@@ -1,6 +1,7 @@
 //! Invariant I15: brokers that have applied the same entries have the same state.
 //!
-//! A snapshot carries the hash of its entries. So the hash alone would not show a field that snapshots lose.
+//! Comparing the hashes of the entries is not enough. A broker that loads a snapshot takes the hash from it, so the
+//! hashes would match even if the snapshot had lost a field.
 
 use millrace_metadata::Image;
 use millrace_types::BrokerId;
@@ -8,7 +9,7 @@ use millrace_types::BrokerId;
 use super::violation;
 use crate::observed::Violation;
 
-/// Compares the images of two brokers at the same epoch and hash.
+/// Compares the metadata of two brokers that have the same epoch and the same hash.
 ///
 /// # Errors
 /// Names the part in which the images differ.

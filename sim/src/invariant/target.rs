@@ -1,4 +1,4 @@
-//! Invariant L4: after the faults end, every replica's configuration reaches the partition's target.
+//! Invariant L4: after the faults end, every replica's Raft configuration ends up with exactly the intended voters.
 
 use millrace_raft::{Configuration, Voter};
 

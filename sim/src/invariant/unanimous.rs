@@ -1,5 +1,6 @@
-//! Invariant I8: an election that needs the votes of all data voters (rule R13) may lose committed records only if no
-//! voter has them any more.
+//! Invariant I8: a unanimous election may lose committed records only if no voter has them any more.
+//!
+//! An election needs the votes of all data voters when too many voters may have lost acknowledged records (rule R13).
 
 use millrace_raft::ReplicaKey;
 use millrace_types::Offset;

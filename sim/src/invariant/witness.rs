@@ -1,6 +1,8 @@
-//! Invariant I12: the witness's log position is never ahead of an in-sync replica's. So if the leader fails, the
-//! witness can vote for any remaining in-sync replica (rule R14). Provisional in-sync replicas, which have not yet
-//! fetched from a new leader, are exempt.
+//! Invariant I12: the log position of a witness (a voter that stores no records) is never ahead of an in-sync
+//! replica's.
+//!
+//! So if the leader fails, the witness can vote for any remaining in-sync replica (rule R14). Replicas that a new
+//! leader counts as in sync before they have fetched from it are exempt.
 
 use millrace_raft::{ReplicaKey, RoleKind, Status};
 

@@ -1,4 +1,5 @@
-//! The mutations of joining, gossip, operations and upgrades. Only runs whose brokers join and leave reach these rules.
+//! The mutations of joining, gossip, operations and upgrades. They take effect only in runs whose brokers join and
+//! leave.
 
 use millrace_cluster::mutation::Mutation as Cluster;
 use millrace_metadata::mutation::Mutation as Metadata;
@@ -47,7 +48,7 @@ pub(super) const METADATA: &[(Metadata, Catcher)] = &[
     (Metadata::NoIndirectProbe, GOSSIP),
     (Metadata::CountOwnPause, GOSSIP),
     (Metadata::GossipOfRemoved, GOSSIP),
-    // Changing acceptors and wiped disks put these rules of the log to work.
+    // These mutations of the metadata log are here because they take effect when its voters change or disks are wiped.
     (Metadata::AcceptorsOfEarlierState, Simulator),
     (Metadata::CountWipedAcceptor, PAXOS),
     (Metadata::AnswerWithoutBarrier, Simulator),

@@ -43,7 +43,7 @@ pub struct ClusterOptions {
     pub bandwidth: u64,
     /// Whether socket writes still complete while the route is blocked.
     pub sockets_take: bool,
-    /// The event loop lag that is reported to the sessions after a process pause.
+    /// The event loop lag that the sessions core is told of when its process resumes after a pause.
     pub reported_lag: Duration,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
@@ -60,7 +60,7 @@ pub struct ClusterOptions {
     pub scrub: u64,
     /// Mean time between two reassignment requests; 0 for no reassignments.
     pub moves_ms: u64,
-    /// Whether brokers that hold data may hold witnesses (`witness.placement`).
+    /// Whether a broker that stores records may also be a witness, a voter without records (`witness.placement`).
     pub witness_any: bool,
     /// Number of racks; 0 for none. Consumers can fetch from a replica in their own rack (KIP-392).
     pub racks: u64,
@@ -192,9 +192,9 @@ impl Options {
 
     /// Enables the replacement of one disk, and ensures that no record depends on that disk alone.
     ///
-    /// The replaced disk's replicas can no longer vote, so a unanimous election (rule R13) cannot succeed until the
-    /// membership changes. Such an election is not needed as long as the other replicas keep all acknowledged records.
-    /// So topics flush every record, and flush failures are disabled.
+    /// The replicas on the replaced disk can no longer vote. So an election that needs the votes of all data voters
+    /// (rule R13) cannot succeed until the membership changes. Such an election is needed only if other replicas lose
+    /// acknowledged records too. To rule that out, topics flush every record, and flush failures are disabled.
     pub(super) fn replace_a_disk(&mut self, dice: &mut Dice) {
         self.cluster.replaced = Some(Replaced { restore: dice.chance(40) });
         self.faults.replace_ms = dice.pick(&[300, 1_000]);
@@ -259,8 +259,8 @@ impl Options {
         self.cluster.rebalance_delay_ms = dice.pick(&[0, 20, 200]);
     }
 
-    /// Returns the minimum replication factor of a reassignment. It is 3 if the run replaces or corrupts a disk, so
-    /// that two intact copies remain.
+    /// Returns the lowest replication factor that a reassignment may request. It is 3 if the run replaces or corrupts a
+    /// disk, so that two intact copies remain.
     #[must_use]
     pub const fn moved_replicas_min(&self) -> u64 {
         if self.destroys_disks() || self.cluster.corrupt_machine.is_some() { 3 } else { 1 }

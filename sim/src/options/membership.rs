@@ -14,25 +14,25 @@ pub enum Origin {
     OldRelease,
     /// One broker founds the cluster alone, and the others join it.
     Alone,
-    /// The first brokers are blank, and have each other as seeds.
+    /// The first brokers start with empty disks, list each other in `--join`, and found the cluster together.
     Seeds,
 }
 
-/// The aim that the operator pursues after the faults, once the cluster is whole again.
+/// The last change that the simulated operator makes, after the faults have ended and the cluster has recovered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
     /// The brokers stay as they are.
     Stay,
     /// All brokers but one are decommissioned.
     Shrink,
-    /// All of the first brokers are replaced by new ones.
+    /// All brokers that the cluster began with are replaced by new ones.
     Renew,
 }
 
-/// An action of the simulated operator, or a fault that only these runs have.
+/// An action of the simulated operator, or a fault that occurs only in runs whose brokers join and leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// A blank broker starts with `--join`.
+    /// A new broker starts with an empty disk and `--join`.
     Join,
     /// A broker is drained.
     Drain,
@@ -44,7 +44,7 @@ pub enum Action {
     Rebalance,
     /// An operation is cancelled.
     Cancel,
-    /// A broker is unregistered. The cluster refuses that unless the broker has no duty.
+    /// A broker is unregistered. The cluster refuses this while it still needs the broker, for example for a replica.
     Forget,
     /// A disk is wiped, and its broker joins again, with or without its `node.id`.
     Wipe,
@@ -52,11 +52,11 @@ pub enum Action {
     Lose,
     /// A second machine starts on an old copy of a broker's disk.
     Clone,
-    /// A blank broker asks for the `node.id` of a running one.
+    /// A new broker with an empty disk asks for the `node.id` of a running broker.
     Usurp,
     /// A broker restarts at a new peer address.
     Readdress,
-    /// Some machines are cut off from the others for so long that gossip calls them down.
+    /// Some machines are cut off from the others for so long that gossip declares them down.
     Isolate,
 }
 
@@ -71,9 +71,9 @@ pub struct MembershipOptions {
     pub fewest: usize,
     /// Whether disks of brokers are destroyed, one at a time.
     pub destroys: bool,
-    /// The operator's last aim.
+    /// The last change that the operator makes, after the faults.
     pub ending: Ending,
-    /// For how long faults disturb the founding, in milliseconds.
+    /// For how long faults are injected while the first brokers form the cluster, in milliseconds.
     pub founding_ms: u64,
     /// Mean time between two actions, in milliseconds.
     pub action_ms: u64,
@@ -81,7 +81,7 @@ pub struct MembershipOptions {
     pub actions: Vec<Action>,
     /// `broker.lost.timeout`; `None` for the default, which no run reaches.
     pub lost_timeout: Option<Duration>,
-    /// The percentage of knocks and datagrams that are lost while there are faults.
+    /// The percentage of join requests (knocks) and gossip datagrams that are lost while faults are injected.
     pub loss_percent: u64,
 }
 
@@ -117,7 +117,8 @@ impl Options {
         self.cluster.offsets_replicas = first.min(3);
         self.cluster.racks = dice.pick(&[0, 0, 2, 3]);
         self.shorten(dice);
-        // Gossip calls a broker down after six seconds. Only a few runs have time for that while the faults last.
+        // Gossip declares a broker down after six seconds. The fault phase is normally shorter, so extend it in a few
+        // runs.
         if !is_calm && matches!(kinds, Kinds::All | Kinds::Network) && dice.chance(6) {
             self.safety_ms = dice.between(8_000, 11_000);
             self.faults.slow_down();
@@ -127,7 +128,9 @@ impl Options {
         for topic in &mut self.topics {
             topic.replicas = topic.replicas.clamp(fewest, 3).min(first);
             topic.min_in_sync = topic.min_in_sync.min(topic.replicas as u64);
-            // Without a flush, or after a failed one, a replica could wait for the destroyed one for ever (rule R13).
+            // Flush every record, and let no flush fail. Otherwise a replica could lose acknowledged records. An
+            // election could then need the votes of all data voters, and would wait for the destroyed one for ever
+            // (rule R13).
             if destroys {
                 (topic.flush_messages, topic.manual, self.faults.flush_ms) = (1, false, 0);
             }
@@ -135,7 +138,8 @@ impl Options {
         self.membership = Some(membership);
     }
 
-    /// Shortens the timeouts of the metadata log so that a run reaches them, and makes the run cheap.
+    /// Shortens the timeouts of the metadata log so that they expire within a run. Also reduces the load and the number
+    /// of keepalives, so that the run has fewer events.
     fn shorten(&mut self, dice: &mut Dice) {
         let millis = |dice: &mut Dice, choices: &[u64]| Duration::from_millis(dice.pick(choices));
         let log = &mut self.cluster.log;
@@ -147,7 +151,7 @@ impl Options {
         self.clients = [1, dice.pick(&[0, 0, 0, 1]), 1, dice.pick(&[0, 0, 1])];
         self.records = dice.between(10, 30);
         self.send_gap = 2_000 * self.safety_ms / self.records;
-        // Keepalives between all pairs of brokers are a large part of the events.
+        // Keepalives between all pairs of brokers make up much of a run's events, so send fewer of them.
         let sessions = &mut self.cluster.sessions;
         sessions.shards = sessions.shards.min(dice.pick(&[1, 1, 1, 2]));
         sessions.session_timeout = millis(dice, &[400, 600, 1_000]);
@@ -159,14 +163,14 @@ impl Options {
 }
 
 impl FaultOptions {
-    /// Makes the faults rarer that restart a process or reopen a route.
+    /// Makes the faults that restart a process or change the blocked routes eight times rarer.
     fn slow_down(&mut self) {
         let Self { kill_ms, power_ms, stop_ms, blackout_ms, outage_ms, .. } = self;
         [kill_ms, power_ms, stop_ms, blackout_ms, outage_ms].into_iter().for_each(|mean| *mean *= 8);
     }
 }
 
-/// Draws the actions of a run. Each run omits some, since actions that always come together can hide each other.
+/// Draws the actions of a run. Each run omits some, because one action could mask the bugs that another would expose.
 fn actions(dice: &mut Dice, destroys: bool, is_calm: bool) -> Vec<Action> {
     let weights: [(Action, &[usize]); 12] = [
         (Action::Join, &[1, 2, 4]),
@@ -179,7 +183,7 @@ fn actions(dice: &mut Dice, destroys: bool, is_calm: bool) -> Vec<Action> {
         (Action::Wipe, if destroys { &[1, 3, 6] } else { &[0] }),
         (Action::Lose, if destroys { &[0, 2, 5] } else { &[0] }),
         (Action::Clone, if is_calm { &[0] } else { &[0, 0, 3] }),
-        // With faults, the running broker may be unreachable, and then the cluster rightly gives its id away.
+        // Only without faults: a fault may make the id's owner unreachable, and then the cluster may give the id away.
         (Action::Usurp, if is_calm && !destroys { &[0, 3] } else { &[0] }),
         (Action::Readdress, if is_calm { &[0] } else { &[0, 0, 1] }),
     ];

@@ -136,7 +136,8 @@ pub(super) fn consumer_config(name: &str, options: &Options, dice: &mut Dice) ->
     config.allow_auto_create_topics = false;
     config.fetch_max_wait = Duration::from_millis(dice.pick(&[10, 50, 250, 250]));
     if options.membership.is_some() {
-        // These runs wait for seconds while no record is written. Empty fetches would be most of their work.
+        // In runs whose brokers join and leave, seconds can pass without a new record. With a short wait, empty fetches
+        // would make up most of the events.
         config.fetch_max_wait = config.fetch_max_wait.max(Duration::from_millis(250));
     }
     config.fetch_max_bytes = i32::try_from(options.fetch_bytes).unwrap_or(1_000);

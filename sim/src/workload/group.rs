@@ -15,15 +15,16 @@ pub fn group_partition(partitions: u64) -> i32 {
 }
 
 impl Context<'_> {
-    /// Returns a lower bound on the coordinator epoch of a response: the responding broker's latest epoch at the time
-    /// `asked`, when the request was sent.
+    /// Returns a lower bound on the epoch of the coordinator that sent the current response. This is the latest epoch
+    /// that the responding broker had coordinated at `asked`, when the request was sent.
     #[must_use]
     pub fn epoch_since(&self, asked: Instant) -> LeaderEpoch {
         let known = self.coordinated.partition_point(|(since, _)| *since <= asked).saturating_sub(1);
         self.coordinated.get(known).map_or(0, |(_, epoch)| *epoch)
     }
 
-    /// Returns an upper bound on the coordinator epoch of a response: the responding broker's latest epoch now.
+    /// Returns an upper bound on the epoch of the coordinator that sent the current response. This is the latest epoch
+    /// that the responding broker has coordinated so far.
     #[must_use]
     pub fn epoch_by_now(&self) -> LeaderEpoch {
         self.coordinated.last().map_or(0, |(_, epoch)| *epoch)

@@ -160,7 +160,8 @@ impl Moves {
         ListPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(None)
     }
 
-    /// Handles a `ListPartitionReassignments` response.
+    /// Handles a `ListPartitionReassignments` response. If the faults have ended (`calm`) and the list is empty, all
+    /// reassignments count as finished.
     pub(super) fn listed(&mut self, calm: bool, mut body: Bytes) {
         let response = ListPartitionReassignmentsResponse::decode(&mut body, LIST);
         self.settled |= calm && response.is_ok_and(|response| response.error_code == 0 && response.topics.is_empty());

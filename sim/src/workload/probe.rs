@@ -32,7 +32,7 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Creates a probe for the permanent topics.
+    /// Creates the client. It queries the permanent topics, which exist for the whole run.
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.

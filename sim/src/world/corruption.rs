@@ -3,8 +3,8 @@
 //! With a single broker, the fault flips one bit. A flip in the unused space after the last batch must be harmless. A
 //! flip in flushed records must be reported by the broker.
 //!
-//! In a cluster, a sealed segment of one replica gets a flipped bit, a range of zeros or a truncated end. The scrub
-//! must find the corruption, and the replica must be repaired without losing a record.
+//! In a cluster, a sealed segment of one replica gets a flipped bit, a range of zeros or a truncated end. The broker's
+//! background scan (the scrub) must find the corruption, and the replica must be repaired without losing a record.
 
 use std::path::{Path, PathBuf};
 

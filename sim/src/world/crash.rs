@@ -79,8 +79,10 @@ impl World {
         }
     }
 
-    /// Starts the broker of a bound directory, or one that founds a cluster without knocking. `contacts` come from
-    /// the member that has just admitted it.
+    /// Starts process `number` of a broker that need not ask to join: its directory already belongs to a cluster, or it
+    /// was started without `--join`.
+    ///
+    /// If a member has just admitted the broker, `contacts` lists the brokers that it knows.
     pub(super) fn start_bound(&mut self, at: usize, number: u64, contacts: Vec<Contact>) {
         let own = self.brokers[at].broker;
         let others: Vec<BrokerId> =
@@ -115,11 +117,11 @@ impl World {
         }
     }
 
-    /// Ends a process that cannot start. Only a fault of its disk excuses that.
+    /// Ends a process that cannot start. This is a violation unless a power loss or a disk fault explains it.
     pub(super) fn start_failed(&mut self, at: usize, error: &str) {
         let machine = &self.brokers[at];
         let off = machine.power_went_off();
-        // A clone inherits the faults of the original's disk.
+        // An intruder is excused too: it may run on a copy of a disk, and the copy inherits the original's faults.
         let excused = off || machine.disk_is_limited() || machine.is_disk_at_fault() || machine.duty == Duty::Intruder;
         self.trace.line(self.micros(), format_args!("start {} failed: {error}", self.starts));
         if !excused {
@@ -153,7 +155,7 @@ impl World {
                 let before = machine.opened_in.insert(*partition, boot);
                 let unflushable = machine.unflushable.remove(partition);
                 // The log may have legitimately lost unflushed records at the previous start. If the checkers have not
-                // inspected it since, they notice that loss only now, and must still allow it.
+                // inspected the log since that start, they notice the loss only now, and must still allow it.
                 let not_seen = machine.reopened.get(partition) == Some(&true);
                 let may_lose = unflushable || not_seen || before != Some(boot);
                 machine.reopened.insert(*partition, may_lose);

@@ -1,4 +1,4 @@
-//! Injects the faults. During the safety phase, each kind of fault repeats at random intervals.
+//! Injects the faults. During the fault phase (`Phase::Safety`), each kind of fault repeats at random intervals.
 
 use millrace_node::host::Message;
 use millrace_raft::ReplicaKey;
@@ -14,8 +14,10 @@ const KINDS: usize = 14;
 /// The largest wall-clock jump in either direction, in milliseconds.
 const JUMP: u64 = 600_000;
 
-/// The most that a broker's wall clock falls behind that of the clients, in milliseconds. At an hour, the broker would
-/// rightly refuse all their timestamps.
+/// How far a broker's wall clock may fall behind that of the clients, in milliseconds.
+///
+/// It stays below an hour, because a broker that is an hour behind rejects the clients' timestamps as too far in the
+/// future.
 const MOST_BEHIND: i64 = 3_000_000;
 
 /// Shortest and longest time for which a disk is full, in microseconds.
@@ -46,7 +48,7 @@ impl World {
         means.get(kind).copied().unwrap_or(0)
     }
 
-    /// Draws the index of a member's machine.
+    /// Draws the index of a machine whose broker belongs to the cluster or is joining it.
     pub(super) fn any_machine(&mut self) -> usize {
         match self.members_where(|_| true)[..] {
             [] => 0,
@@ -55,7 +57,7 @@ impl World {
         }
     }
 
-    /// Begins the safety phase: starts the clients and schedules the faults.
+    /// Begins the fault phase (`Phase::Safety`): starts the clients and schedules the faults.
     pub(super) fn begin_safety(&mut self) {
         self.phase = Phase::Safety;
         self.seat_workers();

@@ -1,4 +1,4 @@
-//! White-box checks of the metadata log, after each step that changes a broker's image.
+//! White-box checks of the metadata log. They run after each step that changes a broker's metadata state (its `Image`).
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::World;
 use crate::invariant::{bound, consistent, finalized, founded, limits, removed};
 
 impl World {
-    /// Checks the image of the process on machine `at`, if it has changed.
+    /// Checks the durable metadata of the process on machine `at`, if it has changed.
     pub(super) fn watch_image(&mut self, at: usize) {
         let machine = &mut self.brokers[at];
         let Some(image) = machine.process.as_deref().map(|process| process.durable_image()) else { return };

@@ -20,17 +20,18 @@ use crate::queue::Micros;
 /// handshake lists only the broker's last 32 starts, and the peer must recognize one of them.
 const MISSED_STARTS_MAX: u64 = 4;
 
-/// Stands for the broker id of a machine that is spare or blank.
+/// The placeholder broker id of a machine that is unused, or whose broker has not been given an id yet.
 pub(super) const NO_BROKER: BrokerId = BrokerId(-1);
 
-/// The part that a machine has in the run.
+/// The role of a machine in the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Duty {
     /// The machine is off, and its disk is empty.
     Spare,
     /// Its broker belongs to the cluster, or is meant to join it.
     Member,
-    /// The cluster must refuse its broker. The checkers ignore that broker's own state.
+    /// Its broker runs on a copy of a member's disk, or asks for a member's id, so the cluster must refuse it. The
+    /// checkers ignore that broker's own state.
     Intruder,
 }
 
@@ -40,15 +41,15 @@ pub(super) struct Machine {
     pub(super) duty: Duty,
     /// The address for other brokers. Clients use the same host.
     pub(super) peer: PeerAddress,
-    /// The flags by which the broker finds its cluster.
+    /// How the broker finds its cluster: by a cluster file, by `--join`, or by founding one.
     pub(super) entry: Entry,
     /// Whether the next start runs this release, and not the previous one.
     pub(super) is_upgraded: bool,
-    /// Whether the operator has ever changed the release.
+    /// Whether the operator has ever switched this machine to another release.
     pub(super) was_upgraded: bool,
-    /// The cluster that the disk is bound to. `None` until a process has started on the current disk.
+    /// The cluster that the disk belongs to. `None` until a process has started on the current disk.
     pub(super) cluster_id: Option<String>,
-    /// The process while the directory is blank. It runs only the join core.
+    /// The process of a broker that has not joined a cluster yet. It runs only the join core.
     pub(super) blank: Option<Blank>,
     pub(super) door: Door,
     /// The durable metadata, as last seen.
@@ -161,9 +162,10 @@ impl Machine {
         self.power_armed && self.disk.list(std::path::Path::new("")).is_err()
     }
 
-    /// Caps each mirror's acknowledged offset at its replica's log end, in case the replica has just begun a
-    /// truncation. Called when the power fails during a step, because the checkers that normally do this are then
-    /// skipped.
+    /// Caps the acknowledged offset of each log in `mirrors` at the replica's log end, in case the replica has just
+    /// begun a truncation.
+    ///
+    /// The checkers normally do this after each step, but they are skipped if the power fails during it.
     pub(super) fn record_truncations(&mut self) {
         let Some(process) = self.process.as_deref() else { return };
         for (partition, mirror) in

@@ -22,14 +22,14 @@ impl World {
         let (key, Some(raft)) = (process.key(), process.consensus(partition)) else { return };
         let ghost = self.ghosts.entry(partition).or_default();
         // Ignore a replica whose disk was restored from an old copy. Its configuration is outdated, and the other
-        // brokers reject its broker.
+        // brokers refuse to talk to the broker that runs on that disk.
         if !self.gone.contains(&key) && ghost.holds(key, raft.configuration()) {
             let meet = configurations::check(ghost, &self.gone);
             self.judge("configurations", partition, meet);
         }
     }
 
-    /// Checks a partition's witness, if it has one, against the in-sync replicas.
+    /// Checks that a partition's witness (a voter without records), if it has one, is not ahead of an in-sync replica.
     pub(super) fn watch_witness(&mut self, partition: TopicPartition) {
         if self.options.cluster.witnesses.is_empty() && !self.options.cluster.witness_any {
             return;
@@ -81,7 +81,7 @@ impl World {
     }
 
     /// Describes the first difference between the brokers and the metadata: an unregistered data directory, a
-    /// configuration that is not the target, an unfinished reassignment, or leftover data.
+    /// configuration without the intended voters, an unfinished reassignment, or leftover data.
     pub(super) fn membership_mismatch(&self) -> Option<String> {
         self.brokers.iter().find_map(|machine| {
             let process = machine.process.as_deref()?;

@@ -85,7 +85,7 @@ struct World {
     /// The fault plan for new simulated disks.
     plan: FaultPlan,
     replacement: Replacement,
-    /// The replicas whose disks were replaced or destroyed, and whose hard state is therefore lost.
+    /// The replicas whose disks were replaced or destroyed, and which have therefore lost their votes and records.
     gone: BTreeSet<ReplicaKey>,
     /// The connections between brokers, and the blocked routes.
     wires: Wires,
@@ -102,7 +102,7 @@ struct World {
     epochs: Epochs,
     ghosts: Ghosts,
     chains: Chains,
-    /// The image of the open cluster with the highest epoch that any broker has applied.
+    /// The newest metadata that any broker has applied. `None` until the cluster is open to clients.
     newest: Option<Arc<Image>>,
     operator: Operator,
     /// The number of replicas that were deleted after a reassignment.

@@ -9,7 +9,7 @@ use crate::broker::{Happening, Net, Sent};
 use crate::queue::Micros;
 use crate::trace::hash_on;
 
-/// The high bits of a link number, from this bit up, hold the index of the broker that the link connects to.
+/// A link number identifies a client connection. Its bits from this one upwards hold the index of the broker.
 const HOME_SHIFT: u32 = 48;
 
 /// Returns the index of the broker that `link` connects to.

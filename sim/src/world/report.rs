@@ -33,13 +33,13 @@ pub struct Counts {
 /// Counts the changes of membership, to show which cases a sweep has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Changes {
-    /// Brokers that registered for the first time in an open cluster.
+    /// Brokers that registered for the first time after the cluster had opened to clients.
     pub joins: u64,
     /// Brokers that were removed.
     pub removals: u64,
-    /// Changes of the acceptors.
+    /// Changes of the set of brokers that vote in the metadata log.
     pub acceptors: u64,
-    /// Operations of the operator that reached their aim.
+    /// Operations that the operator began, such as a decommission, and that completed.
     pub operations: u64,
     /// Operations that were cancelled.
     pub cancelled: u64,
@@ -47,7 +47,7 @@ pub struct Changes {
     pub healed: u64,
     /// Disks that were wiped or lost.
     pub destroyed: u64,
-    /// Clones, and blank brokers that asked for the id of a running one.
+    /// Brokers that the cluster had to refuse: those on a copied disk, and new ones that asked for a member's id.
     pub intruders: u64,
 }
 

@@ -75,8 +75,8 @@ impl World {
             part.limited |= !intact && alone;
             part.corrupt
         });
-        // Skip the epoch check for a corrupt log. After a restart, its replica holds no new election and serves reads
-        // in its old epoch, which would look like two processes leading one epoch.
+        // Skip the epoch check for a corrupt log. After a restart, its replica holds no new election, and serves reads
+        // in its old epoch. To the checker, the old and the new process would then both seem to lead that epoch.
         if let Some(epoch) = epoch.filter(|_| !corrupt) {
             let result = self.epochs.check(partition, epoch, broker, number);
             self.history.check(result);
@@ -150,9 +150,9 @@ impl World {
         let ghost = self.ghosts.entry(partition).or_default();
         let mut found = vec![("election", elected.map(drop))];
         if is_new && status.unanimous && !durable {
-            // A unanimous election may lose committed records, because too many voters may have lost unflushed data.
-            // Check that no voter still has a committed record that the new leader lacks. Then write the missing
-            // records off as lost.
+            // Too many voters may have lost unflushed data, so this election needed the votes of all data voters. Such
+            // an election may lose committed records. Check that no voter still has a committed record that the new
+            // leader lacks. Then write the missing records off as lost.
             let end = unanimous::end(ghost, mirror).min(status.epoch_start.unwrap_or(mirror.end));
             let kept = |key: &ReplicaKey| !self.gone.contains(key);
             let log = |key| log_of(&self.brokers, key, partition);

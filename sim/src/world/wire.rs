@@ -21,7 +21,7 @@ use crate::trace::hash_on;
 struct End {
     at: usize,
     process: u64,
-    /// The broker that the other end takes this one for. The dialed address may have passed to another broker.
+    /// The broker id that the other end expects here. It can be wrong if another broker now has the dialed address.
     broker: BrokerId,
     /// Whether the process has this end open.
     open: bool,
@@ -56,7 +56,7 @@ pub(super) struct Wires {
 }
 
 impl Wires {
-    /// The process at an end of a connection.
+    /// The process at the accepting end of `link` if `accepted`, else the process at the dialing end.
     pub(super) fn process(&self, link: LinkId, accepted: bool) -> Option<u64> {
         self.cables.get(&link).map(|cable| cable.ends[usize::from(accepted)].process)
     }
@@ -106,7 +106,10 @@ impl World {
         self.brokers.iter().position(|machine| machine.peer == *address)
     }
 
-    /// The machine at which the process on machine `at` looks for `broker`: by its cluster file, else by its contacts.
+    /// The machine that the process on machine `at` dials to reach `broker`.
+    ///
+    /// The address comes from the process's cluster file if `broker` is listed there, and otherwise from the addresses
+    /// that the process has learned.
     pub(super) fn address_of(&self, at: usize, broker: BrokerId) -> Option<usize> {
         let machine = &self.brokers[at];
         let listed = self.cluster.brokers.iter().position(|listed| *listed == broker && machine.entry == Entry::File);

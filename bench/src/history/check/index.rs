@@ -69,7 +69,7 @@ pub(super) struct Index {
     pub(super) sends: Vec<SendOp>,
     pub(super) is_drained: bool,
     pub(super) counts: Counts,
-    /// Start, end and name of the faults.
+    /// The start time, end time and description of each fault.
     faults: Vec<(u64, u64, String)>,
 }
 

@@ -88,9 +88,9 @@ pub(crate) struct Counts {
     pub(crate) refused: u64,
     /// Records read by all consumers together.
     pub(crate) read: u64,
-    /// Assignments that members got from rebalances.
+    /// The number of times that a rebalance gave a group member an assignment.
     pub(crate) rebalances: u64,
-    /// Acknowledged commits of groups.
+    /// The number of acknowledged offset commits.
     pub(crate) commits: u64,
     /// The longest time in which no partition acknowledged a record, in milliseconds.
     pub(crate) longest_gap_ms: u64,

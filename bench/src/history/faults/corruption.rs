@@ -34,7 +34,7 @@ const TAIL_BYTES_MAX: u64 = 4_096;
 pub(crate) struct Segment {
     /// The file.
     pub(crate) path: PathBuf,
-    /// Size of all batches.
+    /// The total size of the batches in the file, in bytes. Preallocated space after them does not count.
     pub(crate) used: u64,
 }
 

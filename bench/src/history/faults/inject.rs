@@ -206,8 +206,8 @@ impl Injector {
         Ok(done)
     }
 
-    /// Waits until the broker's count of corrupt ranges found exceeds `before`, and all of them are repaired. A timeout
-    /// is not an error: it adds `description` to the tally's `unrepaired` list.
+    /// Waits until the broker has found more than `before` corrupt ranges, and has repaired all of them. A timeout is
+    /// not returned as an error. Instead, `description` is added to `Tally::unrepaired`.
     async fn await_repair(&self, broker: Node, description: String, before: u64) -> Result<(), BenchError> {
         let begun = Instant::now();
         loop {

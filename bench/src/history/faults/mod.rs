@@ -99,8 +99,8 @@ pub(crate) struct Shape {
 /// The minimum and maximum pause before each fault, in milliseconds.
 const QUIET_MS: (u64, u64) = (500, 3_000);
 
-/// Returns two schedules that run in parallel: process faults and network faults. Each schedule goes through all its
-/// kinds in random order before it repeats any.
+/// Returns two schedules that run in parallel: process faults and network faults. Each schedule uses every one of its
+/// fault kinds once, in random order, before it repeats a kind.
 pub(crate) fn plan(seed: u64, kinds: &[Kind], shape: Shape) -> [Vec<Planned>; 2] {
     [true, false].map(|of_processes| {
         let kinds: Vec<Kind> = kinds.iter().copied().filter(|kind| kind.is_of_processes() == of_processes).collect();

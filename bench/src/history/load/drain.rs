@@ -50,8 +50,9 @@ async fn drain(process: u32, load: &Load) -> Result<bool, BenchError> {
     Ok(true)
 }
 
-/// Reads the whole topic once for each of `processes`, with a new consumer each time. Records and returns whether all
-/// consumers reached the end of every partition.
+/// Reads the whole topic once for each process number in `processes`, with a new consumer each time.
+///
+/// Returns whether all consumers reached the end of every partition, and records that result in the history.
 ///
 /// # Errors
 /// The same errors as [`drain`].

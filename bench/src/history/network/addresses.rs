@@ -19,9 +19,9 @@ const SHARED_PORT_STEP: u16 = 1000;
 /// The addresses of a run.
 #[derive(Debug, Clone)]
 pub(crate) enum Addresses {
-    /// All nodes share one address of the loopback network.
+    /// All nodes share this loopback address, and use different ports.
     Loopback(Ipv4Addr),
-    /// Each node has an address of its own, in a network of this run.
+    /// Each node has its own address, in a /24 network that only this run uses. The field is the network's prefix.
     Separate([u8; 3]),
 }
 

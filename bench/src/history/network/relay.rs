@@ -1,8 +1,8 @@
 //! A TCP relay between every two brokers, with separate faults for each direction.
 //!
-//! A relay forwards byte streams, not packets. While a direction is cut, the relay holds back its data and its end of
+//! A relay forwards byte streams, not packets. While a direction is cut, the relay holds back the data and any end of
 //! stream. It delivers both when the cut heals, as TCP does after a network partition. Packet loss is modelled by
-//! delaying a chunk for one TCP retransmission timeout.
+//! delaying a chunk of the stream for one TCP retransmission timeout.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl Drop for Relays {
 }
 
 impl Relays {
-    /// Starts a relay for each broker and peer.
+    /// Starts one relay for each ordered pair of the brokers 1 to `brokers`.
     ///
     /// # Errors
     /// A relay cannot listen on its address.

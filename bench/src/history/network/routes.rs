@@ -8,7 +8,7 @@ use tokio::sync::watch;
 /// A node of the network: the id of a broker, or [`CLIENTS`].
 pub(crate) type Node = u8;
 
-/// The node of all clients.
+/// The node number that all clients share.
 pub(crate) const CLIENTS: Node = 0;
 
 /// The faults on the route from one node to another. The opposite direction is a separate `Route`.
@@ -16,7 +16,7 @@ pub(crate) const CLIENTS: Node = 0;
 pub(crate) struct Route {
     /// Whether the route blocks all traffic.
     pub(crate) is_cut: bool,
-    /// Time that each packet or chunk takes.
+    /// The delay that is added to each packet, or to each chunk that a relay forwards.
     pub(crate) delay: Duration,
     /// Share of lost packets or chunks, from 0 to 1.
     pub(crate) loss: f64,

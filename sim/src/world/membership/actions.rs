@@ -1,4 +1,4 @@
-//! The operator's random actions, and the faults of membership, while the faults last.
+//! The random actions of the fault phase: the operator's commands, and faults such as wiped, lost or cloned disks.
 
 use millrace_metadata::Image;
 use millrace_metadata::membership::{MembershipCommand, OperationKind};
@@ -9,7 +9,7 @@ use crate::options::{Action, Origin};
 use crate::world::machine::Duty;
 use crate::world::{BEGIN, Phase, World};
 
-/// The longest time between two faults during the founding, in microseconds.
+/// The longest time between two faults while the first brokers form the cluster, in microseconds.
 const FOUNDING_GAP: u64 = 300_000;
 
 impl World {
@@ -31,8 +31,10 @@ impl World {
         self.after(delay, Happening::Action);
     }
 
-    /// Whether faults hit the first brokers now, before the cluster has its topics. Lost knocks can delay the founding
-    /// beyond the first period of faults, so a founder's start begins another.
+    /// Whether faults are injected now, while the first brokers form the cluster.
+    ///
+    /// Such faults last for `founding_ms` from the start of the run. Lost join requests can delay the founding beyond
+    /// that, so the period restarts at the founding.
     pub(in crate::world) fn is_founding_disturbed(&self) -> bool {
         let length = self.options.membership.as_ref().map_or(0, |membership| membership.founding_ms);
         self.phase == Phase::Setup && self.micros() < BEGIN.max(self.operator.founded_at) + 1_000 * length
@@ -53,7 +55,8 @@ impl World {
         }
     }
 
-    /// In some runs, cuts a broker off at the moment when it founds the cluster for a founding set.
+    /// Called when the broker on machine `at` founds the cluster on behalf of a group of new brokers. In some runs,
+    /// cuts that broker off from the network at this moment.
     pub(super) fn cut_off_founder(&mut self, at: usize) {
         self.operator.founded_at = self.micros();
         if self.is_founding_disturbed() && self.fault_dice.chance(50) {
@@ -61,12 +64,14 @@ impl World {
         }
     }
 
-    /// Wipes one of the brokers that found a cluster together: a blank one, or the only bound one (membership J8).
+    /// Wipes the disk of one of the brokers that found a cluster together, before the cluster opens (membership J8).
+    ///
+    /// The victim is the founder if no other broker has joined yet, and otherwise a broker that has not joined.
     fn wipe_founder(&mut self, at: usize) {
         let is_allowed = self.options.membership.as_ref().is_some_and(|membership| membership.origin == Origin::Seeds);
         let bound = self.members_where(|machine| machine.key.is_some());
         let at = if let [founder] = bound[..] { founder } else { at };
-        // A run has one such wipe, and should not spend it early in most cases.
+        // A run has only one such wipe. Usually skip a broker that has not joined, to save the wipe for the founder.
         let is_due = is_allowed && (bound == [at] || (!bound.contains(&at) && self.fault_dice.chance(20)));
         if !is_due || self.operator.has_wiped_founder {
             return;
@@ -86,7 +91,7 @@ impl World {
     fn operate(&mut self, action: Action) {
         let Some(image) = self.newest.clone() else { return };
         if self.has_intruder() {
-            // A broker that joins now could not tell a clone from the original.
+            // Take no action while an intruder runs: a broker that joined now could not tell a clone from its original.
             if self.fault_dice.chance(50) {
                 self.expel_intruders();
             }
@@ -110,7 +115,7 @@ impl World {
         }
     }
 
-    /// Submits the command of `action`. The cluster refuses many of them, as it should.
+    /// Submits the command for `action`, about random brokers. Many such commands are invalid, and are rightly refused.
     fn command(&mut self, action: Action, image: &Image) {
         let brokers: Vec<BrokerId> = image.brokers().keys().copied().collect();
         let (Some(broker), Some(other)) = (self.draw(&brokers), self.draw(&brokers)) else { return };
@@ -139,7 +144,7 @@ impl World {
         }
     }
 
-    /// Starts a new broker, unless only one machine is spare. That one is kept to replace a lost broker.
+    /// Starts a new broker on a spare machine. The last spare machine is not used: it is kept to replace a lost broker.
     fn add_broker(&mut self) {
         let spare = self.brokers.len() - self.members().count();
         if let Some(at) = self.spare().filter(|_| spare > 1) {
@@ -147,7 +152,8 @@ impl World {
         }
     }
 
-    /// Destroys the disk of a broker. If the machine `returns`, it joins again, in half of the cases with its old id.
+    /// Destroys the disk of a random broker. If `returns` is set, the machine joins the cluster again with an empty
+    /// disk, and in half of the cases asks for its old id.
     fn destroy(&mut self, returns: bool) {
         let at = self.any_machine();
         if !self.may_destroy() {
@@ -158,7 +164,8 @@ impl World {
         self.operator.found.clear();
         self.retire(at);
         if returns && self.fault_dice.chance(20) {
-            // The first pod of a set is often its own only seed. It must wait for a member's knock (membership J5).
+            // The broker lists only itself in `--join`, as the first pod of a Kubernetes StatefulSet often does. It
+            // must not found a second cluster, but wait until a member contacts it (membership J5).
             self.enlist_with(at, Duty::Member, Entry::Join { seeds: vec![self.brokers[at].peer.clone()], id });
         } else if returns {
             self.enlist(at, Duty::Member, id);
@@ -177,13 +184,15 @@ impl World {
         }
     }
 
-    /// Restarts a broker at a new peer address (membership G7). The address in a cluster file stays.
+    /// Restarts a broker at a new peer address, which it must then announce (membership G7). Brokers that are listed in
+    /// a cluster file keep their address.
     fn readdress(&mut self, image: &Image) {
         let at = self.any_machine();
         let machine = &self.brokers[at];
         let is_movable =
             !self.cluster.brokers.contains(&machine.broker) && machine.process.is_some() && machine.may_restart();
-        // Brokers that all move before they learn of each other's moves need a seed with a stable name.
+        // Move a broker only when all members know all current addresses. If all brokers moved before they learned of
+        // each other's moves, they could find each other only through a `--join` address that never changes.
         let is_known = |image: &Image| {
             self.members().all(|one| image.broker(one.broker).is_some_and(|it| it.peer.as_ref() == Some(&one.peer)))
         };
@@ -200,13 +209,14 @@ impl World {
         if self.fault_dice.chance(20) || old.is_empty() {
             return self.submit(MembershipCommand::Finalize);
         }
-        // A broker can go back only while no finalization is under way. That is certain if a broker never ran this
-        // release.
+        // A broker may be downgraded only while no finalization can be under way. That is certain as long as some
+        // broker has never run this release.
         let is_certain = !self.members_where(|machine| !machine.is_upgraded && !machine.was_upgraded).is_empty();
         let upgraded = self.members_where(|machine| machine.is_upgraded && machine.entry == Entry::File);
         let goes_back = is_certain && self.fault_dice.chance(15);
-        // It stays certain only if that broker is upgraded last. The real previous release stops at a finalization
-        // (membership U6), but its stand-in here would read on.
+        // To keep it certain, the last broker that never ran this release waits until all downgraded brokers are
+        // upgraded again. Otherwise a downgraded broker could meet a finalization. The real previous release stops
+        // there (membership U6), but the simulated one would continue.
         let set_back = self.members_where(|machine| !machine.is_upgraded && machine.was_upgraded);
         let next = if old.len() == set_back.len() + 1 && !set_back.is_empty() { &set_back } else { &old };
         if let Some(at) = self.draw(if goes_back { &upgraded } else { next }) {

@@ -1,4 +1,5 @@
-//! The host of a blank broker: it stores what the join core asks for, and starts the broker once it is bound.
+//! Runs a blank broker, whose data directory belongs to no cluster yet. It carries out the effects of the join core,
+//! and starts the full broker once the directory has a cluster and a broker id.
 
 use millrace_cluster::join::{Binding, JoinEffect, JoinEvent, JoinOptions, Joiner, Wait};
 use millrace_metadata::membership::Founder;
@@ -12,7 +13,7 @@ use crate::broker::{Entry, Happening, Knocking};
 use crate::world::World;
 use crate::world::machine::Duty;
 
-/// The process of a broker whose directory is blank.
+/// The process of a broker whose data directory belongs to no cluster yet.
 pub(in crate::world) struct Blank {
     pub(in crate::world) number: u64,
     pub(super) core: Joiner,
@@ -42,7 +43,8 @@ impl World {
         }
     }
 
-    /// Reads the standing of the disk. An empty disk becomes blank.
+    /// Reads whether the disk of machine `at` belongs to a cluster. An empty disk first gets a directory id, and is
+    /// then reported as `Standing::Blank`.
     fn read_standing(&mut self, at: usize) -> Result<Standing, DataDirError> {
         let standing = joining::standing(&self.brokers[at].disk)?;
         if standing != Standing::Empty {
@@ -112,7 +114,8 @@ impl World {
         let Binding { cluster_id, broker, founder, founders, contacts } = binding;
         self.trace.line(self.micros(), format_args!("machine {} is broker {broker} of {cluster_id}", at + 1));
         if self.brokers[at].duty == Duty::Intruder {
-            // The owner of the id has left meanwhile, or `watch_intruders` has reported the admission.
+            // An intruder has got the id that it asked for. Either the id's owner has left in the meantime, or
+            // `watch_intruders` has already reported the violation. So just switch the intruder off.
             self.retire(at);
             return Ok(());
         }

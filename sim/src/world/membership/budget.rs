@@ -1,5 +1,7 @@
-//! Decides whether a disk may be destroyed. The replication promises to survive the loss of one disk of three, and the
-//! loss of another once the first is replaced everywhere.
+//! Decides whether a disk may be destroyed.
+//!
+//! A cluster must survive the loss of one of three copies. It must survive another loss only after the first disk has
+//! been replaced in all partitions and in the metadata log.
 
 use millrace_metadata::{Image, Topic};
 use millrace_raft::{Configuration, ReplicaKey};
@@ -13,7 +15,7 @@ impl World {
         let Some(newest) = self.newest.as_deref().filter(|image| image.membership().is_finalized()) else {
             return false;
         };
-        // A broker that has not learned of new acceptors still depends on the old ones.
+        // Check every broker's metadata: one that has not learned of the metadata log's new voters needs the old ones.
         let mut images = self.members().filter_map(|machine| machine.image.as_deref()).chain([newest]);
         let is_gone = |broker, directory| self.gone.contains(&ReplicaKey { broker, directory });
         let has_acceptors = |image: &Image| {
@@ -25,7 +27,9 @@ impl World {
             && newest.topics().all(|topic| self.has_spare_copies(topic))
     }
 
-    /// Whether every partition of `topic` has three voters with disks, in every configuration that a replica has.
+    /// Whether every partition of `topic` has at least three data voters and no voter with a destroyed disk.
+    ///
+    /// This must hold in the newest configuration, and in the configuration that each of its voters has stored.
     fn has_spare_copies(&self, topic: &Topic) -> bool {
         let is_whole = |members: &Configuration| {
             members.data_voters().count() >= 3 && !members.voters.iter().any(|voter| self.gone.contains(&voter.key))

@@ -1,4 +1,4 @@
-//! After the faults, the operator does what the manual asks for, until the cluster is whole again.
+//! After the faults, the simulated operator repairs the cluster as the manual describes, until it has fully recovered.
 
 use millrace_metadata::membership::{MembershipCommand, Operation, OperationKind};
 use millrace_metadata::{Image, acceptor_count};
@@ -9,17 +9,17 @@ use crate::options::Ending;
 use crate::world::machine::{Duty, Machine};
 use crate::world::{Phase, World};
 
-/// The time between two of the operator's looks at the cluster, in microseconds.
+/// How often the simulated operator inspects the cluster, in microseconds.
 const CARE: u64 = 100_000;
 
 impl World {
-    /// Takes the next step that needs an operator.
+    /// Lets the simulated operator take the next step of repairing the cluster, if one is needed.
     pub(in crate::world) fn care(&mut self) {
         if self.options.membership.is_none() || self.phase == Phase::Safety || self.micros() < self.operator.next_care {
             return;
         }
         self.operator.next_care = self.micros() + CARE;
-        // A slow start can get a broker healed away before the topics exist.
+        // Do this during the setup too: the cluster may take a slowly starting broker for lost, and remove it.
         self.retire_removed();
         let Some(image) = self.newest.clone().filter(|_| self.phase != Phase::Setup) else {
             return self.wipe_abandoned();
@@ -64,8 +64,8 @@ impl World {
         image.topic("__consumer_offsets").is_none() && (2..needed).contains(&staying)
     }
 
-    /// Adds a broker if those that stay cannot take over from those that leave. That happens if the operator has
-    /// unregistered an empty broker on which a decommission had counted.
+    /// Adds a broker if too few would remain to take the replicas of the leaving brokers. This happens if a
+    /// decommission relied on an empty broker, and the operator has since unregistered that broker.
     fn add_receiver(&mut self, image: &Image) {
         let permits = |one: &Operation| matches!(one.kind, OperationKind::Decommission { reduce_replicas: true, .. });
         let may_reduce = image.membership().operations.values().any(permits);
@@ -77,7 +77,8 @@ impl World {
         }
     }
 
-    /// Wipes the brokers that are bound to a cluster whose founder's disk is gone (membership, section 6).
+    /// Wipes the brokers that joined a cluster whose founder lost its disk before the cluster opened (membership,
+    /// section 6).
     fn wipe_abandoned(&mut self) {
         let Some(abandoned) = self.operator.abandoned.clone() else { return };
         for at in self.members_where(|machine| machine.cluster_id.as_ref() == Some(&abandoned)) {
@@ -85,7 +86,8 @@ impl World {
         }
     }
 
-    /// Restarts an unregistered broker with other seeds if none of its seeds is a registered broker any more.
+    /// Restarts an unregistered broker with new `--join` addresses if none of its current ones leads to a registered
+    /// broker.
     fn renew_seeds(&mut self, image: &Image) {
         let is_registered = |machine: &Machine| machine.key.is_some_and(|key| image.broker(key.broker).is_some());
         for at in self.members_where(|machine| !is_registered(machine)) {
@@ -97,7 +99,8 @@ impl World {
         }
     }
 
-    /// Whether `operation` is a drain that has reached its aim. It lasts until the operator cancels it.
+    /// Whether `operation` is a drain whose broker is fully drained or is in `lost`. A drain never ends by itself, so
+    /// the operator must cancel it.
     fn is_over(&self, image: &Image, operation: &Operation, lost: &[BrokerId]) -> bool {
         let OperationKind::Drain { broker } = operation.kind else { return false };
         lost.contains(&broker) || self.is_drained(image, broker)
@@ -116,8 +119,8 @@ impl World {
         })
     }
 
-    /// Adds a broker if too few would remain for some partition. Then removes the lost one, unless the cluster heals by
-    /// itself.
+    /// Takes the next step to replace the broker `lost`. First adds a broker if too few would remain for some
+    /// partition. Then begins to remove `lost`, unless the cluster will do that by itself.
     fn replace_lost(&mut self, image: &Image, lost: BrokerId) {
         let staying = self.members_where(|machine| !image.membership().is_leaving(machine.broker));
         let assignments = image.topics().flat_map(|topic| &topic.partitions);
@@ -137,13 +140,17 @@ impl World {
         self.begin_operation(kind);
     }
 
-    /// Whether rule P6 promises to heal the one lost broker. With racks it depends on the rack, so the operator acts.
+    /// Whether the cluster is certain to replace a single lost broker by itself (membership P6).
+    ///
+    /// In runs with racks, that depends on the lost broker's rack, so this returns `false` and the operator replaces
+    /// the broker.
     fn heals_itself(&self, image: &Image) -> bool {
         let has_timeout = self.options.membership.as_ref().is_some_and(|one| one.lost_timeout.is_some());
         has_timeout && self.options.cluster.racks == 0 && image.brokers().len() > 3
     }
 
-    /// Begins the next operation of the run's ending.
+    /// Takes the next step towards the run's `Ending`: shrinking the cluster to one broker, or replacing its first
+    /// brokers.
     fn pursue_ending(&mut self, image: &Image) {
         let leaving = self.leaving_at_the_end(image);
         let Some(broker) = self.draw(&leaving) else { return };
@@ -163,7 +170,7 @@ impl World {
         }
     }
 
-    /// The brokers of which one must still leave for the run's ending.
+    /// The brokers that may be removed next to reach the run's `Ending`. Empty once it is reached.
     fn leaving_at_the_end(&self, image: &Image) -> Vec<BrokerId> {
         let Some(membership) = &self.options.membership else { return Vec::new() };
         let leaves = |id: &BrokerId| match membership.ending {

@@ -1,4 +1,4 @@
-//! Feeds the checkers of membership: with each new image, and periodically.
+//! Runs the checkers of cluster membership, after each change of the metadata and also periodically.
 
 use millrace_cluster::{Liveness, Progress};
 use millrace_metadata::membership::{Ended, OperationKind};
@@ -13,7 +13,7 @@ use crate::world::machine::{Duty, Machine};
 use crate::world::{Phase, World};
 
 impl World {
-    /// Checks the start of a bound broker on machine `at`.
+    /// Checks the cluster id and broker id with which the broker on machine `at` has just started.
     pub(in crate::world) fn watch_binding(&mut self, at: usize) {
         let machine = &self.brokers[at];
         let (Some(key), Some(cluster)) = (machine.key, &machine.cluster_id) else { return };
@@ -27,7 +27,7 @@ impl World {
         }
     }
 
-    /// Checks the changes from `before` to `image`, the newest image of the open cluster.
+    /// Checks the change of the metadata from `before` to `image`, the newest state that any broker has applied.
     pub(in crate::world) fn watch_membership(&mut self, before: Option<&Image>, image: &Image) {
         let Some(before) = before.filter(|_| self.options.membership.is_some()) else { return };
         let (membership, brokers) = (image.membership(), image.brokers().keys());
@@ -67,7 +67,10 @@ impl World {
         }
     }
 
-    /// Checks a target that an operation has set since the image `before`, and notes how it found the partition (I27).
+    /// Checks a partition's reassignment if an operation has begun it since `before`, and records how many voters are
+    /// in sync at that point (I27).
+    ///
+    /// For an older reassignment, keeps `known`, the state recorded when it began.
     fn note_move(&mut self, (before, image): (&Image, &Image), (topic, number): (&Topic, i32), known: Option<Found>) {
         let partition = TopicPartition::new(topic.id, number);
         let Some(assignment) = topic.assignment(number) else { return };
@@ -78,14 +81,16 @@ impl World {
         if epoch <= before.epoch() {
             return self.operator.found.extend(known.map(|found| (partition, found)));
         }
-        // If the checkers have missed an epoch, they do not know which target this one has replaced.
+        // The previous assignment is known only if `before` is the epoch directly before `image`. If not, skip the
+        // check.
         let previous = before.topic_by_id(topic.id).filter(|_| before.epoch() + 1 == image.epoch());
         let previous = previous.and_then(|topic| topic.assignment(number));
         if let (Some(operation), Some(previous)) = (image.membership().operations.get(&operation), previous) {
             let targets = (previous, assignment.target_replicas());
             self.judge("in_sync", partition, in_sync::check_target(image, topic, targets, operation.kind));
         }
-        // A power loss or corruption takes records from a replica without any move.
+        // Do not count copies if a power loss or corruption can take records from a replica: the move would get the
+        // blame.
         let keeps_records = self.is_durable(partition) && self.options.cluster.corrupt_machine.is_none();
         let Some(ghost) = self.ghosts.get(&partition).filter(|_| keeps_records || self.options.faults.is_calm()) else {
             return;
@@ -138,7 +143,8 @@ impl World {
         self.history.check(self.operator.waits.check(now, waits));
     }
 
-    /// The waits of one machine: for its admission (L5), or for the newest entries (L3).
+    /// Lists what the broker on machine `at` still waits for: its admission to the cluster (L5), or the newest entries
+    /// of the metadata log (L3).
     fn machine_waits(&self, at: usize, newest: &Image) -> Vec<(Wait, String)> {
         let machine = &self.brokers[at];
         if machine.key.is_none() {
@@ -153,7 +159,8 @@ impl World {
         (applied < epoch).then(|| (Wait::Epoch(at, epoch), text())).into_iter().collect()
     }
 
-    /// The members whose gossip does not call all others alive, although all have sessions with each other (L7).
+    /// Lists the members to which gossip reports another member as not alive (L7). The list is empty until all members
+    /// have sessions with each other.
     pub(super) fn gossip_waits(&self) -> impl Iterator<Item = (Wait, String)> + '_ {
         let gossips =
             |machine: &Machine| machine.process.as_deref().is_some_and(|one| one.image().membership().is_finalized());
@@ -168,12 +175,13 @@ impl World {
         })
     }
 
-    /// The progress of an operation, as the first member that has a report shows it.
+    /// The progress of operation `number`, according to the first member that has a progress report for it.
     pub(super) fn progress_of(&self, number: u64) -> Option<Progress> {
         self.members().find_map(|machine| machine.process.as_deref()?.directory().observed().progress(number))
     }
 
-    /// Submits a change through up to eight brokers at once, when all is well again (L2).
+    /// After the cluster has recovered, submits a configuration change through up to eight brokers at once. Each
+    /// command must be answered in time (L2).
     pub(in crate::world) fn probe_decisions(&mut self) {
         let members = self.members_where(|_| self.options.membership.is_some());
         for at in members.into_iter().take(8) {
@@ -186,7 +194,8 @@ impl World {
     }
 }
 
-/// The offset up to which `mirror` has acknowledged records; 0 if it has another batch below `high_watermark`.
+/// The offset up to which the replica with the log `mirror` has acknowledged records. Returns 0 if the replica's last
+/// batch below `high_watermark` is missing or is not the committed one.
 fn acknowledged(ghost: &Ghost, mirror: &Mirror, high_watermark: Offset) -> Offset {
     let last = ghost.passed.range(..high_watermark).next_back().map(|(base, (batch, _))| (*base, *batch));
     if mirror.start >= high_watermark {

@@ -1,8 +1,11 @@
-//! Brokers that the cluster must refuse: a clone of a member's disk, and a blank broker that asks for a member's id.
+//! Intruders, which are brokers that the cluster must refuse: a clone that runs on a copy of a member's disk, and a new
+//! broker that asks for a member's id.
 //!
-//! Brokers detect a clone only if they have seen a start of the original that is newer than the copy. So the clone
-//! starts once all have, and no broker joins while it runs. Clients cannot reach it: it would serve them alone if the
-//! copy is from a time when the original was alone.
+//! A broker detects a clone only if it has seen the original start after the copy was taken. So the clone starts only
+//! when all brokers have seen such a start, and no broker joins while the clone runs.
+//!
+//! Clients cannot reach the clone. If the copy dates from a time when the original was the only broker, the clone would
+//! serve them on its own.
 
 use millrace_metadata::Image;
 use millrace_storage::CrashKind;
@@ -49,7 +52,8 @@ impl World {
         self.enlist_with(at, Duty::Intruder, self.brokers[original].entry.clone());
     }
 
-    /// Starts a blank broker with the `node.id` of a member that all others reach.
+    /// Starts a new broker that asks for the `node.id` of a running member. Does so only while all members are
+    /// connected.
     pub(super) fn start_usurper(&mut self, image: &Image) {
         let brokers: Vec<BrokerId> = image.brokers().keys().copied().collect();
         if let (true, Some(at), Some(id)) = (self.is_meshed(), self.spare(), self.draw(&brokers)) {
@@ -67,7 +71,7 @@ impl World {
         }
     }
 
-    /// Checks that the log has given nothing to an intruder (I25).
+    /// Checks that the metadata log has not given a member's broker id to an intruder (I25).
     pub(super) fn watch_intruders(&mut self, image: &Image) {
         for machine in self.brokers.iter().filter(|machine| machine.duty == Duty::Intruder) {
             let is_intruder = |id: &BrokerId| match (image.broker(*id), image.membership().admitted.get(id)) {

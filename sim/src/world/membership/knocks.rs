@@ -1,4 +1,7 @@
-//! Carries the knocks and the datagrams between brokers. Both can be lost, delayed and reordered.
+//! Carries gossip datagrams and knocks between brokers. Both can be lost, delayed and reordered.
+//!
+//! A knock is one request and one response between brokers that have no session, used to join or to announce an
+//! address.
 
 use std::collections::BTreeMap;
 
@@ -16,32 +19,33 @@ use crate::world::{Phase, World};
 
 /// The time after which a knock without an answer fails, in microseconds.
 const KNOCK_TIMEOUT: Micros = 2_000_000;
-/// The time between two calls of a greeter, in microseconds.
+/// How often a broker checks whether it should knock at members that it cannot reach, in microseconds.
 const GREET: Micros = 100_000;
 /// The longest extra delay of a knock or a datagram while there are faults, in microseconds.
 const LATE: Micros = 300_000;
 
-/// The knocks of one process.
+/// The state of the knocks that one process sends and answers.
 #[derive(Default)]
 pub(in crate::world) struct Door {
-    /// The state of a bound broker of this release.
+    /// The broker's identity, and its schedule for knocking at unreachable members. `None` if the broker has not joined
+    /// a cluster yet, or runs the previous release.
     bound: Option<(Member, Greeter)>,
     last_knock: u64,
     /// The knocks in progress by their number, each with the join core's token and the address.
     knocks: BTreeMap<u64, (u64, PeerAddress)>,
-    /// The applicants that wait for the metadata log, by the token of the command.
+    /// The brokers that have asked to join and wait for the metadata log's decision, by the token of the command.
     applicants: BTreeMap<u64, Knocker>,
 }
 
 impl Door {
-    /// Forgets all that the process had under way.
+    /// Resets the state when the process ends or has joined a cluster. Only the counter of knocks is kept.
     pub(in crate::world) fn close(&mut self) {
         *self = Self { last_knock: self.last_knock, ..Self::default() };
     }
 }
 
 impl World {
-    /// Lets the bound broker that starts on machine `at` greet the others and answer knocks.
+    /// Lets the broker that starts on machine `at`, and already belongs to a cluster, send and answer knocks.
     pub(in crate::world) fn open_door(&mut self, at: usize, process: &Process) {
         let machine = &mut self.brokers[at];
         if !machine.is_upgraded {
@@ -75,7 +79,7 @@ impl World {
 
     pub(in crate::world) fn send_datagram(&mut self, at: usize, broker: BrokerId, payload: Bytes) {
         let Some(to) = self.address_of(at, broker) else { return };
-        // The seal of a datagram keeps clusters apart.
+        // A real broker rejects datagrams that are sealed for another cluster, so deliver only within one cluster.
         let cluster = |at: usize| self.brokers[at].process.as_deref().map(Process::cluster_id);
         if let (true, Some(delay)) = (cluster(at) == cluster(to), self.journey(at, to)) {
             let event = Event::Message(Message::Gossip(GossipInput::Datagram(payload)));
@@ -115,13 +119,13 @@ impl World {
                     return;
                 }
             },
-            // The previous release closes the connection.
+            // The previous release does not know knocks, and closes the connection.
             (None, ..) => None,
         };
         self.send_answer(at, from, answer);
     }
 
-    /// Answers the applicant, if one waits for the command `token`.
+    /// Sends `result` to the broker that has asked to join, if one waits for the command `token`.
     pub(super) fn answer_applicant(&mut self, at: usize, token: u64, result: &CommandResult) {
         let machine = &mut self.brokers[at];
         let (Some(from), Some((member, _))) = (machine.door.applicants.remove(&token), &machine.door.bound) else {
@@ -169,7 +173,7 @@ impl World {
     fn greet(&mut self, at: usize) {
         let (moment, machine) = (self.micros(), &mut self.brokers[at]);
         let (Some((_, greeter)), Some(process)) = (&mut machine.door.bound, machine.process.as_deref()) else { return };
-        // A broker stops when it sees its own removal. That takes a moment.
+        // A real broker stops shortly after it sees its own removal. The random choice models that delay.
         if process.image().membership().has_removed(process.key().directory) && self.fault_dice.chance(50) {
             return self.retire(at);
         }
@@ -181,7 +185,7 @@ impl World {
     }
 }
 
-/// The end of a knock, as an event for the process that has knocked.
+/// Builds the event that delivers `answers`, or a failure, to the process that sent the knock.
 fn ends(to: Knocker, answers: Answers) -> Happening {
     Happening::Knocking(to.process, Box::new(Knocking::Ends(to.knock, answers)))
 }

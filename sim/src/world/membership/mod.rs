@@ -1,7 +1,7 @@
 //! The runs in which brokers join and leave: the operator, the faults that only these runs have, and their checks.
 //!
-//! The machines are a fixed pool. A spare machine gets an empty disk when a new broker needs it, so addresses are
-//! reused by other brokers.
+//! The machines are a fixed pool. A new broker takes a spare machine and gets an empty disk, so it may have the address
+//! of an earlier broker.
 
 mod actions;
 mod blank;

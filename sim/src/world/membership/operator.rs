@@ -1,5 +1,5 @@
-//! The simulated operator's state, and its commands to the metadata log. They take the way of the HTTP routes'
-//! commands.
+//! The simulated operator's state, and its commands to the metadata log. The commands enter the metadata store in the
+//! same way as those of the HTTP admin interface.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,29 +18,29 @@ use crate::invariant::progress::Waits;
 use crate::queue::Micros;
 use crate::world::{Changes, World};
 
-/// The operator's commands come from this connection. No client has it, since links are numbered from 1.
+/// The connection id under which the operator sends commands. No client has this id, since theirs start at 1.
 const CALLER: Caller = Caller::Connection(ConnectionId(0));
 
 /// The state of the operator, and of the checkers of membership.
 #[derive(Debug, Default)]
 pub(in crate::world) struct Operator {
     last_token: u64,
-    /// The commands without an answer, each with the process that has it.
+    /// The tokens of the unanswered commands, each with the number of the process that received the command.
     pub(super) pending: BTreeMap<u64, u64>,
-    /// The commands that test L2, and have no answer yet.
+    /// The tokens of the unanswered test commands, which check that a recovered cluster decides in time (L2).
     pub(super) probes: BTreeSet<u64>,
     /// The time at which the operator next looks after the cluster, once the faults have ended.
     pub(super) next_care: Micros,
     /// A copy of a broker's disk, taken just before a start.
     pub(super) copy: Option<(ReplicaKey, SimDisk)>,
-    /// The time at which a named founder was last bound.
+    /// The time at which a broker last founded a cluster on behalf of a group of new brokers.
     pub(super) founded_at: Micros,
     /// Whether a disk was wiped during the founding.
     pub(super) has_wiped_founder: bool,
     /// The id of a cluster that lost its founder's disk before it opened.
     pub(super) abandoned: Option<String>,
     pub(super) bindings: Bindings,
-    /// The partitions that operations are moving, as they found them.
+    /// The partitions that operations are reassigning, each with its state when the reassignment began.
     pub(super) found: BTreeMap<TopicPartition, Found>,
     pub(super) waits: Waits,
     pub(in crate::world) changes: Changes,
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// Begins an operation, in some cases with a low rate.
+    /// Submits the command that begins an operation. One time in three, it sets a low limit on the bytes per second.
     pub(super) fn begin_operation(&mut self, kind: OperationKind) {
         let bytes_per_second = self.fault_dice.pick(&[None, None, Some(100_000)]);
         self.submit(MembershipCommand::Begin { kind, bytes_per_second });
@@ -85,7 +85,8 @@ impl World {
         self.trace.line(self.micros(), format_args!("command {} gets {result:?}", call.token));
         self.operator.pending.remove(&call.token);
         self.answer_applicant(at, call.token, result);
-        // With a short tail, a snapshot can skip the slot of a probe, whose outcome is then unknown (M12).
+        // If brokers keep only a few log entries in memory, a broker may catch up by a snapshot that covers its own
+        // proposal. It then cannot know whether its command took effect (M12), so a test command may fail.
         let has_tail = self.cluster.log.tail_entries >= self.brokers.len();
         if self.operator.probes.remove(&call.token) && has_tail && matches!(result, CommandResult::Failed(_)) {
             let broker = self.brokers[at].broker;

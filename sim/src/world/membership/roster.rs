@@ -50,14 +50,15 @@ impl World {
         self.draw(&spare)
     }
 
-    /// Draws the seeds of a new broker. They are bound, so that blank brokers never found a cluster of their own.
+    /// Draws the `--join` addresses of a new broker. They all belong to brokers that are already in the cluster, so
+    /// that new brokers never found a cluster of their own.
     pub(super) fn draw_seeds(&mut self) -> Vec<PeerAddress> {
         let bound = self.members_where(|machine| machine.key.is_some());
         let chosen: BTreeSet<usize> = (0..self.fault_dice.between(1, 3)).filter_map(|_| self.draw(&bound)).collect();
         chosen.into_iter().map(|at| self.brokers[at].peer.clone()).collect()
     }
 
-    /// Starts a blank broker on the spare machine `at`, with the `node.id` `id`.
+    /// Starts a new broker on the spare machine `at`. If `id` is set, the broker asks for it as its `node.id`.
     pub(super) fn enlist(&mut self, at: usize, duty: Duty, id: Option<BrokerId>) {
         let seeds = self.draw_seeds();
         self.enlist_with(at, duty, Entry::Join { seeds, id });
@@ -103,7 +104,7 @@ impl World {
         image.brokers().keys().copied().filter(|id| self.members_where(|one| claims(one, *id)).is_empty()).collect()
     }
 
-    /// Whether all members are bound and running, and have sessions with each other.
+    /// Whether all members have joined, are running, and have sessions with each other.
     pub(super) fn is_meshed(&self) -> bool {
         self.members().all(|machine| {
             let Some(process) = machine.process.as_deref() else { return false };
