@@ -6,9 +6,11 @@ use millrace_types::LeaderEpoch;
 use crate::identity::ReplicaKey;
 use crate::quorum;
 
-/// The number of epochs reserved for each generation: generation `g` begins at `g * EPOCHS_PER_GENERATION`. When an
-/// operator forces a new generation, the last epochs of the lost voters are unknown, so the rest of their range is
-/// skipped. The range is large enough that no generation uses it up.
+/// The number of epochs reserved for each generation of configurations: generation `g` begins at
+/// `g * EPOCHS_PER_GENERATION`.
+///
+/// A new generation begins when an operator forces a configuration after losing a majority. Nobody knows which epochs
+/// the lost voters have used, so the rest of the old range is skipped. No generation uses up its range.
 pub(crate) const EPOCHS_PER_GENERATION: LeaderEpoch = 1 << 20;
 
 /// The role of a voter: with or without records.
@@ -58,15 +60,16 @@ pub enum Change {
     AddLearner(ReplicaKey),
     /// A learner is removed.
     RemoveLearner(ReplicaKey),
-    /// Promotes a caught-up learner to voter, or adds a witness.
+    /// Promotes a caught-up learner to voter, or adds a witness (a voter that stores no records).
     AddVoter(Voter),
     /// A voter loses its vote and leaves the partition.
     RemoveVoter(ReplicaKey),
 }
 
 impl Configuration {
-    /// Creates the configuration of a new partition. Empty `voters` means "not known yet": such a configuration is
-    /// older than any other, and a replica that holds it never asks for votes.
+    /// Creates the configuration of a new partition. Empty `voters` means that they are not known yet.
+    ///
+    /// Such a configuration is older than any other, and a replica that holds it never asks for votes.
     #[must_use]
     pub const fn first(voters: Vec<Voter>) -> Self {
         let version = if voters.is_empty() { 0 } else { 1 };

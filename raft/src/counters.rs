@@ -32,7 +32,8 @@ impl Begin {
 pub enum End {
     /// Too few voters are reachable.
     NoMajority,
-    /// Too many voters may have lost records. The other voters do not form a majority, so nothing commits (rule R13).
+    /// Too many voters may have lost records. The voters with intact logs are too few for a majority, so nothing
+    /// commits (rule R13).
     TooManyRecover,
     /// The disk hangs or has failed.
     Disk,
@@ -66,7 +67,8 @@ pub struct Counters {
     pub elections_begun: u64,
     /// The number of elections that this replica has won.
     pub elections_won: u64,
-    /// The number of unanimous elections won, which are held when too many voters may have lost records (rule R13).
+    /// The number of unanimous elections won. When too many voters may have lost records, a candidate needs the votes
+    /// of all data voters instead of a majority (rule R13).
     pub unclean_recoveries: u64,
     /// How often the in-sync set shrank while this replica was the leader.
     pub in_sync_shrinks: u64,
@@ -105,7 +107,8 @@ impl Counters {
         self.ended = Some(why);
     }
 
-    /// Counts shrinks and expansions of the in-sync set, except those caused by gaining or losing leadership.
+    /// Counts shrinks and expansions of the in-sync set. An empty set means that this replica does not lead, so a
+    /// change from or to an empty set is not counted.
     pub(crate) fn in_sync_changed(&mut self, before: &[ReplicaKey], next: &[ReplicaKey]) {
         if !before.is_empty() && !next.is_empty() {
             self.in_sync_shrinks += u64::from(before.iter().any(|key| !next.contains(key)));

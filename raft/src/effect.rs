@@ -40,7 +40,8 @@ pub enum Record {
     /// The recovering flag: whether this replica may have lost acknowledged records and has yet to refetch them (rule
     /// R11).
     Recovering(bool),
-    /// The log end offset of a witness, which has no log to read it from.
+    /// The log end offset of a witness. A witness is a voter without a log, so it keeps this offset in the write-ahead
+    /// log.
     WitnessEnd(Offset),
 }
 
@@ -55,7 +56,8 @@ pub enum Effect {
         /// The records.
         records: Vec<Record>,
     },
-    /// Send a message as it is. Fetch responses that need records from the log use `Serve` instead.
+    /// Send a message that is already complete. A fetch response that still needs records from the log uses `Serve`
+    /// instead.
     Send {
         /// The receiver.
         to: ReplicaKey,
@@ -119,7 +121,7 @@ pub enum Effect {
         /// The intended new leader.
         to: ReplicaKey,
     },
-    /// The replica has fetched all records that it may have lost, or leads because no voter has a longer log. Its votes
-    /// and acknowledgements count again.
+    /// The replica is no longer recovering, so its votes and acknowledgements count again. Either it has refetched all
+    /// records that it may have lost, or an election has given those records up.
     Recovered,
 }

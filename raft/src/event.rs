@@ -12,9 +12,10 @@ use crate::settings::Settings;
 pub enum Event {
     /// The log is open and the replica may join the consensus. Delivered once; earlier events produce no effects.
     Start,
-    /// A message arrived. For a fetch response the host has filled in the spans of its records.
+    /// A message arrived. If it is a fetch response, the host has filled in `spans`: the offset ranges and epochs of
+    /// the records that came with it.
     Receive(Envelope),
-    /// The records written under `token`, and all before them, are durable.
+    /// The write with this `token`, and all earlier writes, are durable in the write-ahead log.
     WriteDone {
         /// The token of the `Write` effect.
         token: u64,
@@ -55,7 +56,7 @@ pub enum Event {
     Timer,
     /// Resend the fetch request, because the session with the leader is new or the response is overdue.
     Refetch,
-    /// Another broker reports the leader. This is only a hint.
+    /// Another broker reports which replica leads an epoch. The report may be out of date.
     Hint {
         /// The leader.
         leader: ReplicaKey,
@@ -70,7 +71,8 @@ pub enum Event {
     /// Add or remove one member. Only the leader does that, and only while [`crate::Raft::change_blocked`] returns
     /// `None`.
     Change(Change),
-    /// An operator forces a configuration of a greater generation, since a majority is lost for good.
+    /// An operator replaces the configuration, because a majority of the voters is lost for good. The event is ignored
+    /// unless the new configuration has a greater generation number.
     Force(Configuration),
     /// The topic's settings changed.
     Configure(Settings),

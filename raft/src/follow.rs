@@ -56,8 +56,10 @@ impl Raft {
         }
     }
 
-    /// Stops following `refusing`, which has answered "not leader", and follows the `leader` that it named, if any. The
-    /// session between the brokers stays up, so without this the partition could stay leaderless (rules R5, R17).
+    /// Stops following `refusing`, which has answered "not leader", and follows the `leader` that it named, if any.
+    ///
+    /// A follower otherwise notices a lost leader only when the session between the brokers ends. Here that session
+    /// stays up, so the partition could stay leaderless (rules R5, R17).
     #[mutation(DoubtRefusal)]
     fn leave_refusing_leader(&mut self, refusing: ReplicaKey, leader: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         let leader = leader.filter(|leader| *leader != refusing);
@@ -108,9 +110,13 @@ impl State {
         response.position != self.log.position() || response.incarnation != self.me().incarnation
     }
 
-    /// Whether this replica runs as a witness although the configuration no longer lists it as one. The response is
-    /// then meant for the data replica that will replace it on this broker. If the witness applied the response and
-    /// stayed a witness after all, it could be ahead of the data replicas (rule R14).
+    /// Whether this replica runs as a witness (a voter without records) although the configuration no longer lists it
+    /// as one.
+    ///
+    /// The response is then meant for the data replica that will replace it on this broker.
+    ///
+    /// The witness must not apply the response's offsets. The change may be abandoned, and the witness could then be
+    /// ahead of the data replicas and refuse to vote for them (rule R14).
     #[mutation(LearnAsWitness => false)]
     fn is_for_successor(&self, response: &FetchResponse) -> bool {
         let known = response.configuration.as_ref().unwrap_or_else(|| self.configuration());
@@ -161,8 +167,10 @@ impl State {
         }
     }
 
-    /// Updates the volatile flag in the write-ahead log. The flag is set before the first acknowledgement from the page
-    /// cache, and cleared when the topic requires flushes again.
+    /// Updates the volatile flag, which records in the write-ahead log that acknowledged records may be unflushed.
+    ///
+    /// The flag is set before the first acknowledgement from the page cache, and cleared when the topic requires
+    /// flushes again.
     pub(crate) fn follow_flush_mode(&mut self, out: &mut Vec<Effect>) {
         if self.is_witness() {
             return;

@@ -12,8 +12,8 @@
 //! carries out the effects **in the order in which they were pushed**, before the next event.
 //!
 //! 1. *Start.* Open the log, build [`Restored`] from its recovery and the write-ahead log, and deliver
-//!    [`Event::Start`]. Flush the records that recovery found beyond [`Restored::flushed`], and report it. The
-//!    process's incarnation is durable before it sends anything.
+//!    [`Event::Start`]. Flush the records that recovery found beyond [`Restored::flushed`], and report that flush. Make
+//!    the process's incarnation (its start count) durable before sending anything.
 //! 2. *Write.* [`Effect::Write`] goes to the write-ahead log after all earlier writes of the partition. Writes become
 //!    durable in their order, and [`Event::WriteDone`] reports it. A failed write or flush is [`Event::Poisoned`] and
 //!    is never retried. The core itself holds back messages that depend on a write, so the host can send each message
@@ -21,14 +21,15 @@
 //! 3. *Append, as leader.* Ask [`Raft::admission`], append at the end of the log with the epoch that it returns, and
 //!    deliver [`Event::Appended`]. Flush as the topic's settings say, many appends at a time, and report
 //!    [`Event::Flushed`].
-//! 4. *Append, as follower.* Before a fetch response is delivered, fill in the spans of its records. [`Effect::Append`]
-//!    asks for them to be appended at once, with [`Event::Appended`] or [`Event::AppendRefused`] as the next event.
-//!    After a refusal deliver [`Event::Refetch`] when the disk has room. Then flush, as in 3. Append no record of an
-//!    epoch before the write of that epoch's marker, and all writes before it, are durable: see rule R8.
+//! 4. *Append, as follower.* Before a fetch response is delivered, fill in the offset ranges and epochs of its records.
+//!    [`Effect::Append`] asks for the records to be appended at once, with [`Event::Appended`] or
+//!    [`Event::AppendRefused`] as the next event. After a refusal deliver [`Event::Refetch`] when the disk has room.
+//!    Then flush, as in 3. Append a record only when the start of its epoch, and all earlier writes, are durable in the
+//!    write-ahead log (rule R8).
 //! 5. *Truncate.* [`Effect::Truncate`] and [`Effect::Reset`] come when the write-ahead log has a record of them. Carry
 //!    them out durably, with the truncated part zeroed; then write durably that this is done; then deliver
-//!    [`Event::TruncationDone`]. The core asks for no append in between. Do not report an earlier flush afterwards, and
-//!    write no flushed offset of it after the WAL record of the truncation.
+//!    [`Event::TruncationDone`]. The core asks for no append in between. A flush that began before the truncation is
+//!    stale. Do not report it afterwards, and do not write its offset to the WAL after the truncation's record.
 //! 6. *Send.* [`Effect::Send`] is a complete message. [`Effect::Serve`] needs records: read them from the response's
 //!    position up to its `upto`, as many as fit, and if there are fewer call [`FetchResponse::limit`] with their end.
 //!    Frames carry the sender's key and incarnation and the receiver's key. The messages of one session arrive in order
@@ -41,9 +42,9 @@
 //!    [`millrace_types::Instant::NEVER`] for every replica of a partition that is healthy and idle. An early timer does
 //!    no harm.
 //! 9. *Delete.* Raise the log start offset at most to the high watermark, and deliver [`Event::LogStart`].
-//!    [`Effect::RaiseLogStart`] asks a follower to do so, and it fetches again when that is done. Before records are
-//!    deleted, write the start of the newest epoch that begins below to the write-ahead log: recovery may have read it
-//!    from those very records.
+//!    [`Effect::RaiseLogStart`] asks a follower to do so, and it fetches again when that is done. Before deleting,
+//!    write to the write-ahead log where the epoch of the last deleted record begins: the deleted records may be the
+//!    only other place that shows this.
 //! 10. *Serve clients.* [`Effect::HighWatermark`] releases the requests that wait for it. Answer ListOffsets for the
 //!     latest offset, load coordinators and delete records only when [`Raft::latest`] returns an offset. Refuse
 //!     `acks=all` when [`Raft::admission`] says that too few replicas are in sync.

@@ -76,8 +76,10 @@ impl Raft {
         self.reconsider_first_election(broker);
     }
 
-    /// Restarts the election delay of a new partition if `broker` hosts its preferred leader. Called when `broker`
-    /// becomes reachable or unreachable.
+    /// Called when `broker` becomes reachable or unreachable.
+    ///
+    /// In a new partition, the election delay depends on whether the preferred leader is reachable. So the delay
+    /// restarts if `broker` hosts that leader.
     fn reconsider_first_election(&mut self, broker: BrokerId) {
         if self.state.first_to_lead().is_some_and(|first| first.broker == broker)
             && let Role::Unattached(unattached) = &mut self.role

@@ -103,7 +103,7 @@ pub enum Denial {
 pub struct VoteResponse {
     /// The voter's epoch.
     pub epoch: LeaderEpoch,
-    /// Epoch of the request.
+    /// The epoch that the vote request carried.
     pub asked: LeaderEpoch,
     /// Whether this answers a pre-vote.
     pub pre: bool,
@@ -157,7 +157,7 @@ pub struct FetchRequest {
     /// Whether the follower is unfit to lead, for example because its disk hangs or its log is corrupt. The leader does
     /// not transfer leadership to an unfit follower (rule R18).
     pub unfit: bool,
-    /// The follower's configuration, which is durable.
+    /// The id of the follower's current configuration. The follower has already made that configuration durable.
     pub configuration: ConfigurationId,
     /// The follower's high watermark.
     pub high_watermark: Offset,
@@ -194,8 +194,8 @@ pub struct FetchResponse {
     /// The offset replicated on a majority. `None` until a majority has reached the start of the leader's epoch (rule
     /// R12).
     pub commit: Option<Offset>,
-    /// Whether this incarnation of the follower voted in a unanimous election of the leader. Such an election is held
-    /// when too many voters may have lost records (rule R13).
+    /// Whether the leader won a unanimous election in which this follower voted, and the follower has not restarted
+    /// since. Such an election is held when too many voters may have lost records (rule R13).
     pub unanimous: bool,
     /// The leader's configuration, if the follower's is older.
     pub configuration: Option<Configuration>,
@@ -223,7 +223,7 @@ pub enum FetchBody {
     Diverging {
         /// The leader's greatest epoch not above the follower's.
         epoch: LeaderEpoch,
-        /// The offset at which that epoch ends.
+        /// The offset at which `epoch` ends in the leader's log.
         end: Offset,
     },
     /// The leader has deleted records that the follower lacks. The follower resets its log to `start`, as after a Raft
@@ -237,8 +237,10 @@ pub enum FetchBody {
 }
 
 impl FetchResponse {
-    /// Builds the "not leader" response on behalf of a replica that is missing or inactive on this broker. Without a
-    /// response, the follower `from` would wait for ever, and tell others that this replica is the leader.
+    /// Builds the "not leader" response on behalf of a replica that is missing or inactive on this broker.
+    ///
+    /// Without a response, the follower `from` would wait for ever. It would also keep telling other replicas that the
+    /// missing replica is the leader.
     #[must_use]
     pub const fn refusing(request: &FetchRequest, from: ReplicaInstance) -> Self {
         Self {

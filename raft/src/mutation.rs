@@ -33,7 +33,8 @@ pub enum Mutation {
     TruncateBelowStart,
     /// R7: a truncation leaves the epochs of the removed records in the epoch cache.
     TruncationKeepsEpochs,
-    /// R7: a follower truncates to where the shared epoch ends on the leader, even if it ends earlier in its own log.
+    /// R7: a follower truncates to the leader's end offset of their last common epoch, even if that epoch ends earlier
+    /// in the follower's log.
     TruncateToLeadersEnd,
     /// R8: records are appended before a truncation is durable.
     AppendBeforeTruncation,
@@ -49,7 +50,8 @@ pub enum Mutation {
     PassInSync,
     /// R10: a leader accepts records with acks=all while too few replicas are in sync.
     AdmitBelowMinimum,
-    /// R10: a new leader starts as the only in-sync replica, without provisional members.
+    /// R10: a new leader starts as the only in-sync replica, instead of counting the reachable data voters as in sync
+    /// at first.
     NoProvisional,
     /// R10: a replica stays in sync although it has not acknowledged the new leader's epoch in time.
     KeepProvisional,
@@ -79,9 +81,9 @@ pub enum Mutation {
     UnanimousAsksWitness,
     /// R13: a unanimous election takes place although the topic requires a manual unclean recovery.
     AskNoOperator,
-    /// R13: a unanimous election also ends the recovery of voters that have restarted since they voted.
+    /// R13: a unanimous election also clears the recovering flag of a voter that has restarted after casting its vote.
     UnanimousRecoversLater,
-    /// R13: a leader does not resign although too many voters are recovering for its epoch to be committed.
+    /// R13: a leader does not resign although it can commit nothing, because too many voters are recovering.
     StayUncommittable,
     /// R14: the witness learns of records before the in-sync replicas hold them.
     WitnessAtOnce,
@@ -91,15 +93,16 @@ pub enum Mutation {
     JoinBehindWitness,
     /// R15: a forced configuration does not skip ahead in epochs, so it may reuse an epoch of the lost voters.
     MeetLostEpochs,
-    /// R15: a replica starts elections in the epoch range of a forced configuration that it has not received.
+    /// R15: a replica starts an election in an epoch that is reserved for a forced configuration, although it has not
+    /// received that configuration.
     MeetForcedEpochs,
     /// R15: a replica that is not a member learns how far the log is committed.
     SendCommitToOutsiders,
     /// R15: votes are granted to candidates with an older configuration.
     VoteForOldConfiguration,
-    /// R15: the members change before a majority has the present configuration.
+    /// R15: the members change before a majority has persisted the current configuration.
     ChangeBeforeConfiguration,
-    /// R15: the members change before a majority is in the leader's epoch.
+    /// R15: the members change before a majority has acknowledged the start of the leader's epoch.
     ChangeBeforeEpoch,
     /// R15: the members change before the present voters hold all committed records.
     ChangeBeforeCommit,
@@ -115,7 +118,7 @@ pub enum Mutation {
     TrustLearners,
     /// R15: a learner becomes a voter before it has caught up.
     PromoteBehind,
-    /// R15: a replica is in sync before it knows that it is a voter.
+    /// R15: a replica joins the in-sync set before it knows that it is a voter.
     JoinUnaware,
     /// R15: a witness applies fetch responses meant for the data replica that will replace it.
     LearnAsWitness,
@@ -123,7 +126,7 @@ pub enum Mutation {
     PreVoteAgainstLeader,
     /// R16: the election timeout does not grow after elections without a winner.
     NoPatience,
-    /// R16: all voters wait for the same time before they ask for votes themselves.
+    /// R16: after granting a vote, all voters wait equally long before they start an election of their own.
     WaitAlike,
     /// R13: in an unclean recovery, a majority elects a leader without waiting for the other voters, which may hold
     /// more records.
@@ -154,7 +157,7 @@ pub enum Mutation {
     ReportLatestEarly,
     /// R20: a replica accepts messages addressed to another data directory of its broker.
     IgnoreDirectory,
-    /// R21: a follower fetches before its raised log start is durable.
+    /// R21: a follower raises its log start offset, and fetches again before the new offset is durable.
     FetchBeforeStart,
     /// R21: DeleteRecords is answered before a majority of the voters has deleted the records.
     DeletedByFew,

@@ -7,8 +7,8 @@ use millrace_types::{LeaderEpoch, Offset};
 
 /// The end of a log: its last epoch and its log end offset, compared in this order (rule R1).
 ///
-/// An epoch is part of the log as soon as its start marker is, even without records. So if two logs have the same last
-/// epoch, the one with the greater offset is longer, and they agree on all records below that marker.
+/// An epoch is part of the log as soon as its start marker is, even without records. Two logs with the same last epoch
+/// agree on all records below that epoch's marker. Of two such logs, the one with the greater offset is more recent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position {
     /// Epoch of the last entry of the epoch cache; 0 without one.
@@ -29,7 +29,7 @@ pub struct EpochStart {
 /// The prefix of its log that a replica holds as durably as the topic requires (rule R4).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Acknowledged {
-    /// The last epoch whose marker is durable, with all markers before it.
+    /// The last epoch whose start marker is durable. The markers of all earlier epochs are durable too.
     pub epoch: LeaderEpoch,
     /// Everything below this offset is durable.
     pub offset: Offset,
@@ -47,8 +47,8 @@ pub struct Span {
 }
 
 impl Acknowledged {
-    /// Whether the leader of `epoch` counts this acknowledgement. Only a durable prefix that reaches into that epoch is
-    /// surely a prefix of the leader's log (rule R4).
+    /// Whether the leader of `epoch` counts this acknowledgement. It does so only if the replica durably holds the
+    /// start of `epoch`. Otherwise the replica's log may differ from the leader's (rule R4).
     #[mutation(CountEarlierEpoch => true)]
     pub(crate) fn counts_in(self, epoch: LeaderEpoch) -> bool {
         self.epoch == epoch

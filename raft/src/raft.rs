@@ -72,7 +72,7 @@ impl Raft {
         self.assert_invariants();
     }
 
-    /// Runs the continuations of all writes up to `token`, which have just become durable.
+    /// Runs the actions that were waiting for the WAL writes up to `token`. These writes have just become durable.
     fn writes_durable(&mut self, now: Instant, token: u64, out: &mut Vec<Effect>) {
         for next in self.state.writes.done(token) {
             match next {
@@ -171,8 +171,8 @@ impl Raft {
         self.role = next;
     }
 
-    /// Records in the write-ahead log that the recovery is over. A replica that restarts before this write is durable
-    /// recovers again.
+    /// Records in the write-ahead log that this replica no longer lacks acknowledged records. A replica that restarts
+    /// before this write is durable recovers again.
     fn write_recovered(&mut self, out: &mut Vec<Effect>) {
         let holds_log = match &self.role {
             Role::Follower(_) => true,

@@ -16,7 +16,7 @@ impl Raft {
         if !self.observe_incarnation(from) || !self.state.takes_part() {
             return;
         }
-        // For a vote request, the vote handler advances the epoch, so that epoch and vote are persisted in one write.
+        // A vote request does not advance the epoch here. `on_vote` does that, to persist epoch and vote in one write.
         let is_vote = matches!(&message, Message::Vote(request) if !request.pre);
         let epoch = message.epoch();
         if !is_vote && self.is_ended_by(epoch) {

@@ -16,7 +16,8 @@ pub enum AckPolicy {
 pub enum FlushMode {
     /// A record is durable once it is flushed (`flush.messages=1`).
     Durable,
-    /// A record counts as durable once it is in the page cache. A crash of the machine may lose it: see rule R11.
+    /// A record counts as durable once it is in the page cache. A crash of the machine may lose it. The replica's
+    /// acknowledgements then do not count until it has refetched its records (rule R11).
     PageCache,
 }
 

@@ -42,9 +42,10 @@ pub struct Status {
     pub commit: Option<Offset>,
     /// For a leader: the offset at which its epoch begins.
     pub epoch_start: Option<Offset>,
-    /// For a leader: the in-sync replicas, provisional ones included.
+    /// For a leader: the in-sync replicas, including those that a new leader counts before they have acknowledged its
+    /// epoch.
     pub in_sync: Vec<ReplicaKey>,
-    /// Whether acknowledged records may be lost.
+    /// Whether this replica may have lost records that it had acknowledged, and has not refetched them yet.
     pub recovering: bool,
     /// For a leader: whether it needed a unanimous election because too many voters were recovering. If so, records may
     /// be permanently lost.
@@ -93,7 +94,8 @@ impl Raft {
         self.state.election.voted_for()
     }
 
-    /// The newest generation that this replica has seen, in a configuration or in an epoch.
+    /// The newest configuration generation that this replica knows of. Each generation has its own range of epochs, so
+    /// the current epoch can reveal a newer one than the configuration does.
     #[must_use]
     pub fn newest_generation(&self) -> u32 {
         self.state.newest_generation()
@@ -173,13 +175,14 @@ impl Raft {
         }
     }
 
-    /// The in-sync replicas of a leader, provisional ones included. Empty unless this replica leads.
+    /// The in-sync replicas of a leader, including those that a new leader counts before they have acknowledged its
+    /// epoch. Empty unless this replica leads.
     #[must_use]
     pub fn in_sync(&self) -> Vec<ReplicaKey> {
         self.role.as_leader().map_or_else(Vec::new, |leader| leader.in_sync().members().collect())
     }
 
-    /// As [`Raft::in_sync`], without the replicas that a new leader counts provisionally.
+    /// As [`Raft::in_sync`], without the replicas that have not acknowledged the leader's epoch yet.
     #[must_use]
     pub fn in_sync_full(&self) -> Vec<ReplicaKey> {
         self.role.as_leader().map_or_else(Vec::new, |leader| leader.in_sync().full().collect())

@@ -11,7 +11,7 @@ pub struct ConnectionId(pub u64);
 /// The component that makes a call and receives the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Caller {
-    /// The core of a client connection.
+    /// The state machine that serves a client connection.
     Connection(ConnectionId),
     /// The coordinator that keeps its state in this partition of `__consumer_offsets`.
     GroupCoordinator(i32),
@@ -22,7 +22,7 @@ pub enum Caller {
 /// The address for an answer: the caller, and the token that the caller uses to look up its pending request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplyTo {
-    /// The calling core.
+    /// The component that made the call.
     pub caller: Caller,
     /// Chosen by the caller to match the answer to its call.
     pub token: u64,
@@ -91,7 +91,7 @@ pub enum PartitionAnswer {
     Advanced,
     /// The log start offset after a `DeleteRecords`.
     Deleted {
-        /// The low watermark.
+        /// The new log start offset, which the Kafka protocol calls the low watermark.
         low_watermark: Offset,
     },
     /// Statistics about the replica.

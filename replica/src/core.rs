@@ -1,8 +1,8 @@
-//! The interface of a core, and the duties of its host.
+//! The interface of a core (a deterministic state machine), and the duties of the host that runs it.
 //!
 //! A core is a deterministic state machine: it owns its state, has no clock, thread, socket, file handle or random
-//! source, and has a single entry point. The actors of the broker and the simulator are its two hosts. Both carry out
-//! effects with the code in `node/src/host/`.
+//! source, and has a single entry point. It has two kinds of host: an actor in the real broker, and the simulator. Both
+//! carry out effects with the code in `node/src/host/`.
 //!
 //! # The host's duties, in order
 //!

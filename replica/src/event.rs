@@ -18,8 +18,8 @@ use crate::settings::Replication;
 pub struct TargetVoters {
     /// The voters, with the directory ids that their brokers have registered. Empty until those ids are known.
     pub voters: Vec<Voter>,
-    /// During a reassignment: the metadata epoch that set this target. The leader reports when the voters match the
-    /// target.
+    /// During a reassignment: the metadata epoch in which these voters were requested. The leader reports that epoch
+    /// back once the actual voters match them.
     pub epoch: Option<u64>,
 }
 
@@ -103,7 +103,7 @@ pub enum ReplicaEvent {
         /// The next leader.
         to: ReplicaKey,
     },
-    /// The intended voters changed.
+    /// The metadata assigns other voters to the partition. The leader changes the membership step by step to match.
     Target(TargetVoters),
     /// Sets whether the partition has been reassigned away from this broker. If so, the replica stops for good as soon
     /// as its newest configuration excludes it. [`super::Replica::is_retired`] then returns true.
@@ -118,8 +118,8 @@ pub enum ReplicaEvent {
         /// The next voters. The broker of this replica must be among them.
         voters: Vec<BrokerId>,
     },
-    /// Sets whether part of this broker's process hangs, making the broker unreachable for its peers. During the hang,
-    /// the replica leaves leadership to other replicas.
+    /// Sets whether a part of this broker's process hangs, so that its peers cannot reach it. While it hangs, the
+    /// replica lets other replicas lead.
     ProcessHangs(bool),
     /// The broker is about to stop, so the replica hands leadership over and continues as a follower.
     /// [`super::Replica::has_handed_over`] returns true once the handover is finished.
@@ -132,9 +132,10 @@ pub enum ReplicaEvent {
 /// Everything that a replica asks of its host.
 #[derive(Debug)]
 pub enum ReplicaEffect {
-    /// Write the records durably to the write-ahead log, in effect order; completes as [`ReplicaEvent::WriteDone`]. If
-    /// the host's queue is full, the host must hold the write until there is room, since reporting a failure would
-    /// poison the log.
+    /// Write the records durably to the write-ahead log, in effect order; completes as [`ReplicaEvent::WriteDone`].
+    ///
+    /// If the host's queue is full, the host must hold the write until there is room, and not report a failure: after a
+    /// failed write, the log accepts no writes until a restart.
     WriteWal {
         /// Identifies the write in its `WriteDone` event.
         token: u64,
@@ -164,12 +165,12 @@ pub enum ReplicaEffect {
         message: Message,
         /// The record batches of a fetch or repair response. Empty for other messages.
         records: Bytes,
-        /// Whether this is a response to a follower that is far behind: the leader has more records for it, and no
-        /// producer waits for this follower.
+        /// Whether this is a fetch response to a follower that is far behind. That means that the follower is not in
+        /// sync, and the leader has more records for it than this response holds.
         catch_up: bool,
     },
-    /// Tell the metadata store that the voters match the reassignment target, and that a majority has this
-    /// configuration. The replica repeats this effect until it gets another target.
+    /// Tell the metadata store that the voters match the reassignment target, and that a majority of them has persisted
+    /// this configuration. The replica repeats this effect until it gets another target.
     TargetReached {
         /// The metadata epoch that has set the target.
         epoch: u64,
@@ -197,7 +198,8 @@ pub const FORCE_PATIENCE: Duration = Duration::from_secs(10);
 /// The result of forcing a configuration, with the log offsets of the replica that handled the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Forced {
-    /// The generation of the forced configuration. It supersedes all configurations of lower generations.
+    /// The generation number of the forced configuration. Each forced configuration raises it, and supersedes all
+    /// configurations with a lower number.
     pub generation: u32,
     /// The voters from now on.
     pub voters: Vec<BrokerId>,

@@ -29,12 +29,14 @@ impl Default for Fetching {
 }
 
 impl Fetching {
-    /// Keeps the records of a fetch response and fills in their spans, before Raft sees the response. Returns false if
-    /// the response must be dropped.
+    /// Keeps the records of a fetch response, and writes their offset ranges and epochs into the response for Raft.
+    /// Returns false if the response must be dropped.
     ///
-    /// No record of an epoch is appended before that epoch and all earlier ones are durable in the write-ahead log
-    /// (rule R8). Otherwise a restarted replica could find the records but miss an empty epoch that precedes them. As a
-    /// leader it would have followers drop that epoch, and they would then vote for logs that end earlier (rule R1).
+    /// A record is appended only when the start of its epoch, and of all earlier epochs, is durable in the write-ahead
+    /// log (rule R8). An epoch without records is stored nowhere else. So after a crash, a replica could otherwise have
+    /// the later records but lack such an epoch. If it became the leader, it would make its followers drop that epoch
+    /// too. Their logs would then look older than they are, and they could vote for a candidate that lacks committed
+    /// records (rule R1).
     pub(crate) fn take_records(&mut self, response: &mut FetchResponse, records: Bytes, state: &State) -> bool {
         let FetchBody::Records { markers, spans, .. } = &mut response.body else { return true };
         if !records.is_empty() && state.lifecycle.phase() != Phase::Running {

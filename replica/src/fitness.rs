@@ -1,8 +1,8 @@
 //! Decides whether this replica is fit to lead. It is unfit if its log is corrupt, its disk is full or hangs, or its
 //! broker is about to stop.
 //!
-//! An unfit replica keeps the records that it has acknowledged, so it votes and acknowledges as before. The consensus
-//! knows that it is unfit, and a leader hands over to an in-sync replica.
+//! An unfit replica still has the records that it acknowledged, so it keeps voting and acknowledging. Raft is told that
+//! the replica is unfit. If the replica leads, it hands over to an in-sync replica.
 
 use std::time::Duration;
 
@@ -31,8 +31,8 @@ pub(crate) struct Fitness {
     leaves: bool,
     /// Whether a part of the process hangs, as the host reports.
     process_hangs: bool,
-    /// `(is leader, since when)`, set while this replica has a corrupt log or a full disk and no other replica leads.
-    /// The time restarts whenever this replica gains or loses leadership.
+    /// Set while this replica has a corrupt log or a full disk and no other replica leads. The flag is true if this
+    /// replica leads, and false if nobody does. The time is when that situation began.
     alone_since: Option<(bool, Instant)>,
     /// When this leader next tries to transfer leadership, if it should no longer lead.
     hand_over_at: Option<Instant>,
@@ -77,8 +77,8 @@ impl Fitness {
     ///
     /// - An impaired leader (corrupt log or full disk) hands over. An impaired follower starts no election until it is
     ///   healthy again, or until the partition has had no leader for `LAST_RESORT`.
-    /// - An impaired leader without a successor keeps leading and serves its readable records. It resigns if the
-    ///   followers may be stuck waiting for its corrupt records.
+    /// - An impaired leader without a successor keeps leading and serves its readable records. It resigns if its
+    ///   corrupt records block the high watermark, because followers cannot fetch past them.
     /// - A leader whose disk or process hangs resigns at once.
     /// - A replica whose broker is about to stop hands over, and does not lead again.
     ///
@@ -120,8 +120,10 @@ impl Fitness {
         is_due
     }
 
-    /// Returns the event that marks a stopping replica as unfit, so that late votes cannot make it a leader that serves
-    /// nothing. Returns `None` if the replica is already unfit, is the only voter, or leads.
+    /// Returns the event that marks a stopping replica as unfit.
+    ///
+    /// Otherwise votes that arrive late could elect it, although it no longer serves requests. Returns `None` if the
+    /// replica is already unfit, is the only voter, or leads.
     pub(crate) fn stand_back(&mut self, state: &State) -> Option<Event> {
         if self.is_unfit || state.is_alone() || state.is_elected() {
             return None;

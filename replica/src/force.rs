@@ -2,9 +2,9 @@
 //! replica checks the request against its own state, and answers when the configuration is durable.
 //!
 //! The replica cannot verify that the other voters are lost, and trusts the operator on that. It checks that an
-//! ordinary election has had enough time, and that the request names every reachable data voter. Two brokers that reach
-//! each other therefore force the same configuration if both are asked. The broker with more of the remaining records
-//! then leads (`docs/internals/membership.md`).
+//! ordinary election has had enough time, and that the request names every reachable data voter. So if the operator
+//! asks two brokers that reach each other, both force the same configuration. The broker with the more complete log
+//! then wins the election (`docs/internals/membership.md`).
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,8 @@ impl Force {
         }
     }
 
-    /// Builds the forced configuration, which begins a new generation.
+    /// Checks the request, and builds the forced configuration. Its generation number is higher than any that this
+    /// replica has seen, so it supersedes all earlier configurations.
     fn next_configuration(&self, now: Now, voters: &[BrokerId], state: &State) -> Result<Configuration, ForceRefusal> {
         let raft = &state.raft;
         let present = raft.configuration();
@@ -85,7 +86,8 @@ impl Force {
         Ok(Configuration { id, voters, learners: Vec::new() })
     }
 
-    /// Called when `configuration` takes effect. Answers the pending force request once its generation is reached.
+    /// Called when `configuration` takes effect. Answers the pending request if this is the configuration that it
+    /// forced, or one of a later generation.
     pub(crate) fn configured(&mut self, configuration: &Configuration, state: &State, out: &mut Vec<ReplicaEffect>) {
         let generation = configuration.id.generation;
         let Some((token, _)) = self.asked.take_if(|(_, asked)| generation >= *asked) else { return };

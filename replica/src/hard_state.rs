@@ -10,7 +10,7 @@ use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 pub enum Part {
     /// A replica.
     Replica,
-    /// The witness.
+    /// The witness: a voter that stores epochs and offsets, but no records.
     Witness,
 }
 
@@ -31,7 +31,8 @@ pub struct HardState {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The log start offset that was written last.
     pub log_start: Offset,
-    /// For a witness: the log end offset that it compares candidates against.
+    /// For a witness, which has no log: the log end offset that it has acknowledged. It uses this offset when it
+    /// compares its position with a candidate's.
     pub witness_end: Option<Offset>,
 }
 
@@ -72,7 +73,7 @@ impl HardState {
     }
 
     /// Returns which kind of member wrote this state, a data replica or a witness. Returns `None` if that cannot be
-    /// determined, as for a retired replica.
+    /// determined, as after the replica was removed from this broker.
     #[must_use]
     pub fn part(&self, me: ReplicaKey) -> Option<Part> {
         let is_witness = self.configuration.as_ref().is_some_and(|known| known.is_witness(me));
@@ -91,8 +92,10 @@ impl HardState {
         self.configuration.as_ref().is_none_or(|known| !known.is_member(me))
     }
 
-    /// The WAL records that replace the partition's stored state with this retired state, which has no log information.
-    /// They form one atomic write.
+    /// Returns the WAL records to write when the replica is removed from this broker.
+    ///
+    /// They erase the partition's stored state, and then store the vote and the configuration again. They form one
+    /// atomic write.
     #[must_use]
     pub fn retirement(&self, tp: TopicPartition) -> Vec<wal::Record> {
         let vote = (self.epoch > 0).then_some(raft::Record::Vote { epoch: self.epoch, voted_for: self.voted_for });

@@ -34,7 +34,8 @@ pub struct DiskJob {
 }
 
 impl DiskJob {
-    /// Returns one job for each part of `job`, so that growing the active segment does not wait for the slower parts.
+    /// Splits `job` into one job that preallocates space in the active segment, and background jobs for its other work.
+    /// Preallocation then does not wait for that slower work.
     pub(crate) fn prepare(job: PrepareJob) -> impl Iterator<Item = Self> {
         let part = |name, job: PrepareJob| Self::new(name, move || JobResult::Prepared(job.run()));
         let (growth, others) = job.split();

@@ -1,4 +1,5 @@
-//! Publishes the partition's leader to the read view, and picks the successor for a handover.
+//! Publishes the partition's leader in `PartitionView`, where other threads read it. Also picks the successor for a
+//! handover.
 
 use millrace_raft::{Event, Refusal, ReplicaKey};
 
@@ -22,8 +23,8 @@ pub(crate) fn publish(state: &State) -> Change {
     let (view, raft) = (&state.view, &state.raft);
     let epoch = raft.epoch();
     let leads = state.is_elected() && raft.acknowledged().epoch == epoch && state.log.is_intact();
-    // Clients may ask for the latest offset as soon as they see the new leader. So the high watermark and this flag
-    // must be published before `set_leadership` below (rule R19).
+    // Clients may ask for the latest offset as soon as they see the new leader. So the high watermark, and whether it
+    // may be reported as the latest offset, must be published before `set_leadership` below (rule R19).
     view.set_reports_latest(raft.latest().is_some());
     view.set_held_by_all(raft.held_by_all());
     let me = raft.me().key;

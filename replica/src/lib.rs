@@ -7,8 +7,8 @@
 //! ```
 //!
 //! While it runs, a replica hosts `millrace_raft`, which decides which replica leads and which records are committed.
-//! The only voter of a partition elects itself, and commits the records that it holds durably. Where the topic
-//! acknowledges from the page cache, it commits all records that it holds.
+//! If a partition has only one voter, that voter elects itself and commits each record once it is flushed. Where the
+//! topic acknowledges from the page cache, it commits all records that it holds.
 //!
 //! # What is inside
 //!

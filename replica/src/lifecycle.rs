@@ -14,7 +14,8 @@ pub(crate) enum Phase {
     Failed,
     /// Calls are refused. The log is being flushed.
     Stopping,
-    /// Like `Stopping`, but the log is flushed and the volatile flag is being cleared in the write-ahead log.
+    /// Like `Stopping`, but the log is flushed. The write-ahead log's volatile flag, which says that acknowledged
+    /// records may be unflushed, is being cleared.
     Closing,
     /// The replica has stopped.
     Stopped,
@@ -86,8 +87,8 @@ impl Lifecycle {
         self.phase = Phase::Stopping;
     }
 
-    /// Enters the `Closing` phase, once a stopping replica's log is flushed. Returns `true` on the first call only,
-    /// when the volatile flag has yet to be cleared in the write-ahead log.
+    /// Enters the `Closing` phase, once a stopping replica's log is flushed. Returns `true` on the first call only. The
+    /// caller must then clear the volatile flag in the write-ahead log.
     pub(crate) fn close(&mut self) -> bool {
         std::mem::replace(&mut self.phase, Phase::Closing) == Phase::Stopping
     }

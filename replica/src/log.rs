@@ -93,16 +93,18 @@ impl LogWriter {
 
     /// Publishes the high watermark of the consensus.
     pub(crate) fn set_high_watermark(&self, high_watermark: Offset) {
-        // During a truncation or reset the published high watermark must not rise. The log still has the records that
-        // are being removed, and a reset raises Raft's high watermark past them, which would expose them to readers. At
-        // all other times it must not fall: only a truncation lowers it, by removing uncommitted records that no leader
-        // has served.
+        // During a truncation or reset, the published high watermark must not rise. A reset raises Raft's high
+        // watermark at once, while the log still has the old records. Publishing it would expose those records to
+        // readers.
+        //
+        // At all other times, the published high watermark must not fall. Only a truncation lowers it, by removing
+        // uncommitted records that no leader has served.
         let known = self.high_watermark();
         let to = if self.is_truncating() { high_watermark.min(known) } else { high_watermark.max(known) };
         self.view.log.set_high_watermark(to.min(self.log.log_end()));
     }
 
-    /// Whether the log is neither corrupt nor poisoned.
+    /// Whether the log is usable: no corruption limits its reads, and no write or flush has failed.
     pub(crate) fn is_intact(&self) -> bool {
         !self.log.is_poisoned() && self.view.readable_end() == Offset::MAX
     }
@@ -197,7 +199,8 @@ impl LogWriter {
         !self.flushing.is_running() && !self.truncating.is_running() && self.writes.is_empty()
     }
 
-    /// Fails if the log is poisoned, whether by a failed write of its own or by one that it shared with another log.
+    /// Fails if a write has failed earlier (the log is poisoned). That may have been this log's own write, or a write
+    /// that it shared with another log.
     pub(crate) fn check_writable(&self) -> Result<(), LogFailed> {
         if self.log.is_poisoned() { Err(LogFailed) } else { Ok(()) }
     }

@@ -22,7 +22,8 @@ const RETRY: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Members {
     target: TargetVoters,
-    /// The configuration in which the last membership change was attempted.
+    /// The id of the configuration that was current when the leader last attempted a change. While it is still current,
+    /// the next attempt waits for `retry_at`.
     tried: Option<ConfigurationId>,
     /// When to retry the membership change.
     retry_at: Instant,
@@ -140,10 +141,10 @@ impl Members {
         }
         let leaving_data = || leaving.iter().copied().filter(|voter| voter.role == VoterRole::Data);
         if members.data_voters().count() > self.data().count() && leaving_data().next().is_some() {
-            // With one data replica and a witness, a majority needs both, and after a power loss the witness may be
-            // ahead of the replica. So the witness is removed before the second-to-last data replica. If that replica
-            // is unreachable, it is removed first anyway: otherwise the two remaining voters would have no reachable
-            // majority.
+            // Avoid being left with one data replica and a witness. A majority would need both, and after a power loss
+            // the witness may be ahead of the replica and deny it its vote. So remove the witness before going from two
+            // data replicas to one. If one of the two is unreachable, remove a data replica first anyway: without the
+            // witness, no majority would be reachable.
             let witness = leaving.iter().find(|voter| voter.role == VoterRole::Witness);
             let last_two = members.data_voters().count() == 2 && members.data_voters().all(is_reachable);
             return match witness.filter(|_| last_two) {
@@ -196,9 +197,11 @@ impl Members {
     }
 
     /// Returns the next change towards promoting the caught-up learner `key`. `leaving` lists the voters that are not
-    /// in the target. A voter whose directory was replaced is removed first, since it never votes again and only
-    /// enlarges the majority. A voter that is merely unreachable may return with all its records. It stays until the
-    /// promotion is done, since two remaining voters could not survive the loss of a disk.
+    /// in the target.
+    ///
+    /// A voter whose directory was replaced is removed before the promotion, since it never votes again and only
+    /// enlarges the majority. A voter that is merely unreachable may return with all its records. It is removed after
+    /// the promotion: removing it first could leave two voters, and those could not survive the loss of a disk.
     fn promote(&self, key: ReplicaKey, leaving: &[Voter], known: &Known<'_>) -> Change {
         match self.goes_before(key, leaving, known) {
             Some(voter) => Change::RemoveVoter(voter.key),

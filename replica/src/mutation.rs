@@ -6,13 +6,14 @@
 pub enum Mutation {
     /// Appended records are committed, flushed or not.
     CommitBeforeFlush,
-    /// The epoch is published before it is durable.
+    /// A new leader announces itself to clients before its epoch is durable.
     LeadBeforeDurable,
-    /// Records are acknowledged from the page cache before the volatile flag is durable.
+    /// Records are acknowledged from the page cache before the write-ahead log durably records that this may happen
+    /// (the volatile flag).
     CommitBeforeVolatile,
     /// A failed flush counts as done.
     TrustFailedFlush,
-    /// A duplicate is acknowledged although the batch that it repeats is not committed.
+    /// A producer's retry of a batch is acknowledged although the original batch is not committed yet.
     AcknowledgeDuplicateAtOnce,
     /// A log is truncated at the corruption before the write-ahead log records that the replica is recovering.
     TruncateBeforeRecovering,

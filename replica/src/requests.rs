@@ -160,13 +160,13 @@ impl Requests {
         if appended.duplicate { Next::Repeated } else { Next::Appended }
     }
 
-    /// The caller withdraws a watch.
+    /// Cancels the wait for the high watermark that `from` has registered.
     pub(crate) fn cancel(&mut self, from: ReplyTo) {
         self.watchers.cancel(from);
     }
 
-    /// Queues a write until the election or leadership transfer ends. An immediate refusal could not name the new
-    /// leader, and the client would retry at once.
+    /// Queues a write until the election or leadership transfer ends. The new leader is not known yet. A client that
+    /// was refused now would not know where to go, and would retry in vain.
     fn keep_early(&mut self, now: Now, from: ReplyTo, op: PartitionOp, out: &mut Vec<ReplicaEffect>) {
         if let Err(from) = self.early.push(from, op, now.instant.after(FLUSH_PATIENCE)) {
             refuse(out, from, ErrorCode::NotLeaderOrFollower);
@@ -296,8 +296,8 @@ fn admit(acks: Acks, state: &State) -> Result<LeaderEpoch, Refusal> {
     }
 }
 
-/// The offset that must be reached before the produce is acknowledged. A duplicate waits for the same offset as the
-/// original batch.
+/// The offset that the high watermark (for acks=1, the durable offset) must reach before the produce is acknowledged. A
+/// retried batch waits for the same offset as the original batch.
 #[mutation(AcknowledgeDuplicateAtOnce => if appended.duplicate { 0 } else { appended.last_offset + 1 })]
 fn acknowledged_at(appended: &Appended) -> Offset {
     appended.last_offset + 1

@@ -9,8 +9,9 @@ use arc_swap::ArcSwap;
 use millrace_types::BrokerId;
 
 /// Once this many bytes are queued for a broker, fetch responses to its out-of-sync followers are delayed. Responses to
-/// in-sync followers are delayed only at twice this limit. Even then, the connection's queue has room for one more
-/// response with the largest batch.
+/// in-sync followers are delayed only at twice this limit.
+///
+/// Even at twice the limit, the connection's queue has room for one more response with the largest batch.
 pub const ROOM_BOUND: usize = 64 << 20;
 
 /// The bytes that are queued for each other broker. The hosts of replicas and sessions update the counts, and replicas
@@ -36,7 +37,8 @@ impl Room {
         Self { brokers: ArcSwap::default(), bound }
     }
 
-    /// Passes the counts of `broker` to `act`. A broker gets counts at its first use, since brokers join at any time.
+    /// Passes the byte counters of `broker` to `act`. They are created on first use, since brokers may join at any
+    /// time.
     fn with<T>(&self, broker: BrokerId, act: impl FnOnce(&Queued) -> T) -> T {
         loop {
             if let Some(found) = self.brokers.load().get(&broker) {

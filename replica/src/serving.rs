@@ -25,7 +25,7 @@ use crate::upkeep::Upkeep;
 
 /// How long to wait before checking a full send queue again.
 const ROOM_PAUSE: Duration = Duration::from_millis(50);
-/// How often a response's records are read into the page cache at most. More than one attempt may be needed, since the
+/// The maximum number of attempts to load a response's records into the page cache. One may not be enough, since the
 /// pages can be evicted before they are sent.
 const MAX_WARM_ROUNDS: usize = 2;
 

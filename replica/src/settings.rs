@@ -11,8 +11,10 @@ use millrace_storage::LogConfig;
 /// The largest record batch that any topic accepts, regardless of its settings. A larger one could not be replicated.
 pub const MAX_BATCH: usize = 100 << 20;
 
-/// Builds a log's settings from the topic's settings and the local broker's config in `image`. The broker-wide limit on
-/// open segments is left at its default, for the host to fill in.
+/// Builds a log's settings from the topic's settings and this broker's config, which is part of the cluster metadata
+/// `image`.
+///
+/// The broker-wide limit on open segments is left at its default, for the host to fill in.
 #[must_use]
 pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
     let config = &image.local().config;
@@ -67,7 +69,8 @@ impl Default for Replication {
 }
 
 impl Replication {
-    /// Builds the replication settings from the topic's settings and the broker defaults in `image`.
+    /// Builds the replication settings from the topic's settings and the broker defaults in the cluster metadata
+    /// `image`.
     #[must_use]
     pub fn of(topic: &TopicSettings, image: &Image) -> Self {
         Self {

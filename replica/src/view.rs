@@ -7,8 +7,10 @@ use arc_swap::ArcSwap;
 use millrace_storage::LogView;
 use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
-/// A counter that increases after each change to the broker's directory of topics, brokers and leaders. To cache a
-/// response, read the counter before building it; the response stays valid until the counter changes.
+/// A counter that increases whenever the topics, brokers or partition leaders known to this broker change.
+///
+/// To cache a response, read the counter before building the response. The response stays valid until the counter
+/// changes.
 #[derive(Debug, Clone, Default)]
 pub struct Generation(Arc<AtomicU64>);
 
@@ -48,13 +50,13 @@ pub struct PartitionView {
     held_by_all: AtomicI64,
     /// Grows with each change of the leader or of the in-sync replicas.
     changes: AtomicU64,
-    /// The change counter of the partition directory in which this view is published.
+    /// The broker-wide change counter. This view increments it when its leader or in-sync set changes.
     generation: OnceLock<Generation>,
     /// Offsets from here on are not served. After a failed flush this is the end of the durable records, else
     /// `i64::MAX`.
     readable_end: AtomicI64,
-    /// Whether acknowledged records from `readable_end` on are lost to corruption. Then `readable_end` is not the end
-    /// of the log.
+    /// Whether acknowledged records from `readable_end` on are lost to corruption. If so, clients must not be told that
+    /// the log ends at `readable_end`.
     corrupt: AtomicBool,
     /// Whether a flush or write has been pending for so long that the disk counts as hung ([`Self::is_hung`]).
     hung: AtomicBool,
@@ -112,7 +114,7 @@ impl PartitionView {
     }
 
     /// Whether this leader may report its latest offset. A new leader's high watermark may be below an offset that the
-    /// previous leader reported, so clients must retry until it has caught up.
+    /// previous leader reported, so clients must retry until the high watermark has caught up.
     #[must_use]
     pub fn reports_latest(&self) -> bool {
         self.reports_latest.load(Ordering::Acquire)
@@ -175,14 +177,14 @@ impl PartitionView {
         self.led_epoch.load(Ordering::Acquire)
     }
 
-    /// Links this view to `generation`, the change counter of the directory that publishes it. Every later change of
-    /// leader or in-sync set increments that counter. Repeated calls, which only tests make, are ignored.
+    /// Links this view to `generation`, the broker-wide counter of metadata changes. Every later change of leader or
+    /// in-sync set increments that counter. Repeated calls, which only tests make, are ignored.
     pub fn count_changes_in(&self, generation: &Generation) {
         let _published_before = self.generation.set(generation.clone());
     }
 
-    /// Publishes whether the disk hangs, and whether it is full. Only the replica's core calls this and the other
-    /// setters.
+    /// Publishes whether the disk hangs, and whether it is full. Only the replica's own state machine calls this and
+    /// the other setters.
     pub fn set_disk(&self, hung: bool, full: bool) {
         self.hung.store(hung, Ordering::Relaxed);
         self.full.store(full, Ordering::Relaxed);

@@ -51,24 +51,29 @@ fn first_epoch(generation: u32) -> LeaderEpoch {
 }
 
 impl State {
-    /// Returns the epoch for a new election, normally the current epoch plus one. After a forced configuration, it
-    /// skips all epochs that the lost voters may have used. Otherwise two logs could hold different records in the same
-    /// epoch, undetected (rule R15).
+    /// Returns the epoch for a new election, normally the current epoch plus one.
+    ///
+    /// After an operator has forced a configuration, the result skips all epochs that the lost voters may have used. If
+    /// an epoch were reused, two logs could hold different records in it and nobody would notice (rule R15).
     #[mutation(MeetLostEpochs => self.epoch().saturating_add(1))]
     pub(crate) fn next_epoch(&self) -> LeaderEpoch {
         self.epoch().saturating_add(1).max(first_epoch(self.configuration().id.generation))
     }
 
-    /// Whether the next epoch is still in the range reserved for this replica's configuration generation. If not, the
-    /// replica has seen an epoch of a forced configuration that it has not received. It starts no election until that
-    /// configuration arrives, since the new voters might elect another leader in the same epoch (rule R15).
+    /// Whether the next epoch is still in the range of epochs reserved for the generation of this replica's
+    /// configuration.
+    ///
+    /// If not, an operator has forced a newer configuration, and this replica has seen one of its epochs but not the
+    /// configuration itself. The replica starts no election until the configuration arrives, since the new voters might
+    /// elect another leader in the same epoch (rule R15).
     #[mutation(MeetForcedEpochs => true)]
     pub(crate) fn has_epochs_left(&self) -> bool {
         let next_generation = self.configuration().id.generation.saturating_add(1);
         self.epoch().saturating_add(1) < first_epoch(next_generation)
     }
 
-    /// The newest generation that this replica has seen, in a configuration or in an epoch.
+    /// The newest configuration generation that this replica knows of. Each generation has its own range of epochs, so
+    /// the current epoch can reveal a generation whose configuration has not arrived yet.
     pub(crate) fn newest_generation(&self) -> u32 {
         let seen = u32::try_from(self.epoch() / EPOCHS_PER_GENERATION).unwrap_or(0);
         self.configuration().id.generation.max(seen)

@@ -21,7 +21,8 @@ pub(crate) struct Follower {
     is_full: bool,
     /// The last report to the leader: the durable prefix, and whether this replica is recovering.
     reported: Option<(Acknowledged, bool)>,
-    /// The recovery of this replica ends when its log is durable up to this offset (rule R12).
+    /// If this replica may have lost acknowledged records: the offset up to which its log must be durable before it
+    /// counts as recovered (rule R12).
     recover_to: Option<Offset>,
     /// Whether this incarnation of the replica took part in a unanimous election of the leader (rule R13).
     is_elector: bool,
@@ -56,14 +57,16 @@ impl Follower {
         (self.is_waiting, self.is_full) = (true, true);
     }
 
-    /// Called when a fetch response arrives; allows the next fetch. The exception is a replica that is being converted
-    /// to or from a witness: the leader answers its fetches at once, so it would spin. Such a replica fetches again
-    /// when the leader repeats `BeginEpoch`.
+    /// Called when a fetch response arrives; allows the next fetch.
+    ///
+    /// The exception is a replica that is being converted to or from a witness. The leader answers its fetches at once,
+    /// so it would fetch in a busy loop. Such a replica fetches again when the leader repeats `BeginEpoch`.
     pub(crate) fn answered(&mut self, state: &State) {
         self.is_waiting = state.is_being_replaced();
     }
 
-    /// Applies the high watermark, the log start offset and the recovery target of a response.
+    /// Applies the high watermark and the log start offset of a response. Also notes the offset that this replica must
+    /// reach if it is recovering lost records.
     pub(crate) fn apply_response(&mut self, response: &FetchResponse, log: &mut Log, out: &mut Vec<Effect>) {
         self.is_elector |= response.unanimous;
         self.recover_to = self.recover_to.or_else(|| recovery_target(response));
@@ -105,15 +108,20 @@ impl Follower {
     }
 
     /// Whether this replica voted in the unanimous election of `epoch` and durably holds that epoch's start marker.
-    /// That ends its recovery: by this election, the voters gave up any records that the leader lacks (rule R13).
+    ///
+    /// If so, the replica has nothing left to recover: the election gave up all records that the leader lacks (rule
+    /// R13).
     #[mutation(UnanimousRecoversNone => false)]
     fn has_recovered_by_election(&self, held: Acknowledged, epoch: LeaderEpoch) -> bool {
         self.is_elector && held.epoch == epoch
     }
 }
 
-/// The offset that a recovering replica has to reach: the commit offset in the leader's response to this incarnation.
-/// The high watermark is not enough, since that of a new leader may be below acknowledged records (rule R12).
+/// The offset that a recovering replica has to reach: the commit offset that the leader has sent since the replica
+/// restarted.
+///
+/// The high watermark is not enough, since a new leader's high watermark may be below records that were already
+/// acknowledged (rule R12).
 #[mutation(RecoverToHighWatermark => Some(response.high_watermark))]
 fn recovery_target(response: &FetchResponse) -> Option<Offset> {
     response.commit

@@ -12,7 +12,7 @@ use crate::state::State;
 pub(crate) struct Unattached {
     /// The leader of the current epoch, if it is known but unreachable.
     leader: Option<ReplicaKey>,
-    /// When the replica asks for votes, if it is eligible then.
+    /// The time at which the replica starts an election, provided that `may_campaign` still allows it.
     campaign_at: Option<Instant>,
 }
 
@@ -70,8 +70,8 @@ impl Unattached {
     }
 }
 
-/// Sends a pre-vote request to the preferred leader of a new partition, prompting it to resend its own vote request.
-/// The original request was lost if it arrived before this replica was created.
+/// Sends a pre-vote request to the preferred leader of a new partition, so that it repeats its own request for votes.
+/// Its first request was lost if it arrived before this replica was created.
 fn call_first_to_lead(state: &State, out: &mut Vec<Effect>) {
     if let Some(first) = state.first_to_lead().filter(|first| state.is_reachable(*first)) {
         state.send(first, Message::Vote(state.vote_request(true, None)), out);

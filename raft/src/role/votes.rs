@@ -69,8 +69,11 @@ impl Votes {
         if denied > voters - majority { Outcome::Lost } else { Outcome::Open }
     }
 
-    /// Whether the candidate has lost no records and has the votes of a majority that has lost none either. An ordinary
-    /// election requires this, so that the leader holds all committed records and can commit its epoch (rule R13).
+    /// Whether a majority of the voters, including the candidate, has granted its vote and has intact logs (is not
+    /// recovering).
+    ///
+    /// An ordinary election requires this, so that the leader holds all committed records and can commit its epoch
+    /// (rule R13).
     #[mutation(UncleanMajority => true)]
     fn has_clean_majority(&self, state: &State) -> bool {
         let is_clean =
@@ -79,8 +82,10 @@ impl Votes {
         clean >= state.configuration().majority() && !state.is_recovering()
     }
 
-    /// Whether every data voter has granted its vote, as required when too many voters may have lost records. The
-    /// witness is left out: it stores no records, and may remember offsets that every data replica has lost (rule R13).
+    /// Whether every data voter has granted its vote, as required when too many voters may have lost records.
+    ///
+    /// The witness's vote is not needed. It stores only offsets, and may remember some whose records every data replica
+    /// has lost. It would then deny its vote to every candidate (rule R13).
     #[mutation(UnanimousAsksWitness => false)]
     fn has_all_data_voters(&self, state: &State) -> bool {
         state.configuration().data_voters().all(|key| self.is_granted_by(key))

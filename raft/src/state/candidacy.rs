@@ -30,9 +30,10 @@ impl State {
         reachable >= self.configuration().majority()
     }
 
-    /// Whether an election may give up acknowledged records when too few voters have intact logs (rule R13). The
-    /// `Manual` strategy forbids that, unless an operator has forced a configuration that no leader has reissued yet
-    /// (its epoch is still 0).
+    /// Whether an election may give up acknowledged records when too few voters have intact logs (rule R13).
+    ///
+    /// The `Manual` strategy forbids that, except in the first election after an operator has forced a configuration.
+    /// Such a configuration has epoch 0 until a leader stamps it with its own epoch.
     #[mutation(AskNoOperator => true)]
     pub(crate) fn may_give_up_records(&self) -> bool {
         let id = self.configuration().id;
@@ -117,9 +118,10 @@ impl State {
         timeout + self.spread_after_vote(timeout)
     }
 
-    /// Returns a random delay below `limit` to add to the pause after a vote. Without it, voters would become
-    /// candidates at the same time. That repeatedly splits a unanimous election (rule R13), or any election with an
-    /// even number of voters.
+    /// Returns a random delay below `limit` to add to the pause after a vote.
+    ///
+    /// Without it, voters would become candidates at the same time. They would then split the votes again and again if
+    /// the election needs all votes (rule R13), or if the number of voters is even.
     #[mutation(WaitAlike => Duration::ZERO)]
     fn spread_after_vote(&mut self, limit: Duration) -> Duration {
         self.random.delay_below(limit)

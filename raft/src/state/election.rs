@@ -57,8 +57,10 @@ impl ElectionState {
         self.epoch > self.led && self.voted_for.is_some()
     }
 
-    /// The election timeout, which doubles after each election without a winner. The backoff is needed because a second
-    /// candidate spoils a unanimous election (rule R13), and persisting a vote may take longer than `base` (rule R16).
+    /// The election timeout. It starts at `base` and doubles after each election without a winner.
+    ///
+    /// The backoff has two reasons. An election that needs all votes fails as soon as a second candidate appears (rule
+    /// R13). And on a slow disk, persisting a vote may take longer than `base` (rule R16).
     pub(crate) fn timeout(&self, base: Duration) -> Duration {
         base.saturating_mul(1 << self.lost_elections().min(LOST_ELECTIONS_MAX)).min(base.max(TIMEOUT_MAX))
     }

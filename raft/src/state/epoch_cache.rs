@@ -11,7 +11,8 @@ use crate::position::EpochStart;
 struct Entry {
     epoch: LeaderEpoch,
     start: Offset,
-    /// Whether the epoch's start is durable, either in the write-ahead log or through the epoch's records in the log.
+    /// Whether the epoch's start offset survives a crash: it is in the write-ahead log, or can be read from the epoch's
+    /// records in the log.
     durable: bool,
 }
 
@@ -62,8 +63,8 @@ impl EpochCache {
         }
     }
 
-    /// Returns the last epoch that begins at or below `durable_end` and whose start marker is durable, along with all
-    /// earlier markers. Returns 0 if there is no such epoch.
+    /// Returns the last epoch that the replica may acknowledge, or 0 if there is none. That epoch begins at or below
+    /// `durable_end`, and its start marker and all earlier markers are durable.
     pub(crate) fn durable_epoch(&self, durable_end: Offset) -> LeaderEpoch {
         let counts = |entry: &&Entry| entry.start <= durable_end && entry.counts();
         self.entries.iter().take_while(counts).last().map_or(0, |entry| entry.epoch)

@@ -67,9 +67,11 @@ impl State {
         key == self.me.key || self.sessions.is_up(key)
     }
 
-    /// Whether the configuration lists this witness as a data replica, or this data replica as a witness. The broker
-    /// will then replace it by a member of the other kind, with the same key. The leader must not confuse the two
-    /// (rule R15): a witness holds no records, and a new witness does not know which records the data replica held.
+    /// Whether the configuration lists this witness as a data replica, or this data replica as a witness.
+    ///
+    /// The broker will then replace this replica by one of the other kind, with the same key. The leader must not
+    /// credit one with the acknowledgements of the other (rule R15). A witness holds no records, and a new witness does
+    /// not know which records the data replica held.
     #[mutation(LearnAsWitness => false)]
     pub(crate) fn is_being_replaced(&self) -> bool {
         let configuration = self.configuration();

@@ -114,8 +114,10 @@ impl Log {
         Acknowledged { epoch: self.epochs.durable_epoch(offset), offset }
     }
 
-    /// Whether unflushed records may be acknowledged. The topic must allow it, and the volatile flag must already be
-    /// durable in the write-ahead log (rule R3).
+    /// Whether unflushed records may be acknowledged.
+    ///
+    /// The topic must allow it. The volatile flag must also be durable in the write-ahead log, since it tells a restart
+    /// after a crash that such records may be lost (rule R3).
     #[mutation(CountBeforeFlush => true)]
     fn counts_unflushed(&self, mode: FlushMode) -> bool {
         mode == FlushMode::PageCache && self.volatile == Volatile::Set
@@ -224,8 +226,10 @@ impl Log {
     }
 
     /// Whether this log has deleted records that are needed to serve a follower at `position`, or to check it for
-    /// divergence (rule R6). While the log start offset is 0 that check is always possible, since every log begins with
-    /// epoch 0 at offset 0.
+    /// divergence (rule R6).
+    ///
+    /// While the log start offset is 0, the divergence check is always possible, since every log begins with epoch 0 at
+    /// offset 0.
     pub(crate) fn has_deleted_after(&self, position: Position) -> bool {
         let is_incomparable = self.start > 0 && self.epochs.floor(position.epoch).is_none();
         position.offset < self.start || is_incomparable

@@ -43,7 +43,7 @@ pub(crate) struct State {
     is_started: bool,
     /// Whether a write or flush has failed.
     is_poisoned: bool,
-    /// Whether the host has asked that another replica lead.
+    /// Whether the host has marked this replica as unfit to lead, for example because its disk hangs or is full.
     is_unfit: bool,
     pub(crate) election: ElectionState,
     pub(crate) log: Log,

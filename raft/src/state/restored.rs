@@ -34,13 +34,16 @@ pub struct Restored {
     pub volatile: bool,
     /// Whether acknowledged records may have been lost, as detected at this start or an earlier one (rule R11).
     pub recovering: bool,
-    /// Whether recovery has truncated the log or dropped an epoch (rule R8).
+    /// Whether log recovery at this start has truncated the log or dropped an epoch. The replica then records that in
+    /// the write-ahead log (rule R8).
     pub truncated: bool,
 }
 
 impl Restored {
-    /// The WAL records that must be durable before the replica joins the consensus. The recovering flag comes first: if
-    /// a crash kept only the truncation record, the next start would not notice that records were lost.
+    /// The WAL records that must be durable before the replica joins the consensus.
+    ///
+    /// The recovering flag must precede the truncation record, because a crash may keep only the first of them. With
+    /// the truncation record alone, the next start would not notice that records were lost.
     pub(super) fn start_records(&self) -> Vec<Record> {
         self.recovering_record().into_iter().chain(self.truncation_record()).collect()
     }

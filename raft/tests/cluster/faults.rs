@@ -7,11 +7,12 @@ use crate::host::key;
 use crate::store::{Disk, Records, Store};
 use crate::world::{Planned, World};
 
-/// A fault or an operation at one replica.
+/// Applies a fault or an operator's action. The second argument is the index of the host that was picked for it.
 type Fault = fn(&mut World, usize);
 
 impl World {
-    /// Injects faults with the probabilities of the plan.
+    /// Picks a random broker and tries each kind of fault, with the probability that `self.plan` gives it. Also
+    /// schedules the next round of faults.
     pub(crate) fn fault(&mut self) {
         if self.now >= self.plan.faults_until {
             return;

@@ -1,7 +1,10 @@
 //! Scripted clusters: each file of `raft/tests/golden/` is a sequence of commands with the cluster's reactions.
 //!
-//! A block is a command, a line `----`, and the resulting events, with the milliseconds since the start.
-//! `MILLRACE_BLESS=1 cargo test -p millrace-raft --test cluster golden` updates the outcomes, for review.
+//! A script consists of blocks. Each block has a command, a line `----`, and the events that the command causes. Each
+//! event shows its time in milliseconds since the start.
+//!
+//! `MILLRACE_BLESS=1 cargo test -p millrace-raft --test cluster golden` rewrites the expected events in the files;
+//! review the diff afterwards.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

@@ -26,7 +26,8 @@ pub(crate) struct Host {
     writes_free_at: u64,
     flush: Option<Offset>,
     truncations: u64,
-    /// Whether a fetch response was dropped while epoch markers were being written. The host refetches after the write.
+    /// Whether the host dropped a fetch response because the start of an epoch was not durable yet. It fetches again
+    /// once that write is done.
     pub(crate) refetch_after_write: bool,
     /// Whether the page cache was lost and no restart has recorded that loss yet.
     pub(crate) unclean: bool,
@@ -67,7 +68,7 @@ impl Host {
         }
     }
 
-    /// Whether the marker of an epoch is not durable yet.
+    /// Whether a pending WAL write contains the start of an epoch.
     pub(crate) fn epochs_are_pending(&self) -> bool {
         self.writes.iter().flat_map(|write| &write.1).any(|record| matches!(record, Record::Epoch(_)))
     }
@@ -125,7 +126,10 @@ impl World {
         self.step_as(at, event, false, &[]);
     }
 
-    /// Delivers one event to a replica, carries out its effects, and delivers the events that result from them.
+    /// Delivers one event to the replica of host `at`, carries out its effects, and delivers the events that result
+    /// from them.
+    ///
+    /// `is_start` is set for `Event::Start`. `payload` holds the records if the event is a fetch response.
     pub(crate) fn step_as(&mut self, at: usize, event: Event, is_start: bool, payload: &[LogRecord]) {
         if self.violation.is_some() {
             return;
@@ -274,8 +278,8 @@ impl World {
         host.disk.durable.raise_start(start);
         host.store.log_start = host.store.log_start.max(start);
         let start = host.store.log_start;
-        // Persist the epochs below the new log start: recovery may have read them from the records that are now
-        // deleted.
+        // Persist the epochs that begin below the new log start offset. The records that are now deleted may have been
+        // the only durable trace of them.
         let known = host.raft.iter().flat_map(Raft::epochs).filter(|known| known.start < start);
         host.store.epochs.extend(known.map(|known| (known.epoch, known.start)));
         let below = host.store.epochs.values().filter(|known| **known < start).count();
@@ -310,7 +314,8 @@ impl World {
         }
         host.flush = None;
         let upto = upto.min(host.log.end());
-        // The flushed offset in the write-ahead log lags by one flush, so store the previous flush's offset.
+        // The simulated write-ahead log learns of a flush only when the next one ends. So store the offset of the
+        // previous flush.
         host.store.flushed = host.store.flushed.max(host.disk.flushed.min(upto));
         let log = host.log.clone();
         host.disk.flush(&log, upto);

@@ -1,4 +1,7 @@
-//! Clusters of real cores over a simulated network and simulated disks: scripted, seeded, and with broken rules.
+//! Runs clusters of real Raft state machines over a simulated network and simulated disks.
+//!
+//! A script or a random seed drives each run. Some runs break a rule on purpose (a mutation), to show that the tests
+//! notice.
 //!
 //! | command | runs |
 //! | --- | --- |

@@ -14,7 +14,7 @@ use crate::world::{Planned, World};
 pub(crate) struct Contact {
     /// When the last frame arrived.
     pub(crate) last: u64,
-    /// The incarnation whose session is up.
+    /// The incarnation of the other broker's process while the session is up; `None` while it is down.
     pub(crate) up: Option<u64>,
 }
 
@@ -81,8 +81,8 @@ impl World {
         *newest = from.incarnation.max(*newest);
         let mut twin = self.hosts[at].raft.clone().filter(|_| is_fenced);
         self.step_as(at, Event::Receive(envelope), false, payload);
-        // `twin` is the state from before the stale message. The real step may also have handled an expired timeout, so
-        // give `twin` a timer event before comparing the two.
+        // If the message is stale, `twin` is a copy of the replica that did not receive it, and both must end up equal.
+        // Any step also handles expired timeouts, so give `twin` a timer event before comparing.
         twin.iter_mut().for_each(|twin| twin.step(Instant::from_micros(self.now), Event::Timer, &mut Vec::new()));
         if twin.is_some() && format!("{twin:?}") != format!("{:?}", self.hosts[at].raft) {
             self.violated("I18", format!("{} took a message of a fenced start of {}", self.hosts[at].key, from.key));

@@ -23,7 +23,7 @@ pub(crate) enum Profile {
     Witness,
     /// Members are added and removed.
     Members,
-    /// Retention follows the high watermark closely.
+    /// Old records are deleted often, so the log start offset stays close to the high watermark.
     Retention,
     /// Few records, many short leaderships and crashes, and slow disks, as in figure 8 of the Raft paper.
     Figure8,
@@ -58,7 +58,8 @@ impl Profile {
     ];
 }
 
-/// Options of a run. Chances are per thousand.
+/// The options of a run. Fields that name a fault, such as `crashes`, are probabilities per thousand. `delay`, `write`
+/// and `flush` are the shortest and longest latency, in microseconds.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
@@ -92,7 +93,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Draws the options of `seed`. The profile follows from the seed unless it is given.
+    /// Derives the options of a run from `seed`. If `profile` is `None`, the seed chooses the profile too.
     pub(crate) fn draw(seed: u64, profile: Option<Profile>) -> Self {
         let mut dice = Dice::new(seed);
         let profile = profile.unwrap_or(Profile::ALL[(seed % Profile::ALL.len() as u64) as usize]);
@@ -151,7 +152,8 @@ impl Plan {
         plan
     }
 
-    /// Adjusts the options for profiles that combine two rules, or that test a rarely triggered rule.
+    /// Sets the options of the profiles that `draw` does not handle. These combine two kinds of faults, or aim at a
+    /// rare situation.
     fn narrow(&mut self) {
         let plan = self;
         match plan.profile {

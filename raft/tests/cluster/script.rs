@@ -46,7 +46,7 @@ impl Stage {
         Self { world: Self::cluster(&["3"], broken), saved: BTreeMap::new() }
     }
 
-    /// The counters of a broker's core.
+    /// The Raft counters of the broker with the number `word`, counted from 1. Returns `None` if that broker is down.
     pub(crate) fn counters(&self, word: usize) -> Option<millrace_raft::Counters> {
         self.world.hosts.get(word - 1)?.raft.as_ref().map(Raft::counters)
     }
@@ -213,8 +213,8 @@ impl Stage {
         self.world.ghost.forget_starts(host.key);
     }
 
-    /// Deletes the log of host `at` without a process restart, as when a replica retires. The epoch, vote and
-    /// configuration are kept.
+    /// Deletes the log of host `at` without a process restart, as when a replica is removed from its broker. The epoch,
+    /// vote and configuration are kept.
     fn shed(&mut self, at: usize) {
         let host = &mut self.world.hosts[at];
         let Store { epoch, voted_for, configuration, .. } = host.store.clone();

@@ -1,4 +1,4 @@
-//! Seeded runs.
+//! Random runs of the simulated cluster. A seed determines each run, so a failure can be repeated.
 
 use millrace_raft::mutation::{Mutation, with_broken};
 
@@ -20,7 +20,7 @@ pub(crate) fn run(seed: u64, profile: Option<Profile>, broken: Option<Mutation>)
     world
 }
 
-/// The trace of a seed.
+/// Runs `seed` with the mutation `broken`, and returns the trace of its events and messages.
 pub(crate) fn trace(seed: u64, profile: Profile, broken: Mutation) -> Vec<String> {
     let mut world = World::new(Plan::draw(seed, Some(profile)), Some(broken));
     (world.keeps_trace, world.traces_messages) = (true, true);
@@ -53,7 +53,7 @@ fn range() -> std::ops::Range<u64> {
     }
 }
 
-/// Runs a seed. Returns the number of steps, and the violated invariant.
+/// Runs a seed. Returns the number of steps, and the invariant that the run violated, if any.
 fn outcome(seed: u64) -> (u64, Option<Violated>) {
     match std::panic::catch_unwind(|| run(seed, None, None)) {
         Ok(world) => (world.steps, world.violation),

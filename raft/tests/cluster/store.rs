@@ -86,8 +86,8 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Applies a WAL record. `at_start` is set for records written at startup, when recovery has already carried out
-    /// any truncation that they describe.
+    /// Applies a WAL record. `at_start` is set for records written at startup. A truncation in such a record is not
+    /// pending, since log recovery has already carried it out.
     pub(crate) fn apply(&mut self, record: &Record, at_start: bool) {
         match record {
             Record::Vote { epoch, voted_for } => (self.epoch, self.voted_for) = (*epoch, *voted_for),

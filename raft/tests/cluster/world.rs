@@ -68,7 +68,7 @@ pub(crate) enum Planned {
     },
 }
 
-/// Messages with their records.
+/// Raft messages, each with the log records that travel alongside it.
 pub(crate) type Parcels = Vec<(Envelope, Vec<LogRecord>)>;
 
 /// A violated invariant.
@@ -98,7 +98,8 @@ pub(crate) struct World {
     pub(crate) traces_messages: bool,
     pub(crate) steps: u64,
     pub(crate) healed: bool,
-    /// The one replica that may have lost acknowledged records, until it has recovered.
+    /// The host that may have lost acknowledged records and has not recovered yet. Random faults let only one host at a
+    /// time lose records.
     pub(crate) lossy: Option<usize>,
     pub(crate) next_value: u64,
     /// The active mutation. Both the Raft state machines and the hosts need it, since hosts enforce some of the rules.

@@ -73,7 +73,8 @@ impl DiskHealth {
         }
     }
 
-    /// Records that an append was refused for lack of space. Returns whether this is the first refusal.
+    /// Records that an append was refused for lack of space. Returns whether this is the first refusal since the disk
+    /// last had space.
     fn refused(&mut self, now: Instant) -> bool {
         let is_first = self.no_space.is_none();
         let no_space = self.no_space.get_or_insert(NoSpace { since: now, last: now, took: false, lasts: false });

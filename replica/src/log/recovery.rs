@@ -1,10 +1,10 @@
 //! Handles the result of log recovery, and repairs a corrupt tail: the log is truncated at the corruption, and the rest
 //! is fetched again from other replicas.
 //!
-//! The lost records were acknowledged, and their acknowledgements may be part of the majority that committed them. So
-//! the write-ahead log records that the replica is recovering before the log is truncated (rule R11). Otherwise a crash
-//! in between would leave a log that looks as if it had never held more. The acknowledgements came from an earlier
-//! incarnation, so no leader counts them any more (rule R12).
+//! This replica had acknowledged the lost records, so they may have been committed because of those acknowledgements.
+//! Before the log is truncated, the write-ahead log therefore records that the replica is recovering (rule R11). In the
+//! other order, a crash between the two steps would leave a short log with no sign that records are missing. Leaders no
+//! longer count the old acknowledgements, because those came from a process that has since restarted (rule R12).
 
 use std::ops::Range;
 
@@ -76,9 +76,10 @@ impl LogWriter {
         }
     }
 
-    /// Writes the log's epochs to the write-ahead log, if recovery found epochs in the records that are missing there.
-    /// After those records are deleted, a leader must still know which epoch preceded its first record (host duty 9 in
-    /// `millrace_raft`).
+    /// Writes the log's epochs to the write-ahead log, if it lacks some that recovery found in the records.
+    ///
+    /// Retention will delete those records one day. A leader must then still know the epoch of the last deleted record
+    /// (host duty 9 in `millrace_raft`).
     fn write_missing_epochs(&mut self, out: &mut Vec<ReplicaEffect>) {
         if !self.findings.lacks_epochs {
             return;
@@ -135,8 +136,9 @@ impl LogWriter {
         std::iter::once(recovering).chain(truncation.records.iter().cloned()).collect()
     }
 
-    /// Truncates the log at the corruption, once the recovering flag and the truncation record are durable. Recording
-    /// the completion is left to Raft (rule R8).
+    /// Truncates the log at the corruption, once the recovering flag and the truncation record are durable.
+    ///
+    /// No completion record is written here: Raft's first write at startup records the truncation (rule R8).
     pub(crate) fn truncate_to_corruption(&mut self) -> Result<(), LogFailed> {
         let Some(truncation) = self.truncating.take_planned() else {
             debug_assert!(false, "the truncation was planned");

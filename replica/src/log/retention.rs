@@ -19,7 +19,8 @@ pub(super) struct Retention {
     interval: Duration,
     /// When the next check for expired records, files or producers is due.
     next_check: Instant,
-    /// When the next retention check is due. It keeps its own interval, independent of the other checks.
+    /// When records are next checked against the retention limits. This happens once per `interval`, even if
+    /// `next_check` fires more often for files and producers.
     next_retention: Instant,
 }
 

@@ -6,7 +6,8 @@ use millrace_types::{Now, Offset};
 use super::LogWriter;
 
 impl LogWriter {
-    /// Returns the job for the next scrub step, or `None` if the log has no flushed records.
+    /// Returns the job for the next step of the scrub, the background search for corruption. Returns `None` if the log
+    /// has no flushed records.
     pub(crate) fn scrub(&mut self) -> Option<UpkeepJob> {
         self.log.scrub()
     }

@@ -51,7 +51,8 @@ pub(crate) enum Written {
 #[derive(Debug, Default)]
 pub(super) struct Writes {
     pending: BTreeMap<u64, Purpose>,
-    /// Writes that are held until the current flush ends, and the writes queued behind them.
+    /// Writes that are not sent to the write-ahead log yet. The first is a truncation record that waits for the running
+    /// flush to end. The others wait behind it, to keep the order.
     held: VecDeque<(u64, Vec<wal::Record>)>,
     last_token: u64,
 }
@@ -98,8 +99,10 @@ impl LogWriter {
     }
 
     /// Writes Raft's hard state to the write-ahead log. A truncation record is held until the running flush ends.
-    /// Otherwise that flush could later record a flushed offset above the truncation point. `is_starting` marks the
-    /// startup write, where recovery has already truncated the log.
+    /// Otherwise that flush could later record a flushed offset above the truncation point.
+    ///
+    /// `is_starting` is set for Raft's first write after startup. A truncation in that write is only recorded, since
+    /// log recovery has already carried it out.
     pub(crate) fn write_hard_state(
         &mut self,
         token: u64,
@@ -133,7 +136,7 @@ impl LogWriter {
         self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::Consensus { has_epochs: true, .. }))
     }
 
-    /// Sends the writes that have waited for a flush.
+    /// Sends the WAL writes that were held back until the running flush ended.
     pub(crate) fn release_writes(&mut self, out: &mut Vec<ReplicaEffect>) {
         self.writes.release(out);
     }

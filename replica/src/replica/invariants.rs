@@ -36,8 +36,9 @@ impl State {
         let (high_watermark, flushed) = (self.high_watermark(), log.flushed_offset());
         let is_running = self.lifecycle.is_running();
         let is_truncating = before.is_truncating || self.log.is_truncating();
-        // The high watermark may fall only if committed records are truncated. A forced configuration can cause that. So
-        // can a sole voter that loses its page cache after a learner has copied the records.
+        // The high watermark may fall only if committed records are truncated. That can happen in two cases. An
+        // operator has forced a configuration. Or this replica is a learner, and has copied records that the only voter
+        // then lost with its page cache.
         let members = raft.configuration();
         let follows_sole_voter = !members.is_data_voter(raft.me().key) && members.data_voters().count() == 1;
         let may_fall = members.id.generation > 0 || follows_sole_voter;

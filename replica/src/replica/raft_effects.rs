@@ -108,7 +108,8 @@ impl Replica {
             serving::refuse_fetch(&envelope, out);
         }
         if !is_running || self.state.lifecycle.is_retired() {
-            // Drop the message. A retired replica's log is about to be deleted, so it must not vote or acknowledge.
+            // Drop the message. A retired replica is no longer a member and its log is about to be deleted, so it must
+            // not vote or acknowledge.
             return;
         }
         let is_lost = match &mut envelope.message {
@@ -130,8 +131,10 @@ impl Replica {
         self.fetching.received();
     }
 
-    /// Writes the log start offset learned from another replica to the WAL. The offset is applied and reported only
-    /// once it is durable, since the leader answers DeleteRecords as soon as every in-sync replica has reported it.
+    /// Writes the log start offset learned from another replica to the WAL.
+    ///
+    /// The offset is applied and reported only once it is durable. The leader answers DeleteRecords when every in-sync
+    /// replica has reported the offset, and a crash must not undo the deletion after that.
     #[mutation(DeleteBeforeDurable => self.raise_log_start(now, start, out))]
     #[cfg_attr(not(any(test, feature = "mutations")), expect(unused_variables, reason = "the mutation needs the time"))]
     fn follow_log_start(&mut self, now: Now, start: Offset, out: &mut Vec<ReplicaEffect>) {

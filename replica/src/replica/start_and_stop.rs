@@ -116,8 +116,10 @@ impl Replica {
         out.push(ReplicaEffect::Stopped);
     }
 
-    /// Returns whether the log is fully flushed and the volatile flag is cleared. If not, starts whichever is still
-    /// needed.
+    /// Returns whether the log is fully flushed, and the write-ahead log no longer says that acknowledged records may
+    /// be unflushed (the volatile flag).
+    ///
+    /// If not, starts the flush or the write that is still needed.
     fn is_closed(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) -> bool {
         if self.state.log.flush_rest(out) {
             return false;

@@ -67,7 +67,8 @@ impl Purgatory {
         self.waiting.insert(place, request);
     }
 
-    /// Takes the next request whose records are below `high_watermark`.
+    /// Takes the next request whose awaited offset is at or below `high_watermark`. For acks=1 and for deletions, the
+    /// caller passes the durable offset or the log start offset instead of the high watermark.
     pub(super) fn release(&mut self, high_watermark: Offset) -> Option<Waiting> {
         let (place, _) = self.waiting.first_key_value()?;
         if place.0 > high_watermark {

@@ -89,13 +89,14 @@ pub struct Cluster {
     pub dice: Dice,
     /// Messages to drop, as (sender, receiver, prefix of the message variant's name).
     pub lost: Vec<(usize, usize, &'static str)>,
-    /// The broker whose incoming records are corrupted in transit, and how many more times that happens.
+    /// If set, records sent to one broker are corrupted in transit. Holds that broker's index and the number of
+    /// corruptions that are still to happen.
     pub corrupt: Option<(usize, u64)>,
     /// The partition.
     pub partition: TopicPartition,
     /// The target voters, once a test has set them.
     pub(super) target: Option<TargetVoters>,
-    /// The brokers from which the partition has been reassigned away.
+    /// The brokers that the partition is no longer assigned to.
     pub(super) gone: BTreeSet<usize>,
     /// The metadata epochs of the reassignments that leaders have reported as complete, in order.
     pub reached: Vec<u64>,

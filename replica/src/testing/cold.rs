@@ -13,7 +13,7 @@ use millrace_storage::{DirEntry, Disk, DiskError, File, FileRef, Space};
 pub struct Memory {
     /// Whether the files are absent from the page cache.
     pub cold: AtomicBool,
-    /// Whether reading one file brings all files back into memory.
+    /// Whether reading a file into memory clears `cold`. If not, the files stay cold, as if evicted at once.
     pub keeps: AtomicBool,
     /// How often a file was read into memory.
     pub warmed: AtomicUsize,

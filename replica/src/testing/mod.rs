@@ -1,7 +1,7 @@
 //! Hosts for tests: they run replicas on simulated disks, step by step and in a fixed order.
 //!
-//! Storage work is done at once unless it is held back, so that a test can inspect the state in between. A crash keeps
-//! the durable data and drops everything else. Other crates use these hosts through the `testing` feature.
+//! Storage work is normally done at once. A test can hold it back, to inspect the state between two pieces of work. A
+//! crash keeps the durable data and drops everything else. Other crates use these hosts through the `testing` feature.
 #![allow(clippy::expect_used, reason = "tests stop at what they do not expect")]
 
 mod batches;

@@ -20,7 +20,8 @@ impl Cluster {
         (0..self.nodes.len()).for_each(|at| self.deliver_target(at));
     }
 
-    /// Completes the reassignment in the metadata, so all replicas outside the target must retire.
+    /// Completes the reassignment in the metadata, and tells the replicas on all other brokers to retire (stop and
+    /// delete their data).
     pub fn finish_move(&mut self) {
         let Some(target) = &mut self.target else { return };
         assert_eq!(self.reached.last().copied(), target.epoch, "a leader has reported it");

@@ -94,7 +94,8 @@ impl Storage {
         Self::of(ReplicaKey { broker: BROKER, directory: DIRECTORY }, seed)
     }
 
-    /// Creates the storage of the broker identified by `key`.
+    /// Creates the storage of the broker identified by `key`. `seed` determines the random choices of its simulated
+    /// disk.
     pub fn of(key: ReplicaKey, seed: u64) -> Self {
         Self::open(SimDisk::new(seed, FaultPlan::default()), key, 1)
     }
@@ -107,7 +108,8 @@ impl Storage {
         Self { disk, wal, work: VecDeque::new(), memory: Arc::default(), room, flushes: 0, key, run }
     }
 
-    /// Simulates a crash, and returns the storage as the restarted process finds it.
+    /// Simulates a crash, and returns the storage as the restarted process finds it. `corrupt` may change the disk
+    /// before the restart.
     pub fn crash(&self, kind: CrashKind, corrupt: impl FnOnce(&SimDisk)) -> Self {
         let disk = self.disk.crash(kind);
         corrupt(&disk);
@@ -198,8 +200,9 @@ impl Storage {
                 let (upto, epoch, result) = (work.upto, work.epoch, work.run());
                 let suspect = result.is_err() && !work.rewritten;
                 self.flushes += 1;
-                // Records the flushed offset, as the flusher does. Work is done in the order of the requests, so this
-                // record never follows a later truncation or removal that invalidates it.
+                // Write the flushed offset to the WAL, as the real broker does after a flush. A later truncation or
+                // removal would make that offset wrong. Work runs in request order here, so this record always comes
+                // before those.
                 let tp = partition;
                 let flushed = result.is_ok().then_some(wal::Record::Flushed { tp, upto });
                 let note: Vec<_> = flushed.into_iter().chain(suspect.then_some(wal::Record::Suspect { tp })).collect();

@@ -16,7 +16,8 @@ use crate::{
     log_config,
 };
 
-/// A broker's replicas without threads and clocks.
+/// A simulated broker with its replicas. It runs on the test's thread, and its clock moves only when the test advances
+/// it.
 pub struct World {
     /// The simulated time.
     pub now: Now,
@@ -110,7 +111,7 @@ impl World {
         self.event(partition, ReplicaEvent::Configure { log: Box::new(config), replication: Default::default() });
     }
 
-    /// The core of a replica.
+    /// The state machine of the partition's replica.
     #[must_use]
     pub fn replica(&self, partition: TopicPartition) -> &Replica {
         &self.replicas[&partition]

@@ -14,7 +14,8 @@ impl Cluster {
         self.acknowledged(token)
     }
 
-    /// The offset with which a produce request was answered.
+    /// Takes the answer to the produce request `token`, and returns its base offset. Panics unless the request has
+    /// succeeded.
     pub fn acknowledged(&mut self, token: u64) -> Offset {
         match self.answers.remove(&token) {
             Some(PartitionAnswer::Produced { base_offset, .. }) => base_offset,

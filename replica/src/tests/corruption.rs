@@ -19,7 +19,7 @@ pub(super) fn write(cluster: &mut Cluster, n: usize) -> Offset {
     cluster.write(&format!("{n:0200}"))
 }
 
-/// Three replicas with the same records in several segments.
+/// Creates three replicas that hold the same `records` records, spread over several segments.
 pub(super) fn written(seed: u64, records: usize) -> Cluster {
     written_with(seed, records, small_segments())
 }
@@ -98,7 +98,7 @@ pub(super) fn compare(cluster: &Cluster, records: usize) {
     }
 }
 
-/// A function that corrupts one of a log's files.
+/// A function that corrupts a log's files. It gets the disk, the log's directory, and the base offsets of the segments.
 pub(super) type Harm = fn(&SimDisk, &Path, &[Offset]);
 
 /// How the replica is expected to handle the corruption at startup.
@@ -106,7 +106,8 @@ pub(super) type Harm = fn(&SimDisk, &Path, &[Offset]);
 enum Found {
     /// The log is truncated at the corruption, and the replica is recovering.
     Truncated,
-    /// Like `Truncated`, but only after a power loss. Otherwise flushed records are trusted.
+    /// Like `Truncated`, but only after a power loss. After a mere process crash, recovery does not verify flushed
+    /// records, so it misses this corruption.
     TruncatedAfterPowerLoss,
     /// The log is opened with the corruption still in it.
     Kept,
@@ -213,7 +214,8 @@ fn a_repair_at_the_start_may_be_interrupted_anywhere() {
     }
 }
 
-/// Every replica has lost its last records: the loss is logged and counted.
+/// The active segment is corrupt on all three replicas, so none can supply its records. The partition must continue
+/// from the start of that segment, and the statistics must count the records as lost.
 #[test]
 fn records_that_no_replica_has_are_reported_as_lost() {
     let upkeep = Upkeep::new(0);

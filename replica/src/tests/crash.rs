@@ -1,5 +1,5 @@
-//! Random histories with crashes. After each restart every acknowledged record is there once, and no other record has
-//! moved.
+//! Random runs of producers against a single replica that crashes repeatedly. After each restart, every acknowledged
+//! record must be in the log exactly once, at its acknowledged offset.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -48,7 +48,7 @@ impl Producer {
         format!("{}:{}", self.id, self.written)
     }
 
-    /// Takes an answer, if one has come.
+    /// Handles the answer to the pending batch, if it has arrived. Adds the acknowledged records to `acked`.
     fn receive(&mut self, scene: &mut Scene, acked: &mut BTreeMap<Offset, String>) {
         let Some((values, Some(token))) = &self.pending else { return };
         match scene.answer(*token) {
@@ -201,8 +201,10 @@ impl History {
     }
 }
 
-/// Loses power, or fails a flush, while a topic acknowledges from the page cache. Only a suffix of the log may be lost,
-/// and the write-ahead log must show that such a loss was possible.
+/// Loses power, or fails a flush, while a topic acknowledges from the page cache.
+///
+/// Only a suffix of the log may be lost, and the write-ahead log must show that such a loss was possible. Returns the
+/// number of acknowledged records that were lost.
 fn lose_suffix(seed: u64, kind: CrashKind) -> usize {
     let mut dice = Dice::new(seed);
     let mut scene = Scene::held(FROM_PAGE_CACHE);

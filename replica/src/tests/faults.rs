@@ -25,7 +25,10 @@ struct Plan {
 
 const DURABLE: Plan = Plan { flush_messages: 1, of_all: 20, crashes: 5, witness: false };
 const PAGE_CACHE: Plan = Plan { flush_messages: 7, of_all: 0, crashes: 5, witness: false };
-/// Two replicas and a witness. A replica must not be elected while it lacks records that its peer acknowledged alone.
+/// Two data replicas and a witness, which votes but stores no records.
+///
+/// While one replica is down, the other acknowledges records alone. The returning replica must not be elected while it
+/// lacks those records.
 const WITNESS: Plan = Plan { flush_messages: 1, of_all: 20, crashes: 5, witness: true };
 /// All brokers lose power repeatedly, so only flushed data survives.
 const POWER_LOSSES: Plan = Plan { flush_messages: 1, of_all: 100, crashes: 5, witness: false };
@@ -148,8 +151,10 @@ impl History {
         }
     }
 
-    /// Suspends all disk work before all brokers crash. This checks that no replica relies on unfinished writes, such
-    /// as an unflushed record or the epoch of an election.
+    /// Suspends all disk work before all brokers crash.
+    ///
+    /// Writes in progress, such as an unflushed record or the epoch of an election, are then lost. That exposes a
+    /// replica that has acted on such a write before it was durable.
     fn with_slow_disks(&mut self) {
         (0..3).for_each(|at| self.cluster.isolate(at, true));
         if self.cluster.dice.roll(2) == 0 {

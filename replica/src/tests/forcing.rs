@@ -74,7 +74,7 @@ fn the_survivor_leads_alone_and_a_voter_that_comes_back_follows_it() {
     assert_eq!(force(&mut cluster, survivor, &[me]), Err(ForceRefusal::Led(me)));
 
     // The two lost brokers return. They are a majority of their old configuration, and have an acknowledged record that
-    // the survivor lacks.
+    // the survivor lacks. They must still follow the survivor, and replace that record by the survivor's.
     lost.iter().for_each(|at| cluster.start(*at));
     cluster.update_sessions();
     cluster.move_to(&[0, 1, 2], 1);

@@ -8,7 +8,7 @@ use crate::ReplicaEvent;
 use crate::call::{Acks, PartitionAnswer, PartitionOp};
 use crate::testing::{World, at_ms, batch};
 
-/// A test fixture whose replica does not know yet that its epoch is durable.
+/// Creates a fixture whose replica has started but does not lead yet, because the writes of its election are held back.
 fn starting() -> Scene {
     let mut world = World::new(1);
     world.hold = true;

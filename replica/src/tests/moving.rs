@@ -51,7 +51,8 @@ impl Writer {
                     "{code:?}"
                 ),
                 Some(other) => panic!("{other:?}"),
-                // Do not keep waiting for every eighth record: the replica that got the produce may have crashed.
+                // Give up on every eighth record if it has no answer yet. The replica that got it may have crashed, and
+                // then never answers.
                 None if self.sent % 8 == 7 => {}
                 None => self.waiting = Some((token, value)),
             }
@@ -288,7 +289,7 @@ fn a_replica_outside_the_first_voters_neither_leads_nor_votes() {
     assert!(cluster.values(4) == ["a"]);
 }
 
-/// Stale metadata tells a replica to retire while it is still a member.
+/// Stale metadata tells a replica to stop and delete its data, although it is still a member. It must keep running.
 fn a_member_that_is_to_retire() {
     let mut cluster = scene(7, 0);
     cluster.write("a");
@@ -324,8 +325,10 @@ fn a_leader_that_retires_hands_over_first() {
 }
 
 /// A replica is removed with its records, then added back as a learner under the same leader, without a process
-/// restart. Its earlier acknowledgements must not count. If `lost` is set, its fetch responses are dropped for a while,
-/// and it must not become a voter meanwhile.
+/// restart.
+///
+/// Its earlier acknowledgements must not count. If `lost` is set, the leader's fetch responses to it are dropped for a
+/// while. It then holds no records, and must not become a voter.
 fn a_replica_comes_back(lost: bool) {
     let mut cluster = scene(9, 1);
     cluster.write("a");

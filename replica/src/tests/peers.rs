@@ -125,7 +125,8 @@ fn uncommitted_records_are_truncated() {
     assert_eq!(cluster.values(old), ["common", "new"]);
     cluster.write("more");
     cluster.run_until("agreement", Cluster::agree);
-    // Truncated records must not reappear after a power loss, even if their offsets would continue the log.
+    // The truncated records must not reappear after a power loss, even where their offsets follow on from the new end
+    // of the log.
     cluster.crash(old, CrashKind::Power);
     cluster.start(old);
     cluster.run_until("agreement", |cluster| cluster.view(old).leader().is_some() && cluster.agree());

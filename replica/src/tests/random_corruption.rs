@@ -15,7 +15,8 @@ struct History {
     seed: u64,
     cluster: Cluster,
     upkeep: Upkeep,
-    /// For each replica, the flushed offset at its last startup, which is certain to be in its write-ahead log.
+    /// For each replica, the flushed offset that its write-ahead log held at its last startup. The test corrupts only
+    /// records below this offset.
     flushed: [Offset; 3],
     /// The replica that may be corrupt.
     victim: Option<usize>,
@@ -84,8 +85,8 @@ impl History {
         self.cluster.start(at);
     }
 
-    /// Restarts failed replicas. A replica that has to truncate its log at a corrupt position is inactive until it
-    /// restarts.
+    /// Restarts the replicas that have dropped out of the consensus. That happens to a replica whose log had to be
+    /// truncated at a corrupt position.
     fn revive(&mut self) {
         self.cluster.run(5_000);
         for at in (0..3).filter(|at| !self.cluster.replica(*at).consensus().is_taking_part()).collect::<Vec<_>>() {
@@ -147,7 +148,8 @@ impl History {
         let mut warmed = 0;
         while from < end {
             match view.log.read(from, end, 1 << 20, true) {
-                // Load uncached records and retry, at most 100 times: the missing part of a truncated file never loads.
+                // Load uncached records and retry. Stop after 100 tries, since records that were cut off a file never
+                // load.
                 Ok(slice) if slice.cold.is_some() && warmed < 100 => {
                     warmed += 1;
                     slice.cold.into_iter().for_each(|job| job.run());

@@ -1,5 +1,5 @@
-//! Tests sealed segments that become corrupt while the replica runs. Either the scrub or a read for a follower finds
-//! the corruption, and the segment is repaired in place.
+//! Tests sealed segments that become corrupt while the replica runs. Either the scrub (the background check) or a read
+//! for a follower finds the corruption, and the segment is repaired in place.
 
 use std::path::Path;
 
@@ -79,7 +79,10 @@ fn the_scrub_finds_corruption_and_another_replica_repairs_it() {
     }
 }
 
-/// A follower was down. The records that it lacks are corrupt at the leader, and no scrub runs.
+/// A follower was down, and the records that it lacks are corrupt on the leader.
+///
+/// No background check runs, so the leader must notice the corruption when it serves the follower. The follower must
+/// still get intact records, and the leader's segment must be repaired.
 fn corrupt_records_that_a_follower_needs() {
     let mut cluster = written_with(22, 10, small_segments());
     let leader = cluster.leader().expect("a leader");
@@ -258,7 +261,8 @@ fn corruption_below_a_truncation() {
     let mut cluster = written_with(30, 7, config);
     let leader = cluster.leader().expect("a leader");
     cluster.isolate(leader, false);
-    // Fill the segment with records that only this replica has. The segment begins with records that all replicas have.
+    // The active segment begins with a record that all replicas have. Fill it up with records that only the isolated
+    // leader has, which it must truncate later.
     for n in 7..11 {
         cluster.produce(leader, batch(&[&format!("{n:0200}")]), Acks::All, Instant::NEVER);
     }

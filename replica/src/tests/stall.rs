@@ -16,7 +16,8 @@ fn other_leads(cluster: &Cluster, old: usize) -> bool {
     cluster.leader().is_some_and(|at| at != old && cluster.view(at).reports_latest())
 }
 
-/// A flush on the leader never completes.
+/// A flush on the leader hangs. After 3 s the leader must resign and fail the waiting produce. Once its disk works
+/// again, it must rejoin the in-sync set as a follower.
 fn a_hung_flush() {
     let mut cluster = Cluster::led(41, 3, small_segments(), 2);
     write(&mut cluster, 0);
@@ -121,7 +122,8 @@ fn write_for(cluster: &mut Cluster, ms: u64) -> (usize, BTreeSet<usize>) {
     (refused.count(), led)
 }
 
-/// Only the leader's disk is full.
+/// Only the leader's disk is full. It refuses writes for about 2 s and must then hand over. It may lead again only when
+/// its disk has space.
 fn a_full_leader() {
     let mut cluster = Cluster::led(45, 3, small_segments(), 2);
     write(&mut cluster, 0);

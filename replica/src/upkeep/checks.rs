@@ -18,19 +18,20 @@ use crate::state::State;
 pub(super) struct Check {
     /// The offset at which the check begins.
     at: Offset,
-    /// The position that the check has reached.
+    /// The position in the segment file at which the check continues. `None` before its first step.
     next: Option<ScrubPosition>,
     /// The quarantined offsets, which are not served until they have been checked.
     hidden: Option<Range<Offset>>,
     cause: DetectedBy,
-    /// When the corruption was first found, if the statistics already count it. `None` for a new suspicion.
+    /// Set if this check revisits corruption that was already found and counted in the statistics: when it was first
+    /// found. `None` for a new suspicion.
     counted_since: Option<Instant>,
 }
 
 /// The purpose of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Checking {
-    /// A step of the scrub.
+    /// A step of the scrub, the routine background search for corruption.
     Scrub,
     /// A check of the first suspected corruption in the queue.
     Suspicious,

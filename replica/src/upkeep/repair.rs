@@ -30,13 +30,14 @@ const PAUSE: Duration = Duration::from_secs(5);
 pub(super) struct Repair {
     segment: SegmentRepair,
     cause: DetectedBy,
-    /// The file position and offset of the next records to repair.
+    /// Where the repair continues: the byte position in the segment file, and the offset of the record that belongs
+    /// there.
     at: (u64, Offset),
     /// The token and deadline of the pending repair request.
     asked: Option<(u64, Instant)>,
     /// Records of a response that are not written yet.
     received: Option<Bytes>,
-    /// Whether it was already logged that no replica has sent the records.
+    /// Whether the error that no replica has these records was logged already. It is logged once per repair.
     is_reported: bool,
     /// The number of consecutive replicas that have failed to supply the records.
     refusals: usize,

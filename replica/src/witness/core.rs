@@ -204,7 +204,8 @@ impl Core for Witness {
                 out.push(ReplicaEffect::Answer { to: from, answer });
             }
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
-            // Ignore peers: a retired witness is about to discard its log position, so it must not report it.
+            // Ignore peers once the witness has been removed from the partition. It is about to discard its log
+            // position, so it must not vote or acknowledge with that position.
             ReplicaEvent::Peer { .. } if self.retired => {}
             ReplicaEvent::Peer { envelope, .. } => self.deliver(now, Event::Receive(*envelope), out),
             ReplicaEvent::SessionUp(peer) => self.deliver(now, Event::SessionUp(peer), out),
@@ -249,7 +250,8 @@ fn failure(write: Result<(), DiskError>) -> Option<DiskError> {
     write.err()
 }
 
-/// The Raft settings of a witness. Its log position is hard state, so it is acknowledged only once it is durable.
+/// The Raft settings of a witness. It stores its log position in the write-ahead log, and acknowledges a position only
+/// once that write is durable.
 fn settings(session_timeout: Duration) -> Settings {
     Settings { flush: FlushMode::Durable, session_timeout, ..Settings::default() }
 }

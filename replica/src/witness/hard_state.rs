@@ -1,4 +1,4 @@
-//! The hard state of a witness, which is all that it stores.
+//! Reads and writes a witness's state in the write-ahead log (its hard state). A witness stores nothing else.
 
 use millrace_mutation::mutation;
 use millrace_raft::{Configuration, EpochStart, Record, Restored};
@@ -29,7 +29,8 @@ pub(super) fn restored(hard_state: &HardState, first: Configuration) -> Restored
     }
 }
 
-/// The persisted log end offset, which the witness compares candidates against.
+/// The log end offset that the witness has persisted. It denies its vote to a candidate whose log ends earlier in the
+/// same epoch.
 #[mutation(ForgetWitnessEnd => 0)]
 fn remembered_end(hard_state: &HardState) -> Offset {
     hard_state.witness_end.unwrap_or(0)

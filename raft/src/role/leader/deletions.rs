@@ -10,9 +10,11 @@ use crate::quorum::nth_largest;
 use crate::state::State;
 
 impl Leader {
-    /// Raises the log start offset to that of a follower, so that deleted records do not come back. The follower
-    /// deleted committed records on the order of an earlier leader. This leader may have missed that deletion, since
-    /// elections compare only the ends of logs.
+    /// Raises the leader's log start offset if a follower reports a higher one, so that deleted records do not come
+    /// back.
+    ///
+    /// An earlier leader told that follower to delete the records. This leader may have missed the deletion and still
+    /// won, since elections compare only the ends of logs.
     #[mutation(LeadUndeleted)]
     pub(super) fn follow_deletions(&self, state: &mut State, out: &mut Vec<Effect>) {
         let agreeing = self.progress.values().filter(|progress| progress.has_deleted_from_this_log());
@@ -23,7 +25,10 @@ impl Leader {
     }
 
     /// Returns the offset below which all in-sync replicas and a majority of the voters have durably deleted the
-    /// records. Any later leader learns this offset from that majority before it reports its latest offset.
+    /// records.
+    ///
+    /// Any later leader hears from at least one voter of that majority, so it learns of the deletion before it reports
+    /// its latest offset to clients.
     pub(crate) fn deleted_everywhere(&self, state: &State) -> Offset {
         self.deleted_by_majority(state).min(self.deleted_by_in_sync(state))
     }

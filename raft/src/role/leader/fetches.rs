@@ -53,8 +53,8 @@ impl Leader {
     /// The answer to a fetch; `None` while the leader has no update for the follower.
     fn answer(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> Option<FetchResponse> {
         if !state.configuration().is_member(follower.key) {
-            // A non-member gets only the newer configuration, and no offsets. It may be a removed witness, which must
-            // not be ahead of the data replicas if it is added again.
+            // A non-member gets only the newer configuration, and no offsets. It may be a removed witness (a voter
+            // without records). Offsets could put it ahead of the data replicas, which is unsafe if it is added again.
             let response = || self.response(follower, request, FetchBody::NotLeader, state).with_members_alone();
             return state.has_newer_members(request).then(response);
         }
@@ -98,11 +98,12 @@ impl Leader {
         has_update.then_some(FetchBody::Records { upto, markers, spans: Vec::new() })
     }
 
-    /// Returns the offset up to which the log may be sent to replica `key`, or `None` if nothing may be sent yet. A
-    /// data replica gets the whole log. A witness has two limits (rule R14). First, every in-sync replica, including
-    /// the leader, must hold the offset durably, so that the witness can vote for any of them. Second, enough data
-    /// voters must hold the offset to form a majority with the witness. This keeps the witness from remembering records
-    /// that all other replicas may lack.
+    /// Returns the offset up to which the log may be sent to replica `key`, or `None` if nothing may be sent yet.
+    ///
+    /// A data replica gets the whole log. A witness, which votes but stores only offsets, has two limits (rule R14).
+    /// First, every in-sync replica, including the leader, must hold the offset durably, so that the witness can vote
+    /// for any of them. Second, enough data voters must hold the offset to form a majority with the witness. This keeps
+    /// the witness from remembering records that all other replicas may lack.
     #[mutation(WitnessAtOnce => Some(state.log.end()))]
     fn limit_for(&self, key: ReplicaKey, state: &State) -> Option<Offset> {
         let configuration = state.configuration();
@@ -180,8 +181,10 @@ fn reset(log: &Log) -> FetchBody {
     FetchBody::Reset { start: log.start(), below: log.epochs().newest_below(log.start()) }
 }
 
-/// Whether the follower can truncate to `end` without going below its log start offset. This fails only after a forced
-/// configuration, whose leader may lack records that other replicas have already deleted (rule R15).
+/// Whether the follower can truncate to `end` without going below its log start offset.
+///
+/// It always can, except after an operator has forced a configuration. The new leader may then lack records that the
+/// follower has already committed and deleted (rule R15).
 #[mutation(TruncateBelowStart => true)]
 fn can_truncate(request: &FetchRequest, end: Offset) -> bool {
     end >= request.log_start

@@ -19,8 +19,8 @@ pub(crate) struct InSync {
     full: BTreeSet<ReplicaKey>,
     provisional: BTreeSet<ReplicaKey>,
     provisional_until: Instant,
-    /// Voters that were just promoted and have not been in sync yet, each with the end of its grace period once that
-    /// has begun. They are no members.
+    /// Voters that were just promoted and have not joined the in-sync set yet. The value is the time at which the
+    /// leader stops expecting the voter, or `None` until `settle_expected` sets it.
     expected: BTreeMap<ReplicaKey, Option<Instant>>,
 }
 
@@ -42,18 +42,21 @@ impl InSync {
         self.full.iter().copied()
     }
 
-    /// The number of members, and of promoted voters that are about to become members.
+    /// The number of in-sync replicas, plus the newly promoted voters that are expected to join them.
     pub(super) fn len_with_expected(&self) -> usize {
         self.full.len() + self.provisional.len() + self.expected.keys().filter(|key| !self.contains(**key)).count()
     }
 
-    /// Notes that a learner has become a voter. The promotion can raise the number of copies that a record needs, one
-    /// fetch before the voter joins. A produce waits for that fetch instead of failing.
+    /// Notes that a learner has become a voter, and is expected to join the in-sync set with its next fetch.
+    ///
+    /// The promotion can raise the number of copies that a record needs. Until that fetch, too few replicas would then
+    /// be in sync. Counting the expected voter lets a produce request wait instead of failing.
     pub(super) fn expect(&mut self, key: ReplicaKey) {
         self.expected.insert(key, None);
     }
 
-    /// Stops expecting the voters that have joined, are gone, or have taken longer than a member may lag.
+    /// Stops expecting a promoted voter once it has joined the in-sync set, is no longer a data voter, is unreachable,
+    /// or has not joined within `lag_max`.
     fn settle_expected(&mut self, now: Instant, state: &State) {
         self.expected.retain(|key, until| {
             let is_late = *until.get_or_insert_with(|| now.after(state.settings().lag_max)) <= now;
@@ -153,8 +156,10 @@ impl Leader {
         holds_enough && self.newcomers.knows_its_vote(key, progress.configuration())
     }
 
-    /// Whether `matched` covers all committed records, which a replica needs to join the in-sync set. The high
-    /// watermark is not the threshold, because it may be unable to advance until this replica joins.
+    /// Whether `matched` covers all committed records, which a replica needs to join the in-sync set.
+    ///
+    /// The threshold is the commit offset. The high watermark may be far lower, because it may be unable to advance
+    /// until this replica joins.
     #[mutation(JoinBehind => self.commit.is_some())]
     fn reaches_commit(&self, matched: Offset) -> bool {
         self.commit.is_some_and(|commit| matched >= commit)

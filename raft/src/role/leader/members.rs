@@ -13,9 +13,9 @@ use crate::state::State;
 pub enum ChangeBlocked {
     /// This replica does not lead.
     NotLeader,
-    /// The last change is not durable yet, or leadership is being handed over.
+    /// The previous membership change is not durable yet, or leadership is being handed over.
     Busy,
-    /// The present voters do not yet hold everything that was committed.
+    /// The committed records are not yet on a majority of the current voters.
     Uncommitted,
     /// A majority of the voters has yet to acknowledge both the current configuration and the leader's epoch.
     Unknown,
@@ -110,9 +110,10 @@ impl Leader {
     }
 }
 
-/// Whether a majority of the voters that remain after a removal is reachable. Otherwise the removal would leave the
-/// partition without a leader, although enough voters are alive now. Earlier acknowledgements of an unreachable voter
-/// do not prove that it is alive.
+/// Whether a majority of the voters that remain after a removal is reachable. If not, the removal would cost a working
+/// partition its leader.
+///
+/// Checking the acknowledged offsets is not enough, since a voter may have failed after it acknowledged them.
 #[mutation(LeaveUnreachableMajority => true)]
 fn reaches_majority(next: &Configuration, state: &State) -> bool {
     let reachable = next.voters.iter().filter(|voter| state.is_reachable(voter.key)).count();

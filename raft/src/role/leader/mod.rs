@@ -34,7 +34,8 @@ pub(crate) struct Leader {
     start: Offset,
     /// When this replica became the leader.
     since: Instant,
-    /// The greatest offset that a majority was seen to hold in this epoch.
+    /// The commit offset: the greatest offset that a majority has acknowledged in this epoch. `None` until a majority
+    /// has acknowledged the start of the epoch.
     commit: Option<Offset>,
     /// The replicas that have fetched in this epoch.
     progress: BTreeMap<ReplicaKey, Progress>,
@@ -57,7 +58,8 @@ pub(crate) struct Resignation {
 }
 
 impl Leader {
-    /// The leader of the epoch that begins at `start`. `members` is the configuration as reissued in that epoch.
+    /// The leader of the epoch that begins at `start`. `members` is the current configuration, stamped with that epoch.
+    /// `electors` lists the voters of a unanimous election, and is otherwise empty.
     pub(crate) fn new(
         now: Instant,
         start: Offset,
@@ -101,8 +103,10 @@ impl Leader {
         !self.electors.is_empty()
     }
 
-    /// Whether `voter` took part in this leader's unanimous election and has not restarted since. The election gave up
-    /// only the records lost before it. A later restart may have lost records acknowledged in this epoch (rule R13).
+    /// Whether `voter` took part in this leader's unanimous election and has not restarted since.
+    ///
+    /// Such a voter need not recover the records that it lost before the election, since the election gave them up. A
+    /// voter that has restarted since may also have lost records of this epoch, and must recover those (rule R13).
     #[mutation(UnanimousRecoversLater => self.electors.contains_key(&voter.key))]
     fn was_elected_by(&self, voter: ReplicaInstance) -> bool {
         self.electors.get(&voter.key) == Some(&voter.incarnation)

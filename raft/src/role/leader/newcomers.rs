@@ -49,9 +49,11 @@ impl Newcomers {
     }
 }
 
-/// Returns the learners and the witness. A new leader ignores their acknowledgements until they report its
-/// configuration, since they may have missed the change that an earlier leader made to add them. A learner may still
-/// act as the witness, or may have discarded its log. The witness may still act as a data replica.
+/// Returns the learners and the witness. A new leader ignores their acknowledgements until they report the leader's
+/// configuration.
+///
+/// An earlier leader gave them their roles, and they may have missed that change. So a learner may still act as the
+/// witness, or may have discarded its log. The witness may still act as a data replica.
 #[mutation(TrustLearners => Vec::new())]
 fn untrusted(members: &Configuration) -> Vec<ReplicaKey> {
     members.members().filter(|key| !members.is_data_voter(*key)).collect()

@@ -149,8 +149,10 @@ impl Progress {
         self.lag.map_or(Instant::NEVER, |lag| lag.since.after(lag_max))
     }
 
-    /// Whether the replica's log matches the leader's up to the replica's log start offset. Only then may the leader
-    /// delete up to that offset (rule R21).
+    /// Whether the replica's log matches the leader's up to the replica's log start offset.
+    ///
+    /// Only then has the replica deleted the same records that the leader holds, so the leader may delete them too
+    /// (rule R21).
     #[mutation(FollowOtherDeletions => true)]
     pub(super) fn has_deleted_from_this_log(&self) -> bool {
         self.matched >= Some(self.log_start)

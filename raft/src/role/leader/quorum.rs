@@ -26,9 +26,10 @@ impl Leader {
         with_majority.map_or(Instant::NEVER, |at| at.after(state.settings().session_timeout * 3 / 2))
     }
 
-    /// Whether so many voters are recovering that the start of the epoch cannot be committed. This is a deadlock: their
-    /// recovery needs a commit offset, and a commit needs their acknowledgements. A unanimous election resolves the
-    /// deadlock (rule R13).
+    /// Whether so many voters are recovering lost records that the start of the epoch cannot be committed.
+    ///
+    /// This is a deadlock. A voter needs a commit offset to finish its recovery, but its acknowledgements do not count
+    /// towards a commit until it has finished. The leader resigns, so that a unanimous election resolves it (rule R13).
     #[mutation(StayUncommittable => false)]
     pub(super) fn cannot_commit(&self, state: &State) -> bool {
         let configuration = state.configuration();

@@ -67,8 +67,10 @@ impl Leader {
     }
 
     /// The in-sync replicas that could take over as leader. The most caught-up one comes first, since appends pause
-    /// until the successor has the whole log. Ties keep the order of the configuration, which differs between
-    /// partitions, so a stopping broker spreads its partitions over several brokers.
+    /// until the successor has the whole log.
+    ///
+    /// Ties keep the order of the configuration. That order differs between partitions, so a stopping broker spreads
+    /// its partitions over several brokers.
     pub(crate) fn successors(&self, state: &State) -> Vec<ReplicaKey> {
         let others = state.configuration().data_voters().filter(|key| *key != state.key());
         let in_sync: Vec<ReplicaKey> = self.in_sync.full().collect();

@@ -81,8 +81,10 @@ impl Leader {
         self.in_sync.len_with_expected() >= copies_needed(state)
     }
 
-    /// Whether the high watermark has reached the start of the epoch. Until then, it may be lower than an offset that
-    /// another leader has reported (rule R19).
+    /// Whether the high watermark has reached the start of the epoch.
+    ///
+    /// Until then, the high watermark may be lower than one that an earlier leader reported, so clients would see the
+    /// latest offset go back (rule R19).
     #[mutation(ReportLatestEarly => true)]
     pub(crate) fn knows_latest(&self, state: &State) -> bool {
         state.log.high_watermark() >= self.start

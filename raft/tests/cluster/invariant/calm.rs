@@ -1,4 +1,5 @@
-//! I13: without faults, the first leader that commits is never replaced. Split votes before its election are allowed.
+//! I13: without faults, the first leader that commits is never replaced. Elections may fail before that leader is
+//! elected.
 
 use super::Checked;
 use crate::world::World;

@@ -1,6 +1,6 @@
 //! I19: if two configurations can both still elect a leader, any majority of one overlaps any majority of the other.
 //!
-//! A configuration can elect a leader while a majority of its voters knows no newer one.
+//! A configuration can still elect a leader as long as a majority of its voters has not stored a newer configuration.
 
 use millrace_raft::Configuration;
 

@@ -1,4 +1,4 @@
-//! I9: the incarnation of a directory grows with each start.
+//! I9: each process that starts on a data directory has a higher incarnation number than the process before it.
 
 use super::{Checked, Ghost};
 use crate::host::Host;

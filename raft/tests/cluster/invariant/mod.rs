@@ -44,7 +44,7 @@ use crate::world::World;
 pub(crate) struct Ghost {
     /// The leader of each epoch.
     pub(crate) leaders: BTreeMap<LeaderEpoch, ReplicaKey>,
-    /// The value of each record, and the epoch of the record before it.
+    /// For each record, identified by offset and epoch: its value, and the epoch of the preceding record.
     records: BTreeMap<(Offset, LeaderEpoch), (u64, LeaderEpoch)>,
     starts: BTreeMap<LeaderEpoch, Offset>,
     /// The committed records, with the epoch in which each was committed first.
@@ -55,7 +55,7 @@ pub(crate) struct Ghost {
     pub(crate) acked: BTreeMap<Offset, (LogRecord, LeaderEpoch)>,
     high_watermarks: BTreeMap<LeaderEpoch, Offset>,
     incarnations: BTreeMap<ReplicaKey, u64>,
-    /// The votes for each candidate in each epoch, and whether the voter was recovering then.
+    /// For each candidate and epoch: the voters that granted their vote, and whether each was recovering then.
     votes: BTreeMap<(ReplicaKey, LeaderEpoch), BTreeMap<ReplicaKey, bool>>,
     /// For each epoch, the offset up to which its leader may have acknowledged DeleteRecords requests.
     deleted: BTreeMap<LeaderEpoch, Offset>,

@@ -1,4 +1,5 @@
-//! I7: a replica that is recovering does not lead and is not in sync. Its vote counts only if all data voters vote.
+//! I7: a recovering replica, which may have lost acknowledged records, does not lead and is not in sync. Its vote
+//! counts only if all data voters vote.
 
 use millrace_raft::{Effect, Message, Raft, RoleKind, Status, UncleanRecovery};
 use millrace_types::LeaderEpoch;

@@ -1,4 +1,5 @@
-//! I12: the witness is never ahead of an in-sync replica, so it can vote for whichever in-sync replica survives.
+//! I12: the witness (a voter without records) is never ahead of an in-sync replica, so it can vote for whichever
+//! in-sync replica survives.
 
 use millrace_raft::RoleKind;
 
@@ -27,8 +28,8 @@ pub(super) fn check(world: &World) -> Checked {
         }
         let durable = world.hosts[world.index(key)].disk.durable.end() >= held.position.offset;
         let known = (held.acknowledged.epoch, held.acknowledged.offset);
-        // If the whole log is on disk, use its end instead of the acknowledged position. After a restart, Raft learns
-        // of recovery's flush only one step later.
+        // If the whole log is on disk, use its end instead of the acknowledged position. Right after a restart that
+        // position is too low: recovery has flushed the log, but Raft learns so only in the next step.
         let holds = if durable { (held.position.epoch, held.position.offset) } else { known };
         let behind = holds < (reported.position.epoch, reported.position.offset);
         if behind && held.epoch == status.epoch && !held.recovering {
