@@ -1,4 +1,4 @@
-//! Calls between the cores of a broker, and their answers.
+//! Calls between the cores (state machines) of a broker, and their answers.
 
 use millrace_coordinator::{GroupRequest, GroupResponse};
 use millrace_metadata::{Command, CommandResult};
@@ -10,7 +10,7 @@ use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
 pub enum Call {
     /// A call to the replica of a partition on this broker.
     Partition(TopicPartition, PartitionOp),
-    /// A call to the coordinator hosted by this partition of `__consumer_offsets`.
+    /// A call to a group coordinator. The number is the coordinator's partition of `__consumer_offsets`.
     Group(i32, GroupRequest),
     /// A call to the metadata store.
     Metadata(Command),

@@ -19,7 +19,7 @@ const WARNING_INTERVAL_MS: i64 = 60_000;
 /// The state that all client connections of one broker share. Each connection gets a reference when it is created.
 #[derive(Debug)]
 pub struct FrontState {
-    /// Metadata image and partition views.
+    /// The current cluster metadata, and read-only views of this broker's replicas.
     pub directory: Arc<Directory>,
     /// The broker's settings.
     pub settings: Arc<Settings>,

@@ -1,7 +1,8 @@
 //! The Kafka protocol layer of a broker: connections, one file per Kafka API key, fetch sessions, groups and the
 //! metadata store.
 //!
-//! This crate uses no actix, sockets or clocks. The broker hosts these cores in actors, the simulator in a scheduler.
+//! This crate uses no actix, sockets or clocks. Its parts are state machines, called cores. The broker runs them in
+//! actors, and the simulator runs them in its scheduler.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,7 @@
-//! The broker's log levels, which Kafka's tools can view and change at runtime (KIP-412). This module only stores the
-//! levels. The host does the filtering, and is notified of every change.
+//! The broker's log levels, which Kafka's tools can view and change at runtime (KIP-412).
+//!
+//! This module only stores the levels. The process that embeds this crate filters the log lines, and is called back on
+//! every change.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -58,7 +60,7 @@ impl Level {
 /// parent module.
 pub type Levels = BTreeMap<String, Option<Level>>;
 
-/// The host's function that receives the levels after each change.
+/// The callback that receives all levels after each change, and applies them to the log output.
 pub type Apply = Box<dyn Fn(&Levels) + Send>;
 
 /// The loggers of the process.

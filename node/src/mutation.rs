@@ -4,14 +4,16 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// The target voters use each broker's original data directory instead of its current one.
+    /// A partition's intended voters are identified by each broker's original data directory instead of its current
+    /// one.
     TargetOfFirstDirectories,
-    /// Replicas are not notified that a broker has another data directory.
+    /// Replicas are not notified when a broker registers a new data directory.
     RetargetNobody,
     /// A replica is told to retire as soon as a reassignment away from its broker starts, instead of when the
     /// reassignment completes.
     RetireBeforeDone,
-    /// A replica is told to retire only once, even if it could not yet find out that it is no longer a member.
+    /// A replica is told only once to retire. If it cannot reach the leader then to confirm its removal, it may stay
+    /// forever.
     RetireOnce,
     /// A metadata command is answered, and its image published, before its entry is durable.
     AnswerMetadataBeforeDurable,

@@ -1,5 +1,5 @@
-//! Generates producer ids without allocating blocks through the metadata log. The upper bits hold the broker id and its
-//! start number, the lower bits a counter.
+//! Generates producer ids without allocating blocks through the metadata log. An id consists of the broker id, the
+//! number of times that broker has started (its start number), and a counter.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -2,9 +2,10 @@
 //! shared.
 //!
 //! Many clients that start or reconnect together ask for the same thousands of partitions within a second. One such
-//! response takes tens of milliseconds to build, and a copy for each client would take gigabytes. So one thread at a
-//! time builds the response to a [`Question`], and the broker keeps it. The cached response serves all clients that
-//! asked before the build started, and all that ask while the directory has not changed.
+//! response takes tens of milliseconds to build, and a copy for each client would take gigabytes. So only one thread at
+//! a time builds the response for a cache key ([`Question`]), and the broker keeps the result. The cached response
+//! serves all requests that arrived before its build started. If it depends only on the `Directory` (metadata and
+//! leaders), it also serves later requests until the `Directory` changes.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -40,7 +41,7 @@ pub(crate) struct Question {
     pub(crate) request: Bytes,
 }
 
-/// The logical time and the directory generation at which a request arrived.
+/// When a request arrived: the cache's logical time, and the `Directory`'s change counter (its generation).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Asked {
     moment: u64,
@@ -54,8 +55,8 @@ struct Kept {
     body: Frame,
     /// The logical time at which the build of this response started.
     begun: u64,
-    /// The directory's generation when the build started; `None` when the response also depends on state outside the
-    /// directory.
+    /// The `Directory`'s change counter when the build started. `None` if the response also depends on other state,
+    /// such as log sizes.
     generation: Option<u64>,
     /// Whether the response was used since the last [`Responses::sweep`].
     used: bool,
@@ -97,8 +98,10 @@ impl Responses {
     }
 
     /// Returns the cached response for `question` if it is recent enough; otherwise calls `build` and caches the
-    /// result. Concurrent calls for the same question take turns. `generation` returns the directory's current
-    /// generation, or `None` if the response also depends on state outside the directory.
+    /// result. Concurrent calls for the same question take turns.
+    ///
+    /// `generation` returns the `Directory`'s current change counter, or `None` if the response also depends on other
+    /// state.
     pub(crate) fn find_or_build(
         &self,
         question: &Question,
@@ -111,8 +114,8 @@ impl Responses {
         if let Some(body) = self.find(question, asked) {
             return Ok(body);
         }
-        // Read the clock and the generation before building. If the state changes during the build, later requests then
-        // treat the response as stale.
+        // Read the clock and the generation before building, not after. The state may change during the build, and
+        // requests that arrive after such a change must treat this response as stale.
         let (begun, generation) = (self.next_moment(), generation());
         let body = build()?;
         self.keep(Kept { question: question.clone(), body: body.clone(), begun, generation, used: true });

@@ -14,7 +14,7 @@ use millrace_types::{BrokerId, Incarnation};
 pub struct Settings {
     /// This broker's id.
     pub broker_id: BrokerId,
-    /// The sequence number of this process start on the broker's data directory.
+    /// How many times a broker process has started on this data directory, including this start.
     pub incarnation: Incarnation,
     /// The absolute path of the data directory, as DescribeLogDirs returns it.
     pub log_dir: String,
@@ -111,8 +111,8 @@ impl Limits {
     }
 }
 
-/// Total and free space of the disk that holds the data directory. A core cannot query the disk, so the host refreshes
-/// the figures at an interval, from a storage thread.
+/// Total and free space of the disk that holds the data directory. Request handlers must not block on the disk, so a
+/// storage thread refreshes the figures at an interval.
 #[derive(Debug, Default)]
 pub struct DiskSpace {
     total: AtomicU64,

@@ -13,8 +13,8 @@ use crate::wire::{self, WireError};
 /// The API `AlterConfigs`.
 pub(super) const API: Api = Api { key: ApiKey::AlterConfigs, min: 0, advertised_min: 0, max: 2, handle };
 
-/// How long to wait for the change to be applied. The request has no timeout field, so this uses Kafka's inter-broker
-/// request timeout.
+/// How long to wait for the change to be applied. The request has no timeout field, so the value is Kafka's
+/// inter-broker request timeout.
 pub(super) const TIMEOUT_MS: i32 = 30_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {

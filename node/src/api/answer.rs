@@ -22,8 +22,8 @@ pub(super) enum Source {
     /// The response depends only on the `Directory` (metadata image and partition views), and is valid until that
     /// changes.
     Directory,
-    /// The response also depends on state whose changes the response cache cannot detect, such as log sizes. It is
-    /// valid only for requests that arrived before the build started.
+    /// The response also depends on state such as log sizes, which can change without the response cache noticing. So
+    /// the response is valid only for requests that arrived before its build started.
     Moment,
 }
 
@@ -71,8 +71,11 @@ impl fmt::Debug for BuildJob {
 }
 
 impl Context<'_> {
-    /// Builds a response with `make`: inline if it has fewer than [`LARGE`] items (`size`), otherwise in a job for a
-    /// worker thread. Large responses are cached by API, version, listener and the bytes that `request` returns.
+    /// Builds a response with `make`. `size` is its estimated number of items. Below [`LARGE`] items, the response is
+    /// built at once; otherwise the result is a job for a worker thread.
+    ///
+    /// Large responses are cached. The cache key is the API, the version, the listener and the bytes that `request`
+    /// returns.
     pub(super) fn answer<R: Encodable>(
         &self,
         (api, size, source): (ApiKey, usize, Source),
@@ -91,8 +94,10 @@ impl Context<'_> {
         Ok(self.build(asked, source, move || (question, make)))
     }
 
-    /// Like [`Context::answer`] with `Source::Directory`, for a request that is itself large. `prepare` returns the
-    /// request's canonical form and a function that builds the response. Both functions run on a worker thread.
+    /// Like [`Context::answer`] with `Source::Directory`, for a request that is itself large.
+    ///
+    /// `prepare` returns two things: bytes that identify the request in the response cache, and a function that builds
+    /// the response. Both `prepare` and that function run on a worker thread.
     pub(super) fn answer_large_request<R: Encodable, M: FnOnce(&Context<'_>) -> R>(
         &self,
         api: ApiKey,

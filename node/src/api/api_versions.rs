@@ -30,8 +30,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     cx.reply(&features::tell(response(ErrorCode::None, APIS.iter().map(range).collect()), cx.version))
 }
 
-/// Answers a client whose `ApiVersions` version is too new. The response lists the supported versions in the oldest
-/// encoding, which every client can read.
+/// Answers a client whose `ApiVersions` version is too new. The response lists the supported versions of this API. It
+/// is encoded as version 0, which every client can read.
 fn unsupported() -> Result<Step, WireError> {
     let response = response(ErrorCode::UnsupportedVersion, vec![range(&API)]);
     Ok(Step::Reply(wire::encode_body(&response, 0)?))

@@ -49,8 +49,10 @@ pub(super) struct Named {
     pub(super) name: StrBytes,
 }
 
-/// Returns each resource's outcome, in request order. In `slots`, `Some` is an outcome that was decided without the
-/// `SetConfigs` command; each `None` is filled from `result`, the result of that command.
+/// Returns each resource's outcome, in request order.
+///
+/// `slots` has one entry per resource. `Some` is an outcome that the handler already knew, such as a parse error.
+/// `None` marks a resource that was sent in the `SetConfigs` command; its outcome is taken from `result`.
 pub(super) fn merge(slots: Vec<(Named, Option<Outcome<()>>)>, result: CommandResult) -> Vec<(Named, Outcome<()>)> {
     let (mut outcomes, error) = match result {
         CommandResult::SetConfigs(outcomes) => (outcomes.into_iter(), None),

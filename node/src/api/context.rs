@@ -1,4 +1,5 @@
-//! The context passed to a request handler, with methods for calling other cores.
+//! The context passed to a request handler, with methods for calling other cores (replicas, group coordinators and the
+//! metadata store).
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ use crate::wire::{self, WireError};
 pub struct Context<'a> {
     /// The time of this step.
     pub now: Now,
-    /// Metadata image and partition views.
+    /// The current cluster metadata, and read-only views of this broker's replicas.
     pub directory: &'a Arc<Directory>,
     /// The broker's settings.
     pub settings: &'a Settings,
@@ -33,7 +34,7 @@ pub struct Context<'a> {
     pub client_id: &'a str,
     /// The state that all connections of the broker share.
     pub shared: &'a Arc<FrontState>,
-    /// The calls and jobs of this step; the connection core turns them into effects.
+    /// The calls and jobs that the handler has queued in this step. The connection hands them to its host afterwards.
     pub(crate) out: &'a mut Outbox,
 }
 
@@ -51,8 +52,10 @@ impl Context<'_> {
         self.call(Call::Partition(partition, op))
     }
 
-    /// Calls another core; the answer arrives under the returned token. Successive calls get consecutive tokens, unless
-    /// the handler takes a token for something else in between, such as a watch or a job.
+    /// Sends `call` to another core, and returns the token that its answer will carry.
+    ///
+    /// Successive calls get consecutive tokens, unless the handler takes a token for something else in between, such as
+    /// a watch or a job.
     pub fn call(&mut self, call: Call) -> u64 {
         let token = self.out.token();
         self.out.calls.push((token, call));
@@ -74,10 +77,12 @@ impl Context<'_> {
         self.out.given_up.push(token);
     }
 
-    /// Asks the replica to report when its high watermark exceeds `beyond`, unless `partition` is already watched. The
-    /// watch belongs to the connection and outlives this request: when it fires, [`advanced`](super::Waiting::advanced)
-    /// is called on whichever request is waiting. Returns `false` if the replica has refused a watch since the last
-    /// fetch began.
+    /// Sets a watch: asks the replica to report when its high watermark exceeds `beyond`. Does nothing if `partition`
+    /// is already watched.
+    ///
+    /// The watch belongs to the connection and outlives this request. When it fires,
+    /// [`advanced`](super::Waiting::advanced) is called on whichever request is waiting. Returns `false` if the replica
+    /// has refused a watch since the last fetch began.
     pub(crate) fn watch(&mut self, partition: TopicPartition, beyond: Offset) -> bool {
         if self.connection.watches.is_refused(&partition) {
             return false;

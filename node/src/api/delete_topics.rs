@@ -1,7 +1,8 @@
 //! `DeleteTopics` (key 20): deletes topics by name, from version 6 on also by id (KIP-516).
 //!
 //! When a broker applies the deletion, it tells its group coordinators to delete the topics' committed offsets
-//! ([`crate::metadata_store::MetadataEffect::ForgetTopics`]). This broker does so before it responds.
+//! ([`crate::metadata_store::MetadataEffect::ForgetTopics`]). The broker that serves the request tells its coordinators
+//! before it responds.
 
 use bytes::Bytes;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -67,8 +68,8 @@ fn wanted(request: &DeleteTopicsRequest) -> (Vec<TopicRef>, Vec<DeletableTopicRe
     (topics, results)
 }
 
-/// Replaces `TOPIC_DELETION_DISABLED` with `INVALID_REQUEST` below version 3, whose clients do not know the former
-/// code.
+/// Replaces `TOPIC_DELETION_DISABLED` with `INVALID_REQUEST` below version 3, because older clients do not know
+/// `TOPIC_DELETION_DISABLED`.
 fn before_disabled(version: i16, error: ItemError) -> ItemError {
     if version < 3 && error.code == ErrorCode::TopicDeletionDisabled {
         return ItemError::new(ErrorCode::InvalidRequest, error.message);

@@ -34,8 +34,10 @@ struct Wanted {
     documentation: bool,
 }
 
-/// The approximate number of config keys per resource, used to estimate whether the response is large. The threshold
-/// counts partitions, and one key takes about as much space as one partition.
+/// The approximate number of config keys per resource, used to estimate the size of a response.
+///
+/// The size from which a worker thread builds a response is measured in partitions. One key takes about as much space
+/// as one partition, so each key counts as one.
 const KEYS: usize = 32;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {

@@ -36,7 +36,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 /// The requested groups, split up by the coordinator that must be asked about them.
 struct Plan {
     groups: Vec<GroupId>,
-    /// The positions of the groups in the request, by partition of `__consumer_offsets`.
+    /// For each partition of `__consumer_offsets`: the indexes in `groups` of the groups that it stores.
     asked: BTreeMap<i32, Vec<usize>>,
     /// The index in `groups` and the error code of each group that has no coordinator.
     refused: Vec<(usize, ErrorCode)>,

@@ -3,10 +3,10 @@
 //! Millrace has no controller quorum and no topic `__cluster_metadata`. For Kafka's tools, the response maps the
 //! metadata log to Kafka's terms:
 //!
-//! - The voters are the acceptors, and the observers are the other registered brokers.
+//! - The voters are the acceptors: the brokers that vote on metadata entries. All other brokers are observers.
 //! - The leader is the broker that answers, since every broker serves admin requests. Kafka's tools look the leader up
 //!   among the voters, so an observer names an acceptor instead.
-//! - An offset of the log is a metadata epoch, since every entry takes one.
+//! - The offsets are metadata epochs, since each entry of the metadata log raises the epoch by one.
 
 use bytes::Bytes;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
@@ -82,8 +82,9 @@ fn partition(cx: &Context<'_>, image: &Image) -> PartitionData {
     let leader = voters.min_by_key(|id| (*id != me, !cx.directory.is_reachable(*id), *id)).unwrap_or(me);
     let replica =
         |Acceptor { broker, directory }: Acceptor| {
-            // The metadata epoch is reported as the log end offset. This broker knows only its own epoch, so other brokers
-            // get -1. The leader gets it too, because tools compute the lag from the leader's offset.
+            // The metadata epoch is reported as the log end offset. This broker knows only its own epoch, so it reports
+            // -1 for other brokers. The exception is the broker named as leader: tools compute the lag from the
+            // leader's offset, so this broker reports its own epoch there too.
             let is_known = broker == me || broker == leader;
             let mut state = ReplicaState::default()
                 .with_replica_id(BrokerId(broker.0))
@@ -98,7 +99,7 @@ fn partition(cx: &Context<'_>, image: &Image) -> PartitionData {
     let data = PartitionData::default()
         .with_partition_index(PARTITION)
         .with_leader_id(BrokerId(leader.0))
-        // The metadata log has no leader epochs, so every restart of this broker counts as a new one.
+        // The metadata log has no leader epochs, so report the number of times this broker has started instead.
         .with_leader_epoch(i32::try_from(cx.settings.incarnation).unwrap_or(i32::MAX))
         .with_high_watermark(epoch)
         .with_current_voters(image.acceptors().iter().copied().map(replica).collect())

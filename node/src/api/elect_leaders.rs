@@ -110,7 +110,7 @@ fn named(
 }
 
 /// Asks the partition's leader to hand over to the preferred replica. Returns an error code instead if the election is
-/// unnecessary or impossible, which is always so for an unclean election.
+/// unnecessary or impossible. An unclean election always gets an error code.
 fn elect(cx: &mut Context<'_>, topic: &Topic, number: i32, election: Election, deadline: Instant) -> Outcome {
     let Some(assignment) = topic.assignment(number) else {
         return Outcome::Known(ErrorCode::UnknownTopicOrPartition);
@@ -131,7 +131,8 @@ fn elect(cx: &mut Context<'_>, topic: &Topic, number: i32, election: Election, d
     }
 }
 
-/// Returns a partition's entry in the response. While the election is in progress, the entry holds a timeout error.
+/// Returns a partition's entry in the response. If the election is still in progress, the entry holds a timeout error,
+/// which the election's result replaces later.
 fn partition(number: i32, election: Election, outcome: Outcome) -> PartitionResult {
     let error = match outcome {
         Outcome::Known(error) => error,

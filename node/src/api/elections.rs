@@ -12,8 +12,8 @@ use super::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
 use crate::wire::WireError;
 
-/// How much longer a request may wait for an election once a later request's response is ready and queued behind it.
-/// This is twice the usual duration of an election.
+/// The longest time that a request keeps waiting for an election while it blocks the finished response of a later
+/// request on its connection. This is twice the usual duration of an election.
 const HELD_UP: Duration = Duration::from_millis(50);
 
 /// Whether the frame is a request that looks up partition leaders. Such a request should be answered from the newest
@@ -53,7 +53,7 @@ pub(super) fn after(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handl
 #[derive(Debug)]
 pub(super) struct Wait {
     asked: LeaderQuery,
-    /// Token of the current wait.
+    /// The token of the answer that will report the end of an election.
     token: u64,
     until: Instant,
     /// The deadline at which the request stops waiting, even if elections are still in progress.

@@ -1,9 +1,11 @@
 //! `Fetch` (key 1): returns record batches from many partitions, with long poll and incremental sessions (KIP-227).
 //!
-//! A fetch reads the partitions' published views and returns slices of the memory-mapped segments, without messaging
-//! the replicas. Only if it finds too few records does it register watches with the replicas and wait. In a session, a
-//! partition with no new records stays watched, and fetches skip it until its high watermark moves. Idle partitions in
-//! a session therefore add nothing to the cost of a fetch.
+//! A fetch sends no message to the replicas. It reads the read-only view that each replica publishes, and returns
+//! slices of the memory-mapped segments. If it finds too few records, it sets watches and waits. A watch asks a replica
+//! to report when its high watermark moves.
+//!
+//! In a session, a partition with no new records stays watched, and fetches skip it until its high watermark moves.
+//! Idle partitions in a session therefore add nothing to the cost of a fetch.
 
 mod open;
 mod read;

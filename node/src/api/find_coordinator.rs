@@ -2,8 +2,8 @@
 //!
 //! Millrace has no transactions, so a transactional producer should fail at once instead of retrying until it times
 //! out. From version 4 on, it gets `UNSUPPORTED_VERSION`, which the Java client and franz-go treat as fatal. Older
-//! versions get `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`, because librdkafka uses version 2 and retries on almost every
-//! other code. In both cases the error message gives the real reason.
+//! versions get `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`. That code is for librdkafka, which uses version 2 and retries
+//! on almost every other code. In both cases the error message gives the real reason.
 
 use bytes::Bytes;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;

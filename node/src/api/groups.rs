@@ -30,7 +30,8 @@ fn partition_for(group: &str, partitions: i32) -> Option<i32> {
     hash.checked_abs().unwrap_or(0).checked_rem(partitions)
 }
 
-/// Sends a request to one coordinator; `finish` builds the response from its answer.
+/// Sends `request` to the coordinator of `group`. `finish` gets the API version and the answer, and builds the
+/// response.
 pub(super) fn ask<F>(cx: &mut Context<'_>, group: &str, request: GroupRequest, finish: F) -> Result<Step, WireError>
 where
     F: FnOnce(i16, Answered) -> Result<Frame, WireError> + Send + 'static,
@@ -43,8 +44,8 @@ where
     }
 }
 
-/// Sends requests to several coordinators. `finish` builds the response from their answers, which are in the order of
-/// the calls.
+/// Sends each request in `calls` to the coordinator of the given `__consumer_offsets` partition. `finish` gets the API
+/// version and the answers, in the order of `calls`, and builds the response.
 pub(super) fn gather<F>(cx: &mut Context<'_>, calls: Vec<(i32, GroupRequest)>, finish: F) -> Result<Step, WireError>
 where
     F: FnOnce(i16, Vec<Answered>) -> Result<Frame, WireError> + Send + 'static,
@@ -95,7 +96,7 @@ pub(super) fn distinct<T: Ord + Clone>(values: impl IntoIterator<Item = T>) -> V
     values.into_iter().filter(|value| seen.insert(value.clone())).collect()
 }
 
-/// Copies a string of a request, so that it can outlive the frame.
+/// Copies a string of a request, so that keeping the string does not keep the request's whole buffer in memory.
 pub(super) fn text(value: &StrBytes) -> Arc<str> {
     Arc::from(&**value)
 }

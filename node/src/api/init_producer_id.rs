@@ -30,7 +30,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 /// Returns the producer id and epoch to use.
 ///
 /// A non-transactional producer always gets a fresh producer id with epoch 0, even if it sends its previous id. The
-/// broker does not track such producers' epochs, so only a fresh id is sure not to clash with batches still in flight.
+/// broker does not track the epochs of such producers. If it reused the id, new batches could clash with old ones that
+/// are still in flight.
 fn init(cx: &Context<'_>, request: &InitProducerIdRequest) -> Result<(ProducerId, i16), ErrorCode> {
     match &request.transactional_id {
         Some(id) if id.is_empty() => return Err(ErrorCode::InvalidRequest),

@@ -20,9 +20,11 @@ pub(super) struct LeaderEndpoint {
 }
 
 impl Leaders {
-    /// Returns the current leader of `partition` and its epoch, if that epoch is later than `known`, the client's
-    /// epoch. Returns `None` if `error` is `NOT_LEADER_OR_FOLLOWER` and the leader is this broker, since the response
-    /// would contradict itself.
+    /// Returns the current leader of `partition` and its epoch, and remembers the leader for `endpoints`.
+    ///
+    /// Returns `None` unless the leader's epoch is later than `known`, the epoch that the client sent. Also returns
+    /// `None` if `error` is `NOT_LEADER_OR_FOLLOWER` and the leader is this broker, since the response would contradict
+    /// itself.
     pub(super) fn current(
         &mut self,
         cx: &Context<'_>,

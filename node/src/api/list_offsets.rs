@@ -52,8 +52,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let partitions = || request.topics.iter().flat_map(|topic| &topic.partitions);
     let size = partitions().count();
     // A large request for only earliest and latest offsets reads no records, so a worker thread can build its response.
-    // The response cache cannot detect log growth, so the response is shared only by requests that arrived before its
-    // build started.
+    // The response cache cannot detect that a log has grown. So `Source::Moment` reuses the response only for requests
+    // that arrived before its build started.
     if size >= LARGE && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL)) {
         let answered = cx.answer(
             (API.key, size, Source::Moment),
@@ -77,7 +77,8 @@ type Place = (usize, usize);
 struct Listing {
     request: ListOffsetsRequest,
     response: ListOffsetsResponse,
-    /// Pending page-cache reads, from token to the partition's place in the request and its number of attempts.
+    /// The page-cache reads in progress, by token. Each value is the partition's place in the request, and the number
+    /// of reads started for that partition.
     warming: BTreeMap<u64, (Place, u32)>,
     /// Partitions queued for a page-cache read.
     cold: VecDeque<Place>,
@@ -230,8 +231,8 @@ fn find(
     let hidden = view.hides(end);
     let readable = end.min(view.readable_end());
     let epoch_at = |offset: Offset| log.epoch_at(offset).unwrap_or(epoch);
-    // The log start offset is always known. All other lookups need a reliable high watermark, which a new leader has
-    // only once the start of its epoch is committed (KIP-207).
+    // The log start offset is always known. All other lookups depend on the high watermark. A new leader's high
+    // watermark may be too low until the start of its epoch is committed (KIP-207).
     if !view.reports_latest() && !matches!(wanted.timestamp, EARLIEST | EARLIEST_LOCAL) {
         return Err(ErrorCode::OffsetNotAvailable);
     }
@@ -251,7 +252,7 @@ fn find(
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
     match found.map_err(|error| error.error_code())? {
-        // The matching record may be in the corrupt part of the log.
+        // No readable record matches, but corruption hides a part of the log. The matching record may be in that part.
         ByTime::Found(None) if hidden => Err(ErrorCode::KafkaStorageError),
         found => Ok(found),
     }

@@ -46,8 +46,10 @@ pub(super) fn known(view: &PartitionView, epoch: LeaderEpoch) -> Result<(), Erro
     }
 }
 
-/// Returns the in-sync members of `replicas`, in the same order. If there is no `leader`, returns the reachable members
-/// of the last reported ISR, or all reachable replicas if no ISR was ever reported.
+/// Returns the in-sync members of `replicas`, in the same order.
+///
+/// If there is no `leader`, returns the reachable members of the last reported ISR, or all reachable replicas if no ISR
+/// was ever reported.
 pub(super) fn in_sync(
     directory: &Directory,
     at: &TopicPartition,
@@ -63,11 +65,14 @@ pub(super) fn in_sync(
     last.into_iter().filter(|id| directory.is_reachable(*id)).collect()
 }
 
-/// Returns the brokers to hide from clients because they are unreachable, except brokers that were lost only just now.
-/// Clients send some requests, such as ListGroups, to every known broker, and fail if any broker is down.
+/// Returns the unreachable brokers that responses should omit. A broker that became unreachable only just now is still
+/// listed in responses.
 ///
-/// Returns an empty set if this broker cannot reach a majority. It may be the isolated one, and hiding the rest of the
-/// cluster would strand its clients.
+/// Unreachable brokers are omitted because clients send some requests, such as `ListGroups`, to every broker they know.
+/// Such a request fails if any of those brokers is down.
+///
+/// Returns an empty set if this broker cannot reach a majority. This broker may then be the one that is cut off, and
+/// its clients need the other brokers' addresses to move there.
 pub(super) fn silent(directory: &Directory, image: &Image) -> BTreeSet<BrokerId> {
     let registered = image.brokers();
     let mut silent: BTreeSet<BrokerId> = registered.keys().copied().filter(|id| !directory.is_reachable(*id)).collect();

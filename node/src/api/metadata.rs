@@ -39,7 +39,8 @@ fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
         None => image.topic_by_id(TopicId(topic.topic_id)),
     };
     let found: Vec<TopicId> = topics.iter().filter_map(|topic| find(topic).map(|found| found.id)).collect();
-    // If a requested topic is missing, the request may auto-create it and so does not count as read-only.
+    // A request for a missing topic may auto-create that topic, so the request is read-only only if all its topics
+    // exist.
     let changes_nothing = found.len() == topics.len();
     Ok(Question { asked: LeaderQuery::Topics(found), changes_nothing })
 }

@@ -57,9 +57,10 @@ struct Pending {
 }
 
 impl Pending {
-    /// Adds `topic` to the response, with an error for each unknown partition. Returns the remaining offsets to send to
-    /// the coordinator, or `None` if there are none. `timestamps` yields one commit timestamp per partition in version
-    /// 1, and is empty in later versions.
+    /// Adds `topic` to the response, with an error for each unknown partition. Returns the offsets of the known
+    /// partitions, to be sent to the coordinator, or `None` if there are none.
+    ///
+    /// `timestamps` yields one commit timestamp per partition in version 1, and is empty in later versions.
     fn add(
         &mut self,
         image: &Image,

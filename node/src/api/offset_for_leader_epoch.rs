@@ -32,7 +32,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     cx.reply(&OffsetForLeaderEpochResponse::default().with_topics(topics))
 }
 
-/// Returns the end of the requested epoch, see [`millrace_storage::EpochCache::end_offset`].
+/// Returns the log's last epoch that is not above the requested one, and that epoch's end offset; see
+/// [`millrace_storage::EpochCache::end_offset`].
 fn end_of(
     cx: &Context<'_>,
     image: &Image,

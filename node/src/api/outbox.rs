@@ -1,4 +1,4 @@
-//! The calls and jobs that handlers request in one step. The connection turns them into effects.
+//! The calls and jobs that handlers request in one step. The connection then hands them to its host, which runs them.
 
 use millrace_protocol::CheckJob;
 use millrace_storage::WarmJob;
@@ -16,7 +16,7 @@ pub(crate) struct Outbox {
     pub(crate) expected: Vec<u64>,
     /// Tokens of answers that are no longer awaited.
     pub(crate) given_up: Vec<u64>,
-    /// Watches to cancel.
+    /// High watermark watches to cancel, each with its token and partition.
     pub(crate) cancelled: Vec<(u64, TopicPartition)>,
     /// File ranges to load into the page cache.
     pub(crate) warms: Vec<(u64, WarmJob)>,

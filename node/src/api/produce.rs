@@ -24,7 +24,7 @@ use crate::standing::min_in_sync;
 use crate::wire::{self, WireError};
 
 /// The API `Produce`. Versions 0 to 2 are advertised, since older librdkafka disables compression without them
-/// (KAFKA-18659). Their requests are answered with `UNSUPPORTED_VERSION`.
+/// (KAFKA-18659). Requests of these versions are answered with `UNSUPPORTED_VERSION`.
 pub(super) const API: Api = Api { key: ApiKey::Produce, min: 0, advertised_min: 0, max: 13, handle };
 
 /// First version with record batches of format v2.

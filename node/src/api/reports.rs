@@ -1,8 +1,10 @@
-//! Reports that Millrace adds to two Kafka responses, in a tagged field of its own (`docs/compatibility.md`).
+//! Status reports that Millrace adds to the `DescribeLogDirs` and `DescribeCluster` responses, in a tagged field of its
+//! own (`docs/compatibility.md`).
 //!
-//! The admin interface listens only on loopback, so another machine reaches a broker only at its port for clients. A
-//! request asks for the reports by carrying [`TAG`]. Brokers that do not know the tag ignore it. A reader ignores bytes
-//! after a [`ReplicaReport`], so that a later release can add fields.
+//! The reports travel in the Kafka protocol because the admin interface listens only on loopback: a tool on another
+//! machine can reach only the client port. A request asks for the reports by carrying a field with the tag [`TAG`].
+//! Brokers that do not know the tag ignore it. A reader ignores any bytes after a [`ReplicaReport`], so that a later
+//! release can add fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,13 +15,14 @@ use millrace_metadata::membership::Ended;
 use millrace_replica::PartitionView;
 use millrace_types::{BrokerId, LeaderEpoch, Offset};
 
-/// The tag of the field. Kafka counts its tags from 0, and has fewer than ten in any struct.
+/// The tag of the field that holds the reports. Kafka's own tags cannot collide with it: Kafka counts them from 0, and
+/// has fewer than ten in any struct.
 pub const TAG: i32 = 10_000;
 
-/// The tagged fields of a struct.
+/// The tagged fields of a struct in a Kafka request or response, by tag.
 pub type Tags = BTreeMap<i32, Bytes>;
 
-/// The tagged fields of a request that asks for reports.
+/// Returns the tagged fields to put in a request to ask for reports.
 #[must_use]
 pub fn asking() -> Tags {
     tagged(Vec::new())
@@ -29,18 +32,18 @@ fn tagged(bytes: Vec<u8>) -> Tags {
     Tags::from([(TAG, Bytes::from(bytes))])
 }
 
-/// The state of one replica. `DescribeLogDirs` has one for each partition.
+/// The state of one replica. A `DescribeLogDirs` response carries one report for each partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReplicaReport {
     /// The log end offset.
     pub log_end: Offset,
-    /// The greatest epoch that the replica knows of.
+    /// The greatest leader epoch that the replica knows of.
     pub epoch: LeaderEpoch,
     /// The leader of that epoch, if the replica knows it.
     pub leader: Option<BrokerId>,
     /// The number of records that a leader's slowest follower lacks, as far as the followers have reported.
     pub max_lag: u64,
-    /// The faults of its disk.
+    /// The faults of the replica's disk.
     pub faults: BTreeSet<DiskFault>,
     /// The in-sync replicas if the replica leads, else empty.
     pub in_sync: Vec<BrokerId>,
@@ -49,13 +52,13 @@ pub struct ReplicaReport {
 /// A fault of a replica's disk. The discriminant is its bit on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskFault {
-    /// A write or flush does not end.
+    /// A write or flush has not completed for a long time.
     Hung = 1,
     /// Appends are refused for lack of space.
     Full = 2,
     /// The end of the log is not served, after a failed flush or corruption.
     Failed = 4,
-    /// Corrupt records wait for their repair.
+    /// The log has corrupt records that have not been repaired yet.
     Corrupt = 8,
 }
 
@@ -102,7 +105,8 @@ impl ReplicaReport {
     }
 }
 
-/// Writes the registered brokers that this broker has no session with. `DescribeLogDirs` has them at its top level.
+/// Encodes the list of registered brokers that this broker cannot reach. A `DescribeLogDirs` response carries the list
+/// in its top-level tagged fields.
 pub(super) fn write_unreachable(directory: &Directory) -> Tags {
     let image = directory.image();
     let unreachable: Vec<BrokerId> =
@@ -112,7 +116,7 @@ pub(super) fn write_unreachable(directory: &Directory) -> Tags {
     tagged(out)
 }
 
-/// Reads the brokers that the responding broker has no session with; `None` if the list is missing or malformed.
+/// Reads the brokers that the responding broker cannot reach; `None` if the list is missing or malformed.
 #[must_use]
 pub fn read_unreachable(tags: &Tags) -> Option<Vec<BrokerId>> {
     get_brokers(&mut &tags.get(&TAG)?[..])
@@ -123,21 +127,23 @@ fn put_brokers(out: &mut Vec<u8>, brokers: &[BrokerId]) {
     brokers.iter().for_each(|broker| out.put_i32(broker.0));
 }
 
-/// Reads a list of brokers. The list grows as it is read, so a false count allocates nothing.
+/// Reads a list of brokers. No memory is reserved from the encoded count, so a bogus count cannot cause a large
+/// allocation.
 fn get_brokers(bytes: &mut &[u8]) -> Option<Vec<BrokerId>> {
     (0..bytes.try_get_u64().ok()?).map(|_| bytes.try_get_i32().ok().map(BrokerId)).collect()
 }
 
-/// The state of one operation. `DescribeCluster` has all of them at its top level.
+/// The state of one cluster operation, such as a drain or a rebalance. A `DescribeCluster` response carries the reports
+/// of all operations in its top-level tagged fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OperationReport {
     /// The operation's number.
     pub number: u64,
     /// How it ended; `None` while it is in progress.
     pub ended: Option<Ended>,
-    /// The number of its moves that have finished.
+    /// The number of partition reassignments that the operation has finished.
     pub moved: u64,
-    /// The executor's last report.
+    /// The progress last reported by the broker that carries out the operation.
     pub progress: Option<Progress>,
 }
 

@@ -60,8 +60,8 @@ pub trait Waiting: Send {
         Ok(Resume::Wait)
     }
 
-    /// Whether the request still has records to hand to their replicas. If so, later Produce requests must wait, to
-    /// keep the records in order.
+    /// Whether the request still has records that it has not sent to the partitions' replicas. If so, later Produce
+    /// requests must wait, to keep the records in order.
     fn holds_records(&self) -> bool {
         false
     }

@@ -64,8 +64,8 @@ pub struct Api {
     pub key: ApiKey,
     /// Lowest version answered.
     pub min: i16,
-    /// Lowest version that `ApiVersions` advertises; never below `min`. Produce advertises versions that it only
-    /// answers with an error (KAFKA-18659).
+    /// Lowest version that `ApiVersions` advertises; never below `min`. Produce advertises versions 0 to 2 for older
+    /// librdkafka (KAFKA-18659), although it answers them only with an error.
     pub advertised_min: i16,
     /// Highest version answered and advertised.
     pub max: i16,

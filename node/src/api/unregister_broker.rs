@@ -1,7 +1,8 @@
 //! `UnregisterBroker` (key 64): removes a broker from the cluster (KIP-631).
 //!
-//! Kafka removes any broker, and leaves its partitions without that replica. Millrace refuses while a partition or the
-//! metadata log counts on the broker, and names the command that moves its duties first.
+//! Kafka removes any broker, and leaves its partitions without that replica. Millrace refuses while the broker still
+//! hosts a replica or votes in the metadata log. The error message names the command that moves these duties to other
+//! brokers.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, UnregisterBrokerRequest, UnregisterBrokerResponse};
@@ -28,7 +29,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             .with_error_message(error.map(|error| StrBytes::from_string(error.message)));
         wire::encode_body(&response, cx.version)
     };
-    // The request has no timeout of its own.
+    // The request has no timeout field. Passing 0 selects the default timeout.
     Ok(metadata_call::send(cx, command, deadline::of_change(0), Box::new(finish)))
 }
 

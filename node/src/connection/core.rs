@@ -4,7 +4,7 @@
 //! requests, and responses arrive in request order. So a pipelined request is held until the requests before it are
 //! done, with two exceptions:
 //!
-//! - Produce requests overlap, since the mailboxes of their partitions keep the order of their records. Otherwise each
+//! - Produce requests overlap. Each partition handles its appends in the order they were sent. Without overlap, each
 //!   connection could write only one batch per flush.
 //! - A request that only waits for an election changes nothing. The requests behind it begin, and their responses leave
 //!   after its own.
@@ -33,7 +33,8 @@ const MAX_BYTES_IN_FLIGHT: usize = 32 << 20;
 pub struct Connection {
     shared: Arc<FrontState>,
     state: ConnectionState,
-    /// Requests in the order of arrival. Invariant: held requests, which have not begun, come after all others.
+    /// Requests in the order of arrival. Invariant: the requests that have not begun (`State::Held`) come after all
+    /// others.
     requests: VecDeque<Request>,
     /// The sequence number of the first entry in `requests`. Later entries are numbered consecutively.
     front: u64,
@@ -144,7 +145,7 @@ impl Connection {
         }
     }
 
-    /// Returns the position of the next held request, if it may begin.
+    /// Returns the position of the first request that has not begun, if the requests before it allow it to begin.
     fn next_to_begin(&self) -> Option<usize> {
         let next = self.requests.partition_point(|request| !request.is_held());
         let request = self.requests.get(next)?;
@@ -210,7 +211,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Drains the outbox into `out`, and records that the answers belong to the request with sequence number `number`.
+    /// Turns the calls and jobs in the outbox into effects in `out`. Records that their answers belong to the request
+    /// with sequence number `number`.
     fn dispatch(&mut self, number: u64, out: &mut Vec<ConnectionEffect>) {
         for (token, partition) in self.outbox.cancelled.drain(..) {
             out.push(ConnectionEffect::CancelWatch { token, partition });
@@ -372,8 +374,8 @@ fn respond(request: &Request, body: Frame) -> Result<Frame, Closing> {
         .map_err(|error| refused(header, &error))
 }
 
-/// Logs a decode or encode error, and returns the reason for closing the connection. Skipping the response instead
-/// would leave later responses out of step with their requests.
+/// Logs a decode or encode error, and returns the reason for closing the connection. The connection cannot just skip
+/// the response: clients expect one response per request, in order.
 fn refused(header: &RequestHeader, error: &WireError) -> Closing {
     tracing::debug!(key = header.api_key, version = header.api_version, client = header.client_id, %error, "cannot decode a request or encode its response");
     match error {

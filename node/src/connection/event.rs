@@ -59,7 +59,7 @@ pub enum ConnectionEffect {
         /// The call.
         call: Call,
     },
-    /// Cancel the `Watch` registered under `token`.
+    /// Cancel the high watermark watch that was registered under `token`.
     CancelWatch {
         /// The token of the watch to cancel.
         token: u64,

@@ -5,7 +5,7 @@ use kafka_protocol::messages::ApiKey;
 use super::request::{Request, State};
 
 /// Counts of in-flight requests. They feed metrics only: limits are enforced by [`super::Connection::wants_frames`] and
-/// by the replicas' purgatories.
+/// by each replica's list of waiting requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnectionLoad {
     /// The number of requests.

@@ -1,4 +1,5 @@
-//! One client connection: requests in, calls to other cores, responses out in the order of the requests.
+//! One client connection. It receives requests, calls other cores to serve them, and sends the responses in request
+//! order.
 
 mod core;
 mod event;

@@ -1,7 +1,8 @@
 //! A connection's high watermark watches: at most one per partition, kept across requests.
 //!
-//! A watch fires once, and the replica then drops it. Until then it stays registered, even after the fetch that created
-//! it has been answered. So a session registers each idle partition once, not on every fetch.
+//! A watch asks a replica to report when its high watermark moves. It fires once, and the replica then drops it. Until
+//! then it stays registered ("armed"), even after the fetch that created it has been answered. So a fetch session
+//! registers each idle partition once, not on every fetch.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -56,7 +57,9 @@ impl Watches {
         self.refused.contains(partition)
     }
 
-    /// Handles the answer to the watch `token`: the high watermark has advanced, or the replica refused the watch.
+    /// Handles the answer to the watch `token`. `advanced` is true if the high watermark has moved, and false if the
+    /// replica refused the watch.
+    ///
     /// Returns the watched partition, or `None` if this connection has no such watch.
     pub(crate) fn fire(&mut self, token: u64, advanced: bool) -> Option<TopicPartition> {
         let partition = self.tokens.remove(&token)?;

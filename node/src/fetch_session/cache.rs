@@ -50,8 +50,10 @@ struct Entry {
 }
 
 impl FetchSessions {
-    /// Creates a cache with room for `slots` sessions. Session ids are pseudo-random, generated from `seed`, so that an
-    /// id from before a broker restart is unlikely to match another client's new session.
+    /// Creates a cache with room for `slots` sessions.
+    ///
+    /// Session ids are pseudo-random, generated from `seed`. A client may still use an id from before a broker restart,
+    /// and that id should not match another client's new session.
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
         Self { slots, cache: Mutex::new(Cache { entries: BTreeMap::new(), partitions: 0, seed }) }
@@ -138,9 +140,10 @@ impl Cache {
         }
     }
 
-    /// Chooses a session to evict for a new session with `partitions` partitions. Picks the least recently used session
-    /// if it is stale. Otherwise picks the smallest session that is smaller than the new one and was not created
-    /// recently.
+    /// Chooses a session to evict for a new session with `partitions` partitions.
+    ///
+    /// Picks the least recently used session if it has been unused for longer than `EVICTION`. Otherwise picks the
+    /// smallest of the sessions that are older than `EVICTION`, provided that it is smaller than the new session.
     fn victim(&self, now: Instant, partitions: usize) -> Option<i32> {
         let (id, oldest) = self.entries.iter().min_by_key(|(_, entry)| entry.used)?;
         if now.since(oldest.used) > EVICTION {

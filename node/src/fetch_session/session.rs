@@ -51,7 +51,7 @@ struct Slot {
     key: PartitionKey,
     wanted: Wanted,
     sent: Option<Sent>,
-    /// The slot's key in `FetchSession::pending`, while the slot is pending.
+    /// The slot's position in the read order: its key in `FetchSession::pending`. `None` unless the slot is pending.
     turn: Option<u64>,
     /// The partition that `key` resolved to when the slot was last read.
     resolved: Option<TopicPartition>,
@@ -60,7 +60,8 @@ struct Slot {
 /// One session.
 ///
 /// A partition is *pending* if the next fetch must read it: its last read returned data or an error, it has not been
-/// read yet, or its watch has fired. Fetches skip all other partitions, which the owning connection watches instead.
+/// read yet, or its high watermark has moved. Fetches skip all other partitions. For each of those, the owning
+/// connection has a watch at the replica, which fires when the high watermark moves.
 #[derive(Debug)]
 pub(crate) struct FetchSession {
     id: i32,
@@ -70,7 +71,8 @@ pub(crate) struct FetchSession {
     slots: BTreeMap<SlotId, Slot>,
     by_key: HashMap<PartitionKey, SlotId>,
     by_partition: HashMap<TopicPartition, SlotId>,
-    /// The slots to read, in their order. Invariant: `pending[t] == s` exactly when `slots[s].turn == Some(t)`.
+    /// The slots that the next fetch must read, in the order to read them. Invariant: `pending[t] == s` exactly when
+    /// `slots[s].turn == Some(t)`.
     pending: BTreeMap<u64, SlotId>,
     next_slot: SlotId,
     next_turn: u64,
@@ -163,7 +165,7 @@ impl FetchSession {
         Some(slot)
     }
 
-    /// Records which partition a slot's key resolves to.
+    /// Records the topic id and partition that a slot refers to, since the slot's key may hold only a topic name.
     pub(crate) fn resolve(&mut self, slot: SlotId, partition: TopicPartition) {
         if let Some(known) = self.slots.get_mut(&slot) {
             if known.resolved != Some(partition) {
@@ -174,7 +176,7 @@ impl FetchSession {
         }
     }
 
-    /// Returns the pending partitions in their order.
+    /// Returns the partitions that the next fetch must read, in the order to read them.
     pub(crate) fn pending(&self) -> Vec<(SlotId, PartitionKey, Wanted)> {
         self.pending.values().filter_map(|slot| self.get(*slot)).collect()
     }

@@ -1,11 +1,11 @@
 //! Checkpoints keep the coordinator's log short: the live state is appended again, and older records are then deleted.
 //!
-//! A checkpoint is due when the log exceeds both `MIN_LOG_BYTES` and twice the size of the live state. It is appended
-//! one piece per batch, interleaved with the records of requests. The log from the checkpoint's first record on holds
-//! the whole state (proof in `coordinator/src/shard/checkpoint.rs`). Older records are deleted only after the whole
-//! checkpoint is committed. So a crash leaves either the full log, possibly with a partial checkpoint, or the log from
-//! a complete checkpoint on. Both replay to the same state. A failed append abandons the checkpoint, and the next
-//! checkpoint starts from scratch.
+//! A checkpoint is due when the log exceeds both `MIN_LOG_BYTES` and twice the size of the live state. The checkpoint
+//! is appended in pieces, one per batch, between the records that client requests cause. The log from the checkpoint's
+//! first record on holds the whole state (proof in `coordinator/src/shard/checkpoint.rs`). Older records are deleted
+//! only after the whole checkpoint is committed. So a crash leaves either the full log, possibly with a partial
+//! checkpoint, or the log from a complete checkpoint on. Replaying either log gives the same state. A failed append
+//! abandons the checkpoint, and the next checkpoint starts from scratch.
 
 use std::ops::Range;
 
@@ -23,7 +23,8 @@ const PIECE_BYTES: usize = 256 << 10;
 pub(super) struct Checkpoint {
     /// Bytes of log since the start of the last checkpoint.
     log_bytes: u64,
-    /// The number of records committed since the load. `next_offset` is the log offset of the next record.
+    /// The number of records committed since the coordinator loaded the log. `next_offset` is the log offset of the
+    /// next record.
     committed: u64,
     next_offset: Offset,
     run: Option<Run>,
@@ -32,8 +33,10 @@ pub(super) struct Checkpoint {
 /// A checkpoint in progress.
 #[derive(Debug)]
 struct Run {
-    /// The serial number of the checkpoint's first record, counting the records produced since the load. `first_offset`
-    /// is that record's log offset, once known.
+    /// The serial number of the checkpoint's first record. Records are numbered from 0 in the order they were queued
+    /// since the coordinator loaded the log.
+    ///
+    /// `first_offset` is the first record's log offset, once known.
     first: u64,
     first_offset: Option<Offset>,
     /// The position from which the next piece continues; `None` after the last piece.
@@ -52,8 +55,10 @@ impl Checkpoint {
         Self { log_bytes, committed: 0, next_offset: log_end, run: None }
     }
 
-    /// If a checkpoint is due or in progress, appends its next piece to `records`. `yielded` is the number of records
-    /// queued for the log since the load, and thus the serial number of the piece's first record.
+    /// If a checkpoint is due or in progress, appends its next piece to `records`.
+    ///
+    /// `yielded` is the number of records queued since the coordinator loaded the log. It becomes the serial number of
+    /// the piece's first record.
     pub(super) fn add_piece(&mut self, shard: &GroupShard, yielded: u64, records: &mut Vec<Record>) {
         if self.run.is_none() && self.log_bytes > MIN_LOG_BYTES.max(2 * shard.live_bytes() as u64) {
             self.run = Some(Run {
@@ -78,7 +83,7 @@ impl Checkpoint {
         self.log_bytes += bytes as u64;
     }
 
-    /// Notes that a batch is committed. `records` are its records' serial numbers, counted since the load, and
+    /// Notes that a batch is committed. `records` is the range of the serial numbers of its records (see `Run::first`).
     /// `base_offset` is the log offset of its first record.
     pub(super) fn note_committed(&mut self, records: Range<u64>, base_offset: Offset) {
         let offset_of = |number: u64| base_offset.saturating_add_unsigned(number - records.start);
@@ -102,8 +107,8 @@ impl Checkpoint {
         Some(before)
     }
 
-    /// Ends the checkpoint if `token` belongs to its deletion call; otherwise returns false. A failed deletion needs no
-    /// retry, because the next checkpoint deletes the same records.
+    /// Ends the checkpoint and returns true if `token` identifies the call that deleted the records before it. A failed
+    /// deletion needs no retry, because the next checkpoint deletes the same records.
     pub(super) fn end_deletion(&mut self, token: u64) -> bool {
         let Some(run) = self.run.take_if(|run| run.deletion == Some(token)) else { return false };
         self.log_bytes = self.log_bytes.saturating_sub(run.log_bytes_before);

@@ -15,8 +15,10 @@ use super::stats::GroupCoordinatorStats;
 use crate::call::{Answer, Call};
 use crate::settings::Settings;
 
-/// The initial and maximum interval between checks of whether this broker leads the partition. A leader is elected
-/// within milliseconds after startup; later leader changes arrive as [`GroupEvent::View`].
+/// The initial and maximum interval between checks of whether this broker leads the partition.
+///
+/// The checks matter only just after startup, when a leader is elected within milliseconds. Later leader changes arrive
+/// as [`GroupEvent::View`].
 const LEADER_POLL: Duration = Duration::from_millis(10);
 const LEADER_POLL_MAX: Duration = Duration::from_secs(1);
 
@@ -109,8 +111,10 @@ impl GroupCoordinator {
         self.view.leader_epoch().is_none() && (self.has_led || self.view.leader().is_some())
     }
 
-    /// Begins to load the log if this broker leads the partition; otherwise schedules another check. The log end cannot
-    /// move during the load: the coordinator is the only writer, and has no append in progress in this epoch.
+    /// Begins to load the log if this broker leads the partition; otherwise schedules another check.
+    ///
+    /// The log end cannot move during the load: the coordinator is the only writer, and has no append in progress in
+    /// this epoch.
     fn begin_load(&mut self, now: Now) {
         let Some(epoch) = self.view.leader_epoch() else {
             let pause = match self.phase {
@@ -121,15 +125,17 @@ impl GroupCoordinator {
             return;
         };
         self.has_led = true;
-        // Advance the seed, so that the new shard does not generate member ids that clients still hold from an earlier
-        // load.
+        // Member ids are generated from the seed, and clients may still hold ids from before this load. Advance the
+        // seed so that new members get different ids.
         self.seed = self.seed.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
         let shard = GroupShard::new(self.config.clone(), self.seed);
         self.phase = Phase::Loading(epoch, Box::new(Load::new(shard, &self.view)));
     }
 
-    /// Reacts to leadership changes. Starts loading when this broker becomes the leader. Drops the groups when their
-    /// leader epoch ends, since the next leader may append to the log; waiting requests then get `NOT_COORDINATOR`.
+    /// Reacts to leadership changes. Starts loading when this broker becomes the leader.
+    ///
+    /// When the epoch in which this broker loaded the groups ends, drops the groups: the next leader may append to the
+    /// log, which would make them stale. Waiting requests then get `NOT_COORDINATOR`.
     fn follow_leadership(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
         let leads = self.view.leader_epoch();
         match &self.phase {
@@ -291,7 +297,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Deletes the log before a committed checkpoint.
+    /// Once a checkpoint is fully committed, asks the replica to delete the records that precede it.
     fn delete(&mut self, out: &mut Vec<GroupEffect>) {
         let token = self.token();
         let Phase::Serving(_, serve) = &mut self.phase else { return };

@@ -10,9 +10,11 @@ use millrace_types::Instant;
 /// The maximum number of requests queued while the log is loading.
 const MAX_REQUESTS: usize = 10_000;
 
-/// The requests that arrived while the log was loading, in arrival order. Members contact a new coordinator right away
-/// and most loads take milliseconds, so queueing a request is faster than making the client back off and retry. The
-/// queued requests share one deadline, in case the load is slow or stuck.
+/// The requests that arrived while the log was loading, in arrival order.
+///
+/// Members contact a new coordinator right away, and most loads take milliseconds. Queueing a request is therefore
+/// faster than making the client back off and retry. In case the load is slow or stuck, the queued requests share one
+/// deadline.
 #[derive(Debug, Default)]
 pub(super) struct Early {
     requests: VecDeque<(ReplyTo, GroupRequest)>,

@@ -34,9 +34,10 @@ pub enum GroupEvent {
         /// The token of the `Warm` effect.
         token: u64,
     },
-    /// Topics are deleted: delete their committed offsets too.
+    /// These topics have been deleted: delete their committed offsets too.
     Forget(Arc<BTreeSet<Arc<str>>>),
-    /// The leader in the partition's view has changed: begin to load, or drop the loaded state.
+    /// The partition's leader may have changed. The coordinator checks the `PartitionView`, and begins to load the log
+    /// or drops the loaded groups.
     View,
     /// The timer set by the latest `Timer` effect has fired.
     Timer,

@@ -1,4 +1,5 @@
-//! Loads the groups by replaying the log, one slice per call, up to the log end offset at the start of the load.
+//! Loads the groups by replaying the log, one slice per call. The replay stops at the offset that was the log end when
+//! the load began.
 //!
 //! That offset may be above the high watermark. The coordinator does not serve requests until all records below it are
 //! committed. Otherwise a response could reflect a record that a later leader lacks (consensus rules, section 9).
@@ -28,7 +29,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// How long to wait before a read that failed is tried again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// A shard that is being loaded.
+/// A load in progress: the groups of one `__consumer_offsets` partition (`shard`), and how far the log is replayed.
 #[derive(Debug)]
 pub(super) struct Load {
     shard: GroupShard,
@@ -86,7 +87,7 @@ impl Load {
         }
     }
 
-    /// Turns the loaded shard into one that serves requests.
+    /// Ends the load, and returns the state for serving requests.
     pub(super) fn into_serve(self, now: Now, out: &mut Vec<GroupEffect>) -> Serve {
         let mut serve = Serve::new(self.shard, self.bytes, self.end);
         let mut outcome = Outcome::default();
@@ -121,8 +122,8 @@ impl Load {
             if view.reports_latest() {
                 return Progress::Done;
             }
-            // The whole log is read, but the start of the leader epoch is not committed yet. An earlier coordinator may
-            // have acknowledged more records.
+            // The whole log is read, but the start of the leader epoch is not committed yet. Until it is, the log may
+            // lack records that an earlier coordinator acknowledged, so check again later.
             self.retry_at = Some(now.instant.after(CHECK_INTERVAL));
             return Progress::Wait;
         }

@@ -1,10 +1,10 @@
-//! The serving phase: passes requests to the shard, appends the resulting records to the log, and sends each reply once
-//! the records are committed.
+//! The serving phase: passes requests to the groups' state machine (`GroupShard`), appends the resulting records to the
+//! log, and sends each reply once the records are committed.
 //!
-//! Three counters track the records that the shard has produced (`yielded`), sent to the log (`appended`) and had
-//! committed: `committed <= appended <= yielded`. Only one batch is in flight at a time. Records produced meanwhile
-//! form the next batch, so a burst of commits shares one flush. Each reply is tagged with the current value of
-//! `yielded`, and is sent when `committed` reaches that value.
+//! Three counters track the records. `yielded` counts those that `GroupShard` has produced, `appended` those sent to
+//! the log, and `committed` those committed. So `committed <= appended <= yielded`. Only one batch is in flight at a
+//! time. Records produced meanwhile form the next batch, so a burst of commits shares one flush. Each reply is tagged
+//! with the current value of `yielded`, and is sent when `committed` reaches that value.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,19 +32,19 @@ pub(super) fn max_record_bytes(log: &LogView) -> usize {
     log.max_message_bytes().saturating_sub(FRAME_BYTES)
 }
 
-/// The maximum number of requests waiting in the shard or for their records to commit. It is a backstop in case the
-/// member and connection limits are set too high.
+/// The maximum number of requests that wait, either within their group (such as a join) or for their records to commit.
+/// It is a backstop in case the member and connection limits are set too high.
 const MAX_WAITING: usize = 200_000;
 
 /// The maximum size in bytes of the records queued for appending. A longer queue means that the disk is too slow, so
 /// further requests are rejected.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 
-/// A loaded shard with its waiting requests and records.
+/// The loaded groups of one `__consumer_offsets` partition (`shard`), with the waiting requests and queued records.
 #[derive(Debug)]
 pub(super) struct Serve {
     pub(super) shard: GroupShard,
-    /// Requests that the shard has not answered, by their token.
+    /// Requests that `shard` has not answered yet, by their token.
     waiting: BTreeMap<u64, ReplyTo>,
     next_token: u64,
     /// Replies that wait for records to commit. Each is sent once `committed` reaches the number stored with it.
@@ -63,7 +63,8 @@ pub(super) struct Serve {
 }
 
 impl Serve {
-    /// Starts serving a loaded shard. `log_bytes` is the size of the replayed log, and `log_end` its end offset.
+    /// Starts serving the loaded groups in `shard`. `log_bytes` is the size of the replayed log, and `log_end` its end
+    /// offset.
     pub(super) fn new(shard: GroupShard, log_bytes: u64, log_end: Offset) -> Self {
         Self {
             shard,
@@ -105,7 +106,7 @@ impl Serve {
         self.take(outcome, out);
     }
 
-    /// Handles the shard's expired deadlines.
+    /// Handles the groups' expired deadlines, such as session timeouts.
     pub(super) fn timer(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
         let mut outcome = Outcome::default();
         self.shard.on_timer(now, &mut outcome);
@@ -162,7 +163,8 @@ impl Serve {
         }
     }
 
-    /// Whether at least `records` records have been committed since the load. Replies are held back until this is true.
+    /// Whether at least `records` records have been committed since the log was loaded. A reply that depends on that
+    /// many records is held back until this is true.
     #[mutation(AnswerGroupBeforeCommit => true)]
     fn is_committed(&self, records: u64) -> bool {
         records <= self.committed
@@ -239,8 +241,8 @@ pub(super) enum AppendFault {
 }
 
 fn finish(batch: BatchBuilder, now: Now) -> Result<ValidBatches, AppendFault> {
-    // Use `MAX_BATCH` instead of the topic's `max.message.bytes`. The shard has already checked the records against
-    // that setting, which may have been lowered since.
+    // Use `MAX_BATCH` instead of the topic's `max.message.bytes`. `GroupShard` has already accepted the records under
+    // that setting. If it has been lowered since, checking it again would fail the append.
     let limits = BatchLimits { max_message_bytes: MAX_BATCH, require_key: true, ..BatchLimits::default() };
     Ok(ValidBatches::check(batch.build()?, &limits, now.wall)?)
 }

@@ -23,7 +23,7 @@ use crate::call::{Answer, Call};
 use crate::mutation::{Mutation, with_broken};
 use crate::testing::World;
 
-/// A failure of the next append.
+/// A failure that the test injects into the next append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     /// The append fails, and nothing is in the log.
@@ -40,7 +40,7 @@ struct Host {
     responses: BTreeMap<u64, GroupResponse>,
     timer: Instant,
     fault: Option<Fault>,
-    /// Calls that are answered with a timeout instead of their result.
+    /// The tokens of the calls that the test answers with a timeout instead of their real result.
     timed_out: Vec<u64>,
     stopped: bool,
     next: u64,
@@ -271,7 +271,8 @@ fn join() -> GroupRequest {
     })
 }
 
-/// Builds a commit of offset `round` for 100 partitions, with so much metadata that a checkpoint needs several pieces.
+/// Builds a commit of offset `round` for 100 partitions. Each offset has 4,000 bytes of metadata, so that a checkpoint
+/// of them spans several batches.
 fn many(round: i64) -> GroupRequest {
     let offsets: Vec<_> = (1..101).map(|partition| (partition, round)).collect();
     commit(&offsets, &"x".repeat(4_000))

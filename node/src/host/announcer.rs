@@ -20,8 +20,10 @@ use crate::metadata_store::MetadataEvent;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Announcement {
     /// The leader or the in-sync replicas have changed. The host wakes the requests that waited for a leader
-    /// ([`Directory::settle`]). In a cluster, the peer sessions also get [`SessionsEvent::Leader`], and the leader
-    /// table gets [`LeadersEvent::View`].
+    /// ([`Directory::settle`]).
+    ///
+    /// In a cluster, the sessions with other brokers also get [`SessionsEvent::Leader`], and the table of partition
+    /// leaders gets [`LeadersEvent::View`].
     Leader,
     /// The partition has its first leader: the metadata store receives [`MetadataEvent::ReplicaLed`].
     FirstLeader,
@@ -32,8 +34,10 @@ pub(super) enum Announcement {
     TellCoordinator,
 }
 
-/// Turns changes in a replica's view into notifications. The replica itself only updates the view, so the host polls
-/// [`Announcer::announce`] after the replica has handled events.
+/// Turns changes in a replica's published state (`PartitionView`) into notifications.
+///
+/// The replica itself only updates that state, so the host polls [`Announcer::announce`] after the replica has handled
+/// events.
 #[derive(Debug)]
 pub(super) struct Announcer {
     view: Arc<PartitionView>,

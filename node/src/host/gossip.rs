@@ -1,4 +1,5 @@
-//! Carries out the effects of gossip, on the thread of the sessions, and publishes its results in the directory.
+//! Runs gossip, by which brokers learn each other's liveness and load, and publishes the results in the `Directory`. It
+//! runs on the same thread as the sessions with other brokers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,23 +16,25 @@ use millrace_types::{BrokerId, Instant};
 use super::load_meter::LoadMeter;
 use super::{Address, Host};
 
-/// How often the broker measures its figures. Gossip decides whether they are worth a report.
+/// How often the broker measures its stored bytes and write rate. Gossip decides whether they have changed enough to
+/// tell the other brokers.
 const MEASURE: Duration = Duration::from_secs(2);
 
 /// An event that a host delivers to gossip.
 #[derive(Debug, Clone)]
 pub enum GossipInput {
-    /// The payload of a datagram that the host has opened.
+    /// The payload of a datagram that the host has received and verified with the cluster key.
     Datagram(Bytes),
     /// The timer of [`Address::Gossip`] has fired.
     Timer,
 }
 
-/// Starts and stops gossip as the metadata change, and runs it in between.
+/// Runs gossip. Starts and stops it when a metadata change makes this broker eligible or ineligible (see `process`).
 #[derive(Debug, Default)]
 pub(super) struct HostedGossip {
     running: Option<Box<Running>>,
-    /// The brokers with a session. Gossip may start after some sessions have.
+    /// The brokers with which this broker has a session. Sessions can begin before gossip starts, so gossip is told
+    /// about these when it does.
     sessions: BTreeSet<BrokerId>,
 }
 
@@ -40,7 +43,7 @@ struct Running {
     core: Gossip,
     meter: LoadMeter,
     next_measure: Instant,
-    /// The deadline that the host has been given.
+    /// The deadline of the timer that is currently set at the host.
     timer: Instant,
 }
 
@@ -49,7 +52,7 @@ impl HostedGossip {
         Self { running: None, sessions: BTreeSet::new() }
     }
 
-    /// Follows the brokers of the newest image.
+    /// Starts or stops gossip as the newest metadata requires, and tells it which brokers are registered.
     pub(super) fn follow(&mut self, now: Instant, host: &mut impl Host) {
         let image = host.context().front.directory.image();
         let Some(me) = process(&image, host.context().me) else {
@@ -61,7 +64,8 @@ impl HostedGossip {
         };
         let mut events = vec![GossipEvent::Registered(me.start)];
         if self.running.is_none() {
-            // A copied or restored disk is neither registered nor given a session, and must not pass for alive.
+            // A process that runs on a copied or restored disk is not registered, and no broker accepts a session with
+            // it. It must not gossip, or the others would take the broker for alive.
             let is_registered = image.broker(me.broker).is_some_and(|broker| broker.incarnation == me.incarnation);
             if !is_registered && self.sessions.is_empty() {
                 return;
@@ -117,7 +121,8 @@ impl HostedGossip {
             let standings = running.core.standings().map(|(broker, standing)| (broker, gossiped(standing)));
             host.context().front.directory.observed().set_gossip(standings.collect());
         }
-        // A timer that fires too early does no harm, so a later deadline waits for it.
+        // Reset the timer only for an earlier deadline. If the deadline has moved later, the old timer fires too early,
+        // which does no harm.
         let deadline = running.core.deadline().min(running.next_measure).max(now);
         if deadline < running.timer {
             running.timer = deadline;
@@ -138,15 +143,17 @@ impl Running {
     }
 }
 
-/// The name of this process in gossip. `None` unless the cluster is finalized, since the previous release does not
-/// gossip (membership U5), and has registered this data directory and another broker.
+/// Returns the identity of this process in gossip, or `None` if it must not gossip.
+///
+/// Gossip requires that this data directory and at least one other broker are registered. The cluster's upgrade must
+/// also be finalized, since the previous release does not gossip (membership U5).
 fn process(image: &Image, me: ReplicaInstance) -> Option<Process> {
     let broker = image.broker(me.key.broker).filter(|broker| broker.directory == me.key.directory)?;
     let process = Process { broker: broker.id, start: image.start_of(broker.id)?, incarnation: me.incarnation };
     (image.membership().is_finalized() && image.brokers().len() > 1).then_some(process)
 }
 
-/// Passes the address in a report on to the contacts. The next dial uses it.
+/// Stores the address from another broker's gossip report, so that the next attempt to connect to that broker uses it.
 fn learn(report: Report, directory: &Directory) {
     let (Process { broker, incarnation, .. }, image) = (report.process, directory.image());
     if report.digest.contradicts(&image) {

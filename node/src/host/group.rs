@@ -20,7 +20,7 @@ pub struct HostedGroup {
 }
 
 impl HostedGroup {
-    /// The coordinator that keeps its state in the partition of `view`.
+    /// Creates the coordinator that keeps its state in the partition of `view`.
     pub(super) fn new(view: Arc<PartitionView>, host: &mut impl Host) -> Self {
         let (partition, seed) = (view.partition, host.seed());
         let core = GroupCoordinator::new(view, &host.context().front.settings, seed);

@@ -1,4 +1,4 @@
-//! Writes the records and snapshots of the metadata store to its journal.
+//! Writes the records and snapshots of the metadata store to its journal on disk.
 
 use std::io;
 use std::sync::Arc;

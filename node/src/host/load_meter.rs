@@ -1,4 +1,4 @@
-//! Derives the load of a broker from the sizes of its logs, so that the path of a produce counts nothing for it.
+//! Derives a broker's load from the sizes of its logs, so that the produce path needs no counter for it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,13 +11,15 @@ const WINDOW: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct LoadMeter {
     sizes: BTreeMap<TopicPartition, u64>,
-    /// The last measurements: their time, and the total growth until then.
+    /// The last `WINDOW` measurements. Each has its time, and the bytes by which all logs had grown up to that time.
     grown: VecDeque<(Instant, u64)>,
 }
 
 impl LoadMeter {
-    /// Returns the stored bytes and the bytes per second. Growth is counted for each log, so retention in one log hides
-    /// only that log's appends since the last call. A log that has just been opened has not grown.
+    /// Takes the current size of each log. Returns their total, and their growth in bytes per second.
+    ///
+    /// Growth is counted per log. If retention shrinks one log, only that log's appends since the last call are missed.
+    /// A log that is measured for the first time counts as not having grown.
     pub(super) fn measure(&mut self, now: Instant, sizes: BTreeMap<TopicPartition, u64>) -> (u64, u64) {
         let growth = sizes.iter().filter_map(|(partition, size)| size.checked_sub(*self.sizes.get(partition)?));
         let total = growth.fold(self.grown.back().map_or(0, |(_, total)| *total), u64::saturating_add);

@@ -1,4 +1,4 @@
-//! The events that a replica or a witness receives when the metadata change the assignment of its partition.
+//! The events that a replica or a witness (a voter without a log) receives when its partition's assignment changes.
 
 use millrace_raft::ReplicaKey;
 use millrace_replica::{Part, ReplicaEvent};
@@ -17,9 +17,10 @@ pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<R
     Some(ReplicaEvent::Target(target(topic, partition.partition, &image)))
 }
 
-/// Builds the events that tell a replica or witness to retire once it is no longer a Raft member or, if `retire` is
-/// false, that cancel this request. A retiring replica must confirm its removal with the leader, so it also gets a hint
-/// naming the leader, if known.
+/// If `retire` is true, builds the events that tell a replica or witness to retire: to stop for removal once it is no
+/// longer a Raft member. Otherwise builds the event that cancels that request.
+///
+/// A retiring replica must confirm its removal with the leader, so it is also told who the leader is, if known.
 #[must_use]
 pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec<ReplicaEvent> {
     let mut events = vec![ReplicaEvent::Retire(retire)];
@@ -27,8 +28,10 @@ pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool)
     events
 }
 
-/// Builds the event that names the leader to a new replica which a reassignment adds. The leader often announces itself
-/// before that replica exists, and repeats the announcement only after about half a second.
+/// If a reassignment is adding this broker's replica, builds the event that tells the new replica who the leader is.
+///
+/// The leader's own announcement often arrives before the replica exists, and is repeated only after about half a
+/// second.
 #[must_use]
 pub(super) fn introduce(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
     let image = node.directory.image();
@@ -43,8 +46,8 @@ fn hint(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
     Some(ReplicaEvent::Hint { leader: key, epoch: leader.epoch })
 }
 
-/// Returns no events if the metadata gives this broker the role `is` (replica or witness) in `partition`. Otherwise
-/// returns the events that retire the replica or witness, which has just been started.
+/// Checks a replica or witness that has just started; `is` says which of the two it is. Returns the events that retire
+/// it, or no events if the metadata still gives this broker that role in `partition`.
 #[must_use]
 pub(super) fn retire_unless(node: &FrontState, partition: TopicPartition, is: Part) -> Vec<ReplicaEvent> {
     if part(&node.directory.image(), partition, node.settings.broker_id) == Some(is) {

@@ -17,7 +17,7 @@ use crate::metadata_store::MetadataEvent;
 pub enum Address {
     /// The metadata store.
     Metadata,
-    /// The replica or the witness of a partition.
+    /// The replica or the witness (a voter without a log) of a partition.
     Replica(TopicPartition),
     /// The group coordinator of this partition of `__consumer_offsets`.
     Group(i32),
@@ -25,9 +25,9 @@ pub enum Address {
     Connection(ConnectionId),
     /// The sessions with other brokers.
     Sessions,
-    /// The table of leaders, which runs on the thread of the sessions.
+    /// The table of all partitions' leaders. It runs on the same thread as `Sessions`.
     Leaders,
-    /// Gossip, which runs on the thread of the sessions.
+    /// Gossip about the brokers' liveness and load. It runs on the same thread as `Sessions`.
     Gossip,
 }
 
@@ -38,7 +38,7 @@ pub enum Message {
     Metadata(MetadataInput),
     /// To the replica or the witness of a partition.
     Replica(TopicPartition, ReplicaEvent),
-    /// To the supervisor of the partition's thread.
+    /// To the supervisor that starts and stops the partitions on this partition's thread.
     Supervisor(TopicPartition, SupervisorEvent),
     /// To the group coordinator of this partition of `__consumer_offsets`.
     Group(i32, GroupEvent),

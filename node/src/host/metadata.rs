@@ -1,7 +1,7 @@
-//! Carries out the effects of the metadata store, which include the creation of replicas and witnesses.
+//! Carries out the effects of the metadata store, which include creating replicas and witnesses (voters without a log).
 //!
-//! A replica's settings and target voters are always read from the metadata image here, on a single thread, both at its
-//! start and on later changes. So a replica never receives metadata updates out of order.
+//! A replica's settings and intended voters are read from the metadata image only here, on a single thread. That holds
+//! for the replica's start and for every later change, so a replica never receives metadata updates out of order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +36,8 @@ pub enum MetadataInput {
 #[derive(Debug)]
 pub struct HostedMetadata {
     store: MetadataStore,
-    /// The hard state of partitions that are not running: read at startup, or kept from retired replicas.
+    /// The hard state (vote, epochs) of partitions that are not running. It was read at startup, or kept when a replica
+    /// was removed from this broker.
     remembered: BTreeMap<TopicPartition, Remembered>,
     /// The logs requested since the last `end_turn`. The next `end_turn` opens them together.
     to_open: Vec<LogToOpen>,
@@ -44,7 +45,8 @@ pub struct HostedMetadata {
     /// The partitions in `opening` that were deleted while their logs were being opened. Their removal must wait,
     /// because recovery still writes to the same files.
     deleted: BTreeSet<TopicPartition>,
-    /// Writes that wait until the previous batch is durable; at most one for each command in progress.
+    /// Journal writes that wait until the previous batch of writes is durable; at most one for each command in
+    /// progress.
     to_write: Vec<JournalWrite>,
     /// The number of journal writes in the previous batch that have not completed.
     writing: usize,

@@ -4,14 +4,15 @@
 //! | file | content |
 //! | --- | --- |
 //! | `connection.rs`, `group.rs`, `metadata.rs`, `partition.rs`, `sessions.rs` | a core, and one `match` over its effects |
-//! | `gossip.rs`, `load_meter.rs` | gossip, which runs beside the sessions, and the figures that it spreads |
+//! | `gossip.rs`, `load_meter.rs` | gossip between brokers, and the load figures that it spreads |
 //! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
 //! | `supervisor.rs` | starts and stops the partitions and group coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
 //! | `opened_log.rs`, `remembered.rs`, `membership.rs` | the state and the first events of a replica that starts |
 //! | `announcer.rs` | the notifications that follow from a change of leader |
 //!
-//! A host calls `step` for each event of a core, and `end_turn` after one event or several.
+//! A core is a state machine without I/O, and its host is the code that runs it. The host calls `step` for each event
+//! of a core. After one event or several, it calls `end_turn`, which does the work that is batched across events.
 
 mod announcer;
 mod connection;

@@ -48,14 +48,16 @@ pub(super) struct OpenedLog {
     pub(super) recovery: Recovery,
     /// The replica's hard state from the write-ahead log.
     pub(super) hard_state: HardState,
-    /// The voters of the first configuration.
+    /// The voters of the partition's initial Raft configuration.
     pub(super) voters: Vec<Voter>,
 }
 
 impl OpenedLog {
-    /// Collects everything needed to build the replica; `None` if the topic has been deleted. Reads the topic's
-    /// settings again, since they may have changed while the log was being opened. `me` identifies this broker process.
-    /// `timing` holds the Raft timeouts; its session timeout is overridden by the broker's setting.
+    /// Collects everything needed to build the replica; `None` if the topic has been deleted.
+    ///
+    /// Reads the topic's settings again, since they may have changed while the log was being opened. `me` identifies
+    /// this broker process. `timing` holds the Raft timeouts; its session timeout is overridden by the broker's
+    /// setting.
     #[must_use]
     pub(super) fn into_parts(
         self,

@@ -1,5 +1,7 @@
-//! Carries out the effects of the executor of operations. It runs on the thread of the sessions, and shares its timer
-//! with the table of leaders.
+//! Runs the executor of cluster operations (drain, rebalance and others), and carries out its effects.
+//!
+//! The executor runs on the same thread as the sessions with other brokers. It shares one timer with the table of
+//! partition leaders.
 
 use std::sync::Arc;
 
@@ -12,10 +14,10 @@ use millrace_types::{Instant, Now};
 use super::{Address, Host, Message};
 use crate::metadata_store::MetadataEvent;
 
-/// Runs the executor of operations.
+/// Runs the executor, which plans and starts the reassignments of cluster operations.
 #[derive(Debug)]
 pub(super) struct HostedOperations {
-    /// The first event creates the core from the host's context.
+    /// The executor. `None` until the first event, because creating it needs the host's context.
     core: Option<Operations>,
     /// The time at which the table of leaders needs the shared timer.
     leaders_due: Instant,
@@ -54,13 +56,15 @@ impl HostedOperations {
         }
     }
 
-    /// Sets the shared timer for the table of leaders, unless the executor needs it earlier.
+    /// Records that the table of leaders needs a timer event at `at`. Sets the shared timer to `at` or to the
+    /// executor's deadline, whichever is earlier.
     pub(super) fn wake_leaders_at(&mut self, at: Instant, host: &mut impl Host) {
         self.leaders_due = at;
         self.set_timer(host);
     }
 
-    /// Handles the shared timer. The table of leaders must get it next, and then asks for its own time again.
+    /// Handles the shared timer for the executor. This clears the deadline of the table of leaders, so the caller must
+    /// pass the timer event to the table next. The table then sets its deadline again.
     pub(super) fn timer_fired(&mut self, now: Now, host: &mut impl Host) {
         self.leaders_due = Instant::NEVER;
         match self.deadline() {

@@ -1,4 +1,5 @@
-//! Carries out the effects of a replica or a witness. Both take the same events and have the same address.
+//! Carries out the effects of a replica or a witness (a voter without a log). Both take the same events and have the
+//! same address.
 
 use std::sync::Arc;
 
@@ -111,8 +112,8 @@ impl HostedPartition {
         self.stopped
     }
 
-    /// Cleans up after the core has stopped: unpublishes a replica's view, and notifies the peer sessions and the
-    /// supervisor.
+    /// Cleans up after the core has stopped: removes a replica's view from the `Directory`, and notifies the peer
+    /// sessions and the supervisor.
     pub fn finish(&self, host: &mut impl Host) {
         let (part, is_retired, is_flushed) = match &self.member {
             Member::Replica(core, _) => {

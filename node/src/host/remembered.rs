@@ -3,7 +3,7 @@
 use millrace_replica::HardState;
 use millrace_storage::{Known, wal};
 
-/// The state of a replica or a witness in the write-ahead log.
+/// The state of a replica or a witness (a voter without a log) in the write-ahead log.
 #[derive(Debug, Clone)]
 pub struct Remembered {
     /// The stored state of the replica's log, from which recovery starts.
@@ -28,8 +28,8 @@ impl Remembered {
         Self { known: Known::from_state(state, clean), hard_state: HardState::from(state) }
     }
 
-    /// The state for a replica or a witness that starts again after it had retired: it has no log, but must honour its
-    /// earlier votes.
+    /// Returns the state for a replica or witness that was removed from this broker and is now assigned to it again. It
+    /// has no log, but must honour its earlier votes.
     #[must_use]
     pub fn of_retired(hard_state: &HardState) -> Self {
         Self { hard_state: hard_state.clone(), ..Self::default() }

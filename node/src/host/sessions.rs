@@ -78,7 +78,8 @@ impl HostedSessions {
             self.carry_out(now, effect, host);
         }
         self.effects = effects;
-        // A new replica can follow its leader only now that it knows of the sessions.
+        // A new replica can follow a leader only once it knows which brokers are reachable. The effects above have just
+        // told it, so this is the earliest moment to name its leader.
         if let Some(partition) = hosted
             && let Some(hint) = membership::introduce(&host.context().front, partition)
         {

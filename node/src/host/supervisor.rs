@@ -13,7 +13,7 @@ use crate::group::GroupEvent;
 /// A request or a report about one partition.
 #[derive(Debug)]
 pub enum SupervisorEvent {
-    /// Run this replica or witness.
+    /// Run this replica or witness (a voter without a log).
     Start(Box<HostedPartition>),
     /// The topic is deleted: stop the partition if it runs, then remove its data.
     Delete,
@@ -23,8 +23,8 @@ pub enum SupervisorEvent {
     HandedOver,
     /// The replica or witness has stopped.
     Stopped {
-        /// Set if the replica or witness has retired: which of the two it was, and the hard state to keep after its
-        /// removal.
+        /// Set if the replica or witness has retired, that is, left the partition's Raft group. Holds which of the two
+        /// it was, and the hard state to keep after its data is removed.
         retired: Option<(Part, Box<HardState>)>,
         /// Whether all records of the replica's log are durable.
         is_flushed: bool,
@@ -49,16 +49,19 @@ pub enum Stage {
     StopReplicas,
 }
 
-/// A group coordinator that runs.
+/// A running group coordinator.
 #[derive(Debug)]
 struct Coordinator {
     partition: TopicPartition,
-    /// The view of a newer replica of the partition. Its coordinator starts once the current coordinator has stopped.
+    /// Set if a new replica of the partition needs a coordinator while the old replica's coordinator still runs. Holds
+    /// the new replica's view. The new coordinator starts once the old one has stopped.
     next: Option<Arc<PartitionView>>,
 }
 
-/// Manages the partitions and group coordinators of one thread. It never sends a message to a supervisor, so its
-/// methods are never re-entered.
+/// Manages the partitions and group coordinators of one thread.
+///
+/// A message to the thread's own supervisor is handled inside `send`. The supervisor itself never sends such a message,
+/// so its methods are never re-entered.
 #[derive(Debug, Default)]
 pub struct Supervisor {
     stage: Stage,

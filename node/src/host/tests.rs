@@ -1,4 +1,4 @@
-//! Tests of the decisions that the hosts of the cores share.
+//! Tests of the hosting code that the broker and the simulator share.
 
 mod gossip;
 mod recorder;

@@ -28,7 +28,7 @@ pub trait Host: DiskIo + Network + Timers + Threads + Observer {
 /// The state that all cores of one process share.
 #[derive(Debug)]
 pub struct Context {
-    /// The state shared with client connections, including the directory and the broker's settings.
+    /// The state shared with client connections, including the cluster metadata and the broker's settings.
     pub front: Arc<FrontState>,
     /// The identity of this process in the partitions' Raft groups.
     pub me: ReplicaInstance,
@@ -76,8 +76,9 @@ pub trait Network {
     /// they are passed.
     fn peer_socket(&mut self, effect: SocketEffect);
 
-    /// Sends a datagram of gossip, which reaches the other broker as [`super::GossipInput::Datagram`]. Unlike all other
-    /// work, it may be dropped, and a host without datagrams drops all.
+    /// Sends a gossip datagram, which reaches the other broker as [`super::GossipInput::Datagram`].
+    ///
+    /// Unlike all other work, a datagram may be dropped. The default implementation drops every datagram.
     fn send_datagram(&mut self, _to: BrokerId, _payload: Bytes) {}
 }
 
@@ -112,9 +113,10 @@ pub enum Pool {
 
 /// The threads on which cores run, and the messages between them.
 pub trait Threads {
-    /// Delivers a message, or calls [`Message::refuse`] if it cannot be delivered. Messages from one sender to one
-    /// [`Address`] stay in order. A message to the calling thread's own supervisor is handled before this method
-    /// returns.
+    /// Delivers a message, or calls [`Message::refuse`] if it cannot be delivered.
+    ///
+    /// Messages from one sender to one [`Address`] stay in order. A message to the calling thread's own supervisor is
+    /// handled before this method returns.
     fn send(&mut self, message: Message);
 
     /// Runs a partition on the calling thread. It receives all messages that are sent after this call.
@@ -147,7 +149,8 @@ pub trait Observer {
     /// A partition was started while it was running already, which is a bug of the metadata store.
     fn started_twice(&mut self, partition: TopicPartition);
 
-    /// The removal of a partition from this broker begins. `retired` is `None` if its topic is deleted.
+    /// The removal of a partition from this broker begins. `retired` says whether a replica or a witness was moved
+    /// away; it is `None` if the topic was deleted.
     fn removing(&mut self, _partition: TopicPartition, _retired: Option<Part>) {}
 
     /// The session with `broker` has started or ended. `process` identifies the peer's process, or is `None` if the
@@ -157,6 +160,6 @@ pub trait Observer {
     /// A session with `broker` was refused: by the peer if `by_remote` is true, otherwise by this broker.
     fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal);
 
-    /// A replica answers an operator's request to force a configuration.
+    /// A replica has answered an operator's request to give up lost voters by force. `token` identifies the request.
     fn forced(&mut self, _token: u64, _result: Result<Forced, ForceRefusal>) {}
 }

@@ -39,21 +39,23 @@ impl WalWrite {
         Self { records, purpose: Purpose::Replica { partition, token } }
     }
 
-    /// Creates a write that records a peer's process start. The session with that peer begins only after this write.
+    /// Creates a write that records which process start (incarnation) of a peer this broker has seen. The session with
+    /// that peer begins only after this write.
     pub(super) fn seen_start(token: u64, seen: SeenStart) -> Self {
         Self { records: vec![Record::Seen(seen)], purpose: Purpose::SeenStart { broker: seen.broker, token } }
     }
 
-    /// Creates a write that records the incarnation of this broker that a peer reports having seen. Nothing waits for
-    /// this write to complete.
+    /// A peer has reported which incarnation of this broker it has seen. Creates the write that records this report.
+    /// Nothing waits for this write to complete.
     pub(super) fn reported_start(reported: ReportedStart) -> Self {
         Self { records: vec![Record::Reported(reported)], purpose: Purpose::ReportedStart }
     }
 
-    /// Creates a write that drops a partition's hard state, except for the part that a `retired` replica must keep. The
-    /// partition's files are removed only after this write. A crash in between leaves files without hard state, which
-    /// the next start removes. The opposite order could leave hard state without files, which would look like lost
-    /// records.
+    /// Creates a write that drops a partition's hard state, except for the part that a `retired` replica must keep.
+    ///
+    /// The partition's files are removed only after this write. A crash in between leaves files without hard state,
+    /// which the next start removes. The opposite order could leave hard state without files, which would look like
+    /// lost records.
     pub(super) fn removal(partition: TopicPartition, retired: Option<Box<HardState>>) -> Self {
         let records = match &retired {
             Some(hard_state) => hard_state.retirement(partition),
@@ -99,8 +101,10 @@ impl WalWrite {
     }
 }
 
-/// Removes a partition's files on a storage thread. If `retired` is set, then notifies the metadata store, which may
-/// now start a new replica of the partition.
+/// Removes a partition's files on a storage thread.
+///
+/// `retired` is set if the replica was moved away rather than deleted. In that case the metadata store is notified
+/// afterwards, so that it can start a new replica of the partition.
 fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, host: &mut impl Host) {
     let mut removal = PartitionRemoval::new(Arc::clone(&host.context().disk), partition);
     let complete = host.completer();

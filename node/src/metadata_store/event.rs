@@ -27,7 +27,7 @@ pub enum MetadataEvent {
         /// The command.
         command: Command,
     },
-    /// A command whose sender needs no answer, because it sees the result in a later image.
+    /// A command that gets no answer. Its sender sees the result when the changed metadata is published.
     Propose(Command),
     /// The records of a `Persist` effect are durable, or could not be written.
     Persisted {
@@ -43,19 +43,21 @@ pub enum MetadataEvent {
         /// The encoded message (`docs/metadata_protocol.md`).
         bytes: Bytes,
     },
-    /// A peer has become reachable. Holds the identity of its process, which supersedes any earlier process of that
-    /// peer.
+    /// A peer has become reachable. The value identifies the peer's current process, which replaces any earlier process
+    /// of that peer.
     BrokerUp(Proposer),
     /// The broker is no longer reachable.
     BrokerDown(BrokerId),
     /// A local replica has learned of a leader, on any broker, for the first time. Sent once per `CreateReplica`
-    /// effect. The answer to the command that created the partition is held until this event, with a timeout of
+    /// effect.
+    ///
+    /// The answer to the command that created the partition is held until this event, with a timeout of
     /// [`super::LEADER_WAIT`].
     ReplicaLed {
         /// The partition.
         partition: TopicPartition,
     },
-    /// A leader reports that its partition has reached its target voters, see
+    /// A local leader reports that its partition now has the voters that the metadata assigns to it (its target); see
     /// [`millrace_replica::ReplicaEffect::TargetReached`].
     TargetReached {
         /// The partition.
@@ -65,7 +67,7 @@ pub enum MetadataEvent {
         /// The voters.
         voters: Vec<(BrokerId, DirectoryId)>,
     },
-    /// A replica or a witness has retired, and its data is removed.
+    /// A replica or witness that is no longer assigned here has left its Raft group, and its data has been removed.
     ReplicaRetired {
         /// The partition.
         partition: TopicPartition,
@@ -80,10 +82,11 @@ pub enum MetadataEvent {
 /// An operation that the metadata store asks its host to perform.
 #[derive(Debug)]
 pub enum MetadataEffect {
-    /// Append `records` to the metadata journal and flush it; completes as [`MetadataEvent::Persisted`]. If `snapshot`
-    /// is set, then replace the journal's content with the snapshot, which already includes `records`. A failure to
-    /// write the snapshot does not fail the `Persist`, since the records are durable anyway. The next snapshot follows
-    /// after the usual number of entries.
+    /// Append `records` to the metadata journal and flush it; completes as [`MetadataEvent::Persisted`].
+    ///
+    /// If `snapshot` is set, afterwards replace the journal's content with the snapshot, which already includes
+    /// `records`. A failure to write the snapshot does not fail the `Persist`, since the records are durable anyway. A
+    /// failed snapshot is not retried: the next one is written after the usual number of entries.
     Persist {
         /// The token that the completion event carries.
         token: u64,
@@ -100,7 +103,7 @@ pub enum MetadataEffect {
         /// The records.
         snapshot: Vec<Bytes>,
     },
-    /// Send a message of the metadata log; the message may be lost.
+    /// Send a metadata log message to another broker. The message may be lost.
     SendPeer {
         /// The receiver.
         to: BrokerId,
@@ -110,7 +113,7 @@ pub enum MetadataEffect {
     /// Mark these new partitions as electing a leader, so that requests for them wait instead of failing
     /// ([`millrace_cluster::leaders::Leaderless::begin`]). Emitted before the image that contains them is published.
     Expect(Vec<TopicPartition>),
-    /// Publish a newer metadata image in the directory, and update the dynamic settings with
+    /// Publish a newer metadata image in the `Directory` that connections read, and update the dynamic settings with
     /// [`crate::Settings::refresh`].
     Publish(Arc<Image>),
     /// This process is registered in the metadata and has been assigned a start number, which
@@ -136,9 +139,11 @@ pub enum MetadataEffect {
         /// The initial voters.
         voters: Vec<Voter>,
     },
-    /// Tell a partition's running replica or witness to retire ([`ReplicaEvent::Retire`]), because the metadata no
-    /// longer assigns it to this broker. If it is assigned here again, `retire: false` cancels the request. With each
-    /// request to retire, the host also names the current leader, if known ([`ReplicaEvent::Hint`]).
+    /// Tell a partition's running replica or witness to retire ([`ReplicaEvent::Retire`]): to stop and be removed,
+    /// because the metadata no longer assigns it to this broker.
+    ///
+    /// If it is assigned here again, `retire: false` cancels the request. With each request to retire, the host also
+    /// names the current leader, if known ([`ReplicaEvent::Hint`]).
     ///
     /// The replica retires only once it is no longer a Raft member. The host then trims its state in the write-ahead
     /// log to the hard state that must be kept, removes its data, and sends [`MetadataEvent::ReplicaRetired`]. A
@@ -156,9 +161,10 @@ pub enum MetadataEffect {
         /// The partition.
         partition: TopicPartition,
     },
-    /// Tell every local group coordinator that these topics were deleted ([`GroupEvent::Forget`]). Each reachable
-    /// broker emits this effect before the client gets its response, since the response waits for them to apply the
-    /// deletion.
+    /// Tell every local group coordinator that these topics were deleted ([`GroupEvent::Forget`]).
+    ///
+    /// The response to the client waits until all reachable brokers have applied the deletion. So each of them emits
+    /// this effect before the client gets its response.
     ForgetTopics(Arc<BTreeSet<Arc<str>>>),
     /// The settings of a replica's log changed.
     ConfigureReplica {
@@ -167,8 +173,8 @@ pub enum MetadataEffect {
         /// The new settings of the log.
         config: LogConfig,
     },
-    /// The target voters of a partition have changed: send [`super::target`] to its replica. Every replica also
-    /// receives the target when it starts.
+    /// The voters that a partition should have (its target) have changed: send [`super::target`] to its replica. Every
+    /// replica also receives its target when it starts.
     RetargetReplica {
         /// The partition.
         partition: TopicPartition,

@@ -1,4 +1,4 @@
-//! Answers that wait for the leaders of newly created partitions.
+//! Holds back the answer to a command that created partitions until those partitions have leaders.
 //!
 //! A client that creates a topic usually requests its metadata next. Delaying the answer until the partitions have
 //! leaders lets that request succeed on the first try. If the wait times out, the command still succeeds.

@@ -1,8 +1,9 @@
-//! Logs the changes of the cluster that happen without a command of an operator.
+//! Logs cluster changes that can happen automatically, so that the operator learns of them.
 
 use millrace_metadata::Image;
 
-/// Logs how the acceptors, the brokers and the feature level of `after` differ from `before`.
+/// Logs three kinds of change from `before` to `after`: different acceptors (the brokers that vote in the metadata
+/// log), removed brokers, and a higher feature level.
 pub(super) fn log(before: &Image, after: &Image) {
     let acceptors = |image: &Image| image.acceptors().iter().map(|acceptor| acceptor.broker.0).collect::<Vec<_>>();
     if acceptors(before) != acceptors(after) {

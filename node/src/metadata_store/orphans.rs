@@ -2,9 +2,9 @@
 //! in the middle of a topic deletion or a reassignment.
 //!
 //! A deletion is recorded in the metadata first, then in the write-ahead log, and the directory is removed last. So if
-//! a topic is missing from the metadata, its hard state and directories can safely be removed. Replicas that were
-//! reassigned to other brokers are removed too. The exception is a replica that may still be a Raft member, which runs
-//! until it can retire ([`Orphans::left_behind`]).
+//! a topic is missing from the metadata, its state in the write-ahead log and its directories can safely be removed.
+//! Replicas that were reassigned to other brokers are removed too. The exception is a replica that may still be a Raft
+//! member, which keeps running until it has left the Raft group ([`Orphans::left_behind`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,24 +19,25 @@ use super::replicas::part;
 /// The data on the disk that does not match the metadata.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Orphans {
-    /// Partitions of deleted topics with state in the write-ahead log.
+    /// Partitions that belong to deleted topics and still have state in the write-ahead log.
     remembered: Vec<TopicPartition>,
-    /// Partitions of deleted topics with a directory.
+    /// Partitions that belong to deleted topics and still have a directory.
     directories: Vec<TopicPartition>,
     /// Partitions whose local replica or witness is no longer assigned to this broker and no longer a Raft member, each
     /// with the hard state to keep.
     retired: Vec<(TopicPartition, HardState)>,
-    /// Partitions for which this broker is now a witness, but still has the log directory of a retired replica, because
-    /// the directory's removal did not reach the disk.
+    /// Partitions for which this broker is now a witness (a voter without a log), but still has an earlier replica's
+    /// log directory. That happens if the directory's removal did not reach the disk.
     former: Vec<TopicPartition>,
     /// Partitions whose local replica or witness is no longer assigned to this broker, but may still be a Raft member.
     left: Vec<(TopicPartition, Part)>,
 }
 
 impl Orphans {
-    /// Compares the data on the disk with `image`, the replayed metadata. `remembered` is the state in the write-ahead
-    /// log, `directories` are the partitions with a directory, and `me` is this broker with the identity of its data
-    /// directory.
+    /// Compares the data on the disk with `image`, the replayed metadata.
+    ///
+    /// `remembered` is the state in the write-ahead log, `directories` are the partitions with a directory, and `me` is
+    /// this broker with the identity of its data directory.
     #[must_use]
     pub fn find(
         image: &Image,
@@ -95,16 +96,20 @@ impl Orphans {
     }
 
     /// Returns the records that drop the orphans from the write-ahead log; a retired replica keeps its vote and epochs.
-    /// The caller must write the records together and make them durable before removing any files, because hard state
-    /// without files would look like data loss.
+    ///
+    /// The caller must write the records together, and make them durable before it removes any files. Otherwise a crash
+    /// could leave a partition's state without its files, which would look like data loss.
     #[must_use]
     pub fn records(&self) -> Vec<wal::Record> {
         let forgotten = self.remembered.iter().map(|tp| wal::Record::Forget { tp: *tp });
         forgotten.chain(self.retired.iter().flat_map(|(tp, hard_state)| hard_state.retirement(*tp))).collect()
     }
 
-    /// Returns the retired replicas and witnesses, each with the hard state to keep. Their directories are removed
-    /// before the broker starts serving, so that a new replica of the same partition cannot open the stale files.
+    /// Returns the replicas and witnesses that have left both this broker and their Raft group, each with the hard
+    /// state to keep.
+    ///
+    /// Their directories are removed before the broker starts serving, so that a new replica of the same partition
+    /// cannot open the stale files.
     #[must_use]
     pub fn retired(&self) -> &[(TopicPartition, HardState)] {
         &self.retired

@@ -1,4 +1,5 @@
-//! Derives the changes to this broker's replicas and witnesses from the image.
+//! Derives from the metadata image which of this broker's replicas and witnesses (voters without a log) must start,
+//! change or stop.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -98,8 +99,10 @@ pub(super) fn deleted(before: &Image, after: &Image, entries: Option<&[Entry]>) 
     ids.filter_map(|id| before.topic_by_id(id)).map(name).collect()
 }
 
-/// Sends new target voters to each local replica that shares its partition with a broker in `moved`. `moved` holds the
-/// brokers that have registered a new data directory, which changes their identity as voters.
+/// Tells each local replica its intended voters again, if its partition involves a broker in `moved`.
+///
+/// `moved` holds the brokers that have registered a new data directory. A voter is identified by its broker and its
+/// data directory, so these brokers are now different voters.
 #[mutation(RetargetNobody)]
 fn retarget(image: &Image, moved: &BTreeSet<BrokerId>, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
     if moved.is_empty() {
@@ -145,8 +148,8 @@ fn hosted(topic: Option<&Arc<Topic>>, broker: BrokerId) -> (BTreeSet<TopicPartit
     topic.map_or_else(Default::default, |topic| (replicas_on(topic, broker), topic.witnessed_on(broker).collect()))
 }
 
-/// Returns the partitions of a topic with a replica on `broker`. During a reassignment a replica stays until the target
-/// is reached, even if the target does not include its broker.
+/// Returns the partitions of a topic with a replica on `broker`. A replica that a reassignment moves away still counts
+/// until that reassignment completes.
 #[mutation(RetireBeforeDone => topic
     .partitions_on(broker)
     .filter(|at| topic.assignment(at.partition).is_some_and(|one| one.target_replicas().contains(&broker)))
@@ -180,10 +183,11 @@ fn create(
     }));
 }
 
-/// Returns a partition's initial voters: its replicas and its witness. Each is identified by the data directory that
-/// its broker had when the partition was created or last reassigned. A single-replica partition uses the broker's
-/// current directory instead, since no other copy exists. Returns an empty list if this broker is not among the voters;
-/// its replica then learns the voters when it joins the Raft group.
+/// Returns a partition's initial voters: its replicas and its witness.
+///
+/// Each is identified by the data directory that its broker had when the partition was created or last reassigned. A
+/// single-replica partition uses the broker's current directory instead, since no other copy exists. Returns an empty
+/// list if this broker is not among the voters; its replica then learns the voters when it joins the Raft group.
 fn voters(topic: &Topic, partition: i32, image: &Image) -> Vec<Voter> {
     let Some(assignment) = topic.assignment(partition) else { return Vec::new() };
     if image.local().broker.is_some_and(|here| assignment.hosts().all(|host| host != here)) {
@@ -212,8 +216,8 @@ pub(super) fn follow_snapshot(before: &Image, after: &Image, broker: BrokerId, o
     retarget(after, &moved, broker, out);
 }
 
-/// Returns the target voters of a partition: its replicas and its witness, with the data directories that their brokers
-/// registered last. Empty when a broker or the partition is unknown.
+/// Returns the voters that a partition should have: its replicas and its witness, with the data directories that their
+/// brokers registered last. Empty when a broker or the partition is unknown.
 #[must_use]
 #[mutation(TargetOfFirstDirectories => voters(topic, partition, image).into())]
 pub fn target(topic: &Topic, partition: i32, image: &Image) -> TargetVoters {

@@ -1,4 +1,5 @@
-//! Tracks local replicas and witnesses from the time they are unassigned from this broker until they have retired.
+//! Tracks local replicas and witnesses (voters without a log) from the time they are unassigned from this broker until
+//! they have retired, that is, stopped and had their data removed.
 //!
 //! A replica can retire only once it has left the Raft group, which may be long after the metadata changed. Until then
 //! this broker starts no new replica or witness of the partition, because the newcomer would not know how its
@@ -78,6 +79,7 @@ impl Retiring {
     }
 
     /// Copies `changes` to `out`, except for the creation of a replica or witness whose predecessor is still retiring.
+    ///
     /// If the predecessor has the same role, its retirement is cancelled and it is reused. Otherwise the creation is
     /// left until the predecessor has retired. `before` is the image before the changes.
     pub(super) fn filter(

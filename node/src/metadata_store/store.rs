@@ -54,7 +54,7 @@ pub struct MetadataStore {
     alone: bool,
     /// The published metadata image. It reflects only durable entries.
     image: Arc<Image>,
-    /// The calls that wait for an answer, by the ticket of their command.
+    /// The calls that wait for an answer, keyed by ticket: the number under which the metadata log knows the command.
     asked: BTreeMap<u64, ReplyTo>,
     next_ticket: u64,
     /// Whether [`MetadataEffect::Registered`] was sent.
@@ -63,8 +63,8 @@ pub struct MetadataStore {
     serving: bool,
     spread: Spread,
     awaited: Awaited,
-    /// Newly created local replicas that have no leader yet. A partition moves to `awaited` when the answer to its
-    /// creation starts waiting for the leader.
+    /// Newly created local replicas that have no leader yet. A partition moves from here to `awaited` when the store
+    /// starts to hold back the answer to the command that created it.
     fresh: BTreeSet<TopicPartition>,
     /// Replicas and witnesses that the metadata no longer assign to this broker.
     retiring: Retiring,
@@ -105,8 +105,8 @@ impl MetadataStore {
         })
     }
 
-    /// Adds the replicas and witnesses from the write-ahead log that the replayed image does not assign to this broker.
-    /// They run until they can retire.
+    /// Adds replicas and witnesses that have state in the write-ahead log, but that the metadata no longer assigns to
+    /// this broker. They run until they have left their Raft groups.
     #[must_use]
     pub fn with_left_behind(mut self, left: impl IntoIterator<Item = (TopicPartition, Part)>) -> Self {
         self.retiring = Retiring::left_behind(left);
@@ -172,9 +172,11 @@ impl MetadataStore {
         }
     }
 
-    /// Starts the metadata log. A cluster broker that is already registered with this data directory starts its
-    /// replicas at once, without waiting for a majority to register this process. A standalone broker waits for its
-    /// registration first, which takes only one write.
+    /// Starts the metadata log.
+    ///
+    /// Every process start is registered in the metadata. In a cluster that needs a majority, so a broker whose data
+    /// directory is already registered starts its replicas without waiting. A standalone broker waits for the
+    /// registration, which takes only one local write.
     fn start(&mut self, now: Now, out: &mut Vec<MetadataEffect>) {
         let known = !self.alone && !self.image.cluster_id().is_empty() && self.is_known_directory();
         if self.log.is_member() || known {
@@ -240,8 +242,8 @@ impl MetadataStore {
         }
     }
 
-    /// Handles a completed retirement. If the image has meanwhile given this broker a new replica or witness of
-    /// `partition`, starts it now.
+    /// Called when an unassigned replica or witness has stopped and its data is removed. If the image has meanwhile
+    /// given this broker a new replica or witness of `partition`, starts it now.
     fn retired(&mut self, partition: TopicPartition, out: &mut Vec<MetadataEffect>) {
         self.retiring.done(partition);
         if let Some(part) = replicas::part(&self.image, partition, self.broker).filter(|_| self.serving) {
@@ -251,8 +253,8 @@ impl MetadataStore {
         }
     }
 
-    /// Proposes `FinishReassignment` after a local leader has reported reaching its target voters. Does nothing if such
-    /// a command is already pending for the partition.
+    /// Proposes `FinishReassignment` after a local leader has reported that its partition has the intended voters. Does
+    /// nothing if such a command is already pending for the partition.
     fn reached(&mut self, now: Now, request: FinishReassignment, out: &mut Vec<MetadataEffect>) {
         let partition = TopicPartition::new(request.topic, request.partition);
         if self.finishing.values().any(|known| *known == partition) {
@@ -319,8 +321,8 @@ impl MetadataStore {
     fn persisted(&mut self, now: Now, token: u64, result: Result<(), DiskError>, out: &mut Vec<MetadataEffect>) {
         let Err(error) = result else { return self.run(now, Event::Persisted { token }, out) };
         // A full disk rejects the records before any is written, so the metadata log can continue. After any other
-        // failure the journal's content is unknown, so the log is poisoned. If it continued, it could append after an
-        // entry that reached the disk but was never published.
+        // failure the journal's content is unknown, so the log stops until the process restarts. The failed entry may
+        // have reached the disk although it was never published, and later entries must not be appended after it.
         tracing::error!(%error, full = error.is_full(), "metadata entries could not be made durable");
         let event = if error.is_full() { Event::Refused { token } } else { Event::Poisoned };
         self.run(now, event, out);

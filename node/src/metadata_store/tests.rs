@@ -68,7 +68,7 @@ fn options(seed: u128, incarnation: u64) -> StoreOptions {
 }
 
 impl Host {
-    /// A host whose journal holds `journal`, before the store has been started.
+    /// Creates a host whose journal holds the records `journal`. The store is not started yet.
     fn open(journal: Vec<Bytes>, incarnation: u64) -> Self {
         let store = MetadataStore::new(options(u128::from(incarnation), incarnation), &journal).unwrap();
         Self {

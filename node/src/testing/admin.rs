@@ -1,4 +1,4 @@
-//! A host for the admin APIs. It runs one handler at a time and answers its metadata commands at once.
+//! A test harness for the admin APIs. It runs one handler at a time and answers its metadata commands at once.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl Admin {
         self.world.change(Command::RegisterBroker(broker));
     }
 
-    /// Publishes the image after `entry`.
+    /// Applies `entry` to the metadata and publishes the result.
     pub(crate) fn apply(&self, entry: &Entry) {
         let mut image = Image::clone(&self.image());
         apply(&mut image, entry).expect("the entry applies");

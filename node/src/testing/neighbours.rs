@@ -82,7 +82,7 @@ impl World {
         self.run();
     }
 
-    /// Answers `Elected`, with no error, to the requests waiting to learn whether broker `id` is reachable.
+    /// Wakes the requests that wait to learn whether broker `id` is still reachable, by answering them with `Elected`.
     pub(crate) fn resolve(&mut self, id: i32) {
         for to in self.shared.directory.leaderless().resolve(BrokerId(id)) {
             self.answer(to, Answer::Elected(ErrorCode::None));
@@ -90,7 +90,7 @@ impl World {
         self.run();
     }
 
-    /// Answers the oldest requested election; returns its partition and the requested leader.
+    /// Answers the oldest requested election with `error`; returns its partition and the requested leader.
     pub(crate) fn elected(&mut self, error: ErrorCode) -> (TopicPartition, BrokerId) {
         let (from, partition, to) = self.elections.pop_front().expect("an election was requested");
         self.answer(from, Answer::Elected(error));

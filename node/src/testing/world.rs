@@ -1,4 +1,4 @@
-//! The host: connections, replicas, their messages and timers.
+//! `World`, a test broker: it runs connections and replicas, and delivers their messages and timers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(crate) struct World {
     pub(crate) now: Now,
     pub(crate) shared: Arc<FrontState>,
     pub(crate) storage: Storage,
-    /// While set, storage jobs are queued but not run.
+    /// While set, jobs for storage and worker threads (flushes, reads, response builds) are queued but not run.
     pub(crate) hold: bool,
     /// The replicas' answers to calls made with [`World::call`], by token.
     pub(crate) answers: BTreeMap<u64, PartitionAnswer>,
@@ -73,7 +73,7 @@ pub(crate) struct World {
     /// While set, calls to replicas fail as if their queues were full.
     pub(crate) refuse_calls: bool,
     pub(crate) stopped: BTreeSet<TopicPartition>,
-    /// The kinds of calls to replicas since the last [`World::take_log`].
+    /// The calls to replicas since the last [`World::take_log`], as kind and partition number, such as `watch 0`.
     log: Vec<String>,
     ids: TopicIds,
     replicas: BTreeMap<TopicPartition, Replica>,

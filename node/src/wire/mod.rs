@@ -1,8 +1,8 @@
 //! Decodes request headers and bodies, and encodes responses.
 //!
 //! The codec is the crate `kafka-protocol`, with two additions. [`lengths`] checks every array length of a request
-//! against the remaining bytes, because the codec allocates memory for the length that it reads. [`encode_fetch`] sends
-//! record batches from the mapped segment, without a copy.
+//! against the remaining bytes. Without that check, a bogus length would make the codec allocate that much memory.
+//! [`encode_fetch`] sends record batches from the mapped segment, without a copy.
 
 mod fetch_response;
 mod header;

@@ -49,7 +49,8 @@ fn every_version_returns_its_fields() {
 fn the_shortest_time_out_is_long_enough_to_create_a_topic() {
     for timeout_ms in [0, -1, i32::MIN, 1] {
         let mut admin = Admin::new(&[]);
-        // The test host answers at once, and asserts that the deadline of a waiting request is in the future.
+        // The test harness answers the command at once. It also asserts that the request's deadline is still in the
+        // future, which would fail if the timeout were not raised.
         let created = admin.request(7, &request(vec![wanted("a", 1)]).with_timeout_ms(timeout_ms));
         assert_eq!(created.topics[0].error_code, 0);
         admin.store = Store::Silent;

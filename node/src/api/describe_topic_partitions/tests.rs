@@ -16,7 +16,7 @@ fn at(name: &str, partition: i32) -> Option<Cursor> {
     Some(Cursor::default().with_topic_name(topic(name)).with_partition_index(partition))
 }
 
-/// Returns names, error codes and partitions of the topics.
+/// Returns the name, the error code and the partition numbers of each topic.
 fn rows(response: &DescribeTopicPartitionsResponse) -> Vec<(&str, i16, Vec<i32>)> {
     let row = |topic: &'_ DescribeTopicPartitionsResponseTopic| {
         (topic.error_code, topic.partitions.iter().map(|one| one.partition_index).collect::<Vec<_>>())

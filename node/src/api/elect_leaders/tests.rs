@@ -71,7 +71,8 @@ fn an_unknown_election_type_is_rejected() {
     assert_eq!((response.error_code, rows(&response)), (invalid, vec![]));
 }
 
-/// Partition 0 is led here and partition 1 by broker 3; broker 2 is the preferred leader of both.
+/// Sets up two partitions. The broker under test (1) leads partition 0, and broker 3 leads partition 1. Broker 2 is the
+/// preferred leader of both.
 fn cluster() -> (World, ConnectionId, [TopicPartition; 2]) {
     let mut world = World::new(1);
     world.neighbour(2, None);

@@ -1,5 +1,5 @@
-//! Determines which partitions a fetch reads: those listed in the request, or the pending partitions of its fetch
-//! session.
+//! Determines which partitions a fetch reads: those listed in the request, or those of its fetch session that may have
+//! something new to report ("pending" partitions).
 
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ pub(super) struct Target {
 #[derive(Debug)]
 pub(super) struct InSession {
     pub(super) session: SharedSession,
-    /// The session epoch expected of the next fetch. If the session's epoch differs when this fetch ends, the client
-    /// has already sent a later fetch.
+    /// The session epoch that the client's next fetch must carry. If the session has a different epoch when this fetch
+    /// ends, the client has already sent a later fetch.
     pub(super) next_epoch: i32,
 }
 
@@ -113,7 +113,8 @@ fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
     Opened { session: Some(InSession { session, next_epoch }), full: true, targets }
 }
 
-/// Opens an incremental fetch: applies the request's changes to the session, and returns the pending partitions.
+/// Opens an incremental fetch: applies the request's changes to the session, and returns the session's partitions that
+/// need to be read.
 fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> Result<Opened, ErrorCode> {
     let shared = Arc::clone(cx.shared);
     let session = shared.fetch_sessions.get(request.session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
@@ -161,7 +162,8 @@ fn pending(session: &crate::fetch_session::FetchSession) -> Vec<Target> {
     session.pending().into_iter().map(target).collect()
 }
 
-/// Makes `session` the owner of the connection's watches. Cancels any watches left over from a different session.
+/// Assigns the connection's high watermark watches to the fetch session with the id `session`. Cancels any watches left
+/// over from a different session.
 fn belong_to(cx: &mut Context<'_>, session: i32) {
     if cx.connection.watches.session() != session {
         let cancelled = cx.connection.watches.assign(session);

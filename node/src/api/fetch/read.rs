@@ -25,13 +25,14 @@ pub(super) struct Outcome {
     pub(super) last_stable: Offset,
     pub(super) log_start: Offset,
     /// The high watermark at the time of the read. A waiting fetch watches for the high watermark to pass this value.
-    /// Kept apart from `high_watermark`, which is unset in an error response.
+    /// It is a separate field because `high_watermark` is -1 after an error.
     pub(super) seen: Offset,
     pub(super) records: Bytes,
     /// Whether the fetch offset is at the readable end of the log. Empty `records` does not imply this, because the
     /// fetch may have reached its size limit.
     pub(super) caught_up: bool,
-    /// Whether the log has more records after `records`, or `records` came from an older segment.
+    /// Whether the consumer is behind: the log has more records after `records`, or `records` did not come from the
+    /// newest segment.
     pub(super) has_more: bool,
     /// Set if the records are not in the page cache: the job that loads them. `records` is empty in that case.
     pub(super) cold: Option<WarmJob>,
@@ -142,8 +143,10 @@ pub(super) fn read(
     Outcome { known_epoch, ..found.unwrap_or_else(failed) }
 }
 
-/// Checks that this replica may serve the consumer. A leader may. A follower may if the consumer supports follower
-/// reads and the leader is reachable; without a leader, the consumer would wait forever for new records.
+/// Checks that this replica may serve the consumer.
+///
+/// A leader always may. A follower may only if the consumer supports follower reads and the leader is reachable. A
+/// follower without a leader gets no new records, so the consumer would wait forever.
 fn serves(
     cx: &Context<'_>,
     view: &PartitionView,

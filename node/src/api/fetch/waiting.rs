@@ -6,7 +6,8 @@
 //!                           the wait has ended    -> respond
 //! ```
 //!
-//! A fetch that has to redirect the consumer to another leader waits until that leader is known.
+//! If a fetch has no records and must redirect the consumer while an election is in progress, it waits briefly so that
+//! it can name the new leader.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -91,8 +92,10 @@ impl Fetching {
         Ok(Resume::Wait)
     }
 
-    /// Finishes the fetch, unless it has no records and hit `NOT_LEADER_OR_FOLLOWER` on a partition that is electing a
-    /// leader. In that case waits for the election, so that the response can name the new leader.
+    /// Finishes the fetch, or first waits for an election so that the response can name the new leader.
+    ///
+    /// The fetch waits if it has no records, and a partition that failed with `NOT_LEADER_OR_FOLLOWER` is electing a
+    /// leader.
     fn finish_or_await_leaders(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         let led_elsewhere = |outcome: &Outcome| outcome.error == ErrorCode::NotLeaderOrFollower;
         let has_records = self.bytes > 0 || self.outcomes.iter().any(|outcome| outcome.cold.is_some());
@@ -127,10 +130,11 @@ impl Fetching {
         Ok(Resume::Wait)
     }
 
-    /// Whether to respond now. True if the fetch has `min_bytes`, or if some partition has a final result or records
-    /// that must be read from disk. Also true if the fetch has some records and the consumer is behind, since waiting
-    /// would only delay it. The consumer is behind if a size limit cut a read short or, as in Kafka, if it reads an
-    /// older segment.
+    /// Whether to respond now: the fetch has `min_bytes`, or some partition has a final result (an error or a redirect)
+    /// or records that must be read from disk.
+    ///
+    /// The fetch also responds if it has some records and the consumer is behind, since waiting would only delay the
+    /// consumer. The consumer is behind if a size limit cut a read short or, as in Kafka, if it reads an older segment.
     fn is_enough(&self) -> bool {
         let found_any = self.bytes > 0;
         let settled =
@@ -164,8 +168,8 @@ impl Fetching {
         self.bytes += outcome.records.len();
     }
 
-    /// Returns a partition's index in `opened.targets`. A session partition that was only being watched is added to the
-    /// targets first.
+    /// Returns a partition's index in `opened.targets`. An incremental fetch starts without the idle partitions of its
+    /// session; such a partition is added to the targets here.
     fn position(&mut self, partition: TopicPartition) -> Option<usize> {
         if let Some(at) = self.positions.get(&partition) {
             return Some(*at);

@@ -1,5 +1,5 @@
-//! Tests of the group APIs at every version, from the bytes of the request to those of the response, with real
-//! coordinator shards.
+//! Tests of the group APIs at every version, from the bytes of the request to those of the response, with the real
+//! group coordinator logic (`GroupShard`).
 
 mod errors;
 mod find_coordinator;
@@ -28,7 +28,8 @@ use crate::api::{Outbox, api};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::testing::{LISTENER, World};
 
-/// A test harness for the group handlers: one connection, and coordinator shards that answer synchronously.
+/// A test harness for the group handlers: one connection, and one `GroupShard` per `__consumer_offsets` partition,
+/// which answers synchronously.
 struct GroupApis {
     world: World,
     connection: ConnectionState,

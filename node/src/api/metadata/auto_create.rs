@@ -16,7 +16,9 @@ use crate::deadline;
 use crate::wire::WireError;
 
 /// How long a Metadata request, which has no timeout field, waits for its topics to be created. On timeout the client
-/// gets a retriable error. Kafka does not wait, and always returns a retriable error for a new topic.
+/// gets a retriable error.
+///
+/// Kafka, in contrast, does not wait, and always returns a retriable error for a new topic.
 const WAIT_MS: i32 = 5_000;
 
 /// A request that waits for the creation of its missing topics.

@@ -38,15 +38,15 @@ pub(super) enum Item {
     Id(TopicId),
     /// A topic whose error is already known.
     Error { name: StrBytes, error: ErrorCode },
-    /// A topic of an invalid request.
+    /// A topic that gets `INVALID_REQUEST`, because the request as a whole is invalid.
     Refused { name: Option<StrBytes>, id: TopicId },
 }
 
-/// A snapshot of the cluster state from which one response is built, so that every leader in the response is also in
-/// its list of brokers.
+/// A snapshot of the cluster state. A whole response is built from one snapshot, so that every leader it names is also
+/// in its list of brokers.
 struct Told {
     image: Arc<Image>,
-    /// The brokers that the response omits.
+    /// The unreachable brokers, which the response omits.
     silent: BTreeSet<millrace_types::BrokerId>,
 }
 
@@ -108,8 +108,8 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
     cx.answer((ApiKey::Metadata, size, Source::Directory), || request, move |cx| of(cx, items, options))
 }
 
-/// Encodes the requested topics and options for the response cache key. Version, listener and directory state are
-/// tracked separately.
+/// Encodes the requested topics and options for the response cache key. The cache itself accounts for the API version,
+/// the listener and changes of the metadata.
 fn question(items: Option<&[Item]>, options: Options) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.extend([options.topic_operations, options.cluster_operations, items.is_some()].map(u8::from));

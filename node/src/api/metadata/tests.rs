@@ -215,8 +215,8 @@ fn a_crowd_that_asks_for_thousands_of_partitions_does_not_hold_up_the_arbiter() 
         world.send(*client, 12, 7, &request(&names));
         assert!(world.receive::<MetadataRequest>(*client, 12).is_none(), "the response is built elsewhere");
     }
-    // Move partition 3 of topic `b` to leader epoch 9 while the builds are held back. The responses are built
-    // afterwards, so they show that epoch.
+    // `world.hold` keeps the worker jobs that build the responses from running. Meanwhile, move partition 3 of topic
+    // `b` to leader epoch 9. The jobs run afterwards, so every response must show epoch 9.
     leads(&world, TopicPartition::new(topics[1], 3), 9);
     world.hold = false;
     world.run();

@@ -56,7 +56,7 @@ impl Verdict {
         Self { message: Some(error.to_string()), record, ..Self::refused(error.error_code()) }
     }
 
-    /// Sets the partition that this result belongs to.
+    /// Sets the partition, so that its leader can be looked up if the error is `NOT_LEADER_OR_FOLLOWER`.
     pub(super) fn at(self, partition: TopicPartition) -> Self {
         Self { partition: Some(partition), ..self }
     }

@@ -131,8 +131,8 @@ impl Producing {
         (topic, responses.partition_responses.len() - 1)
     }
 
-    /// Called once all partitions are added. Starts the first queued validation, if any, and waits for the outstanding
-    /// results. Finishes the request if there are none.
+    /// Called once all partitions are added. Starts the first queued validation, if any. Then waits for the partitions
+    /// that have no result yet, or finishes the request if all have one.
     pub(super) fn begin(mut self, cx: &mut Context<'_>) -> Result<Step, WireError> {
         self.check_next(cx);
         if self.left > 0 {

@@ -18,7 +18,7 @@ fn progress() -> Progress {
     }
 }
 
-/// Every proper prefix of the field's bytes, except the empty one.
+/// Returns copies of the report field in `tags`, cut off at every length from one byte to all but one byte.
 fn truncations(tags: &Tags) -> impl Iterator<Item = Tags> {
     (1..tags[&TAG].len()).map(|length| tagged(tags[&TAG][..length].to_vec()))
 }

@@ -12,7 +12,8 @@ use crate::testing::{World, batch, fetch, produce, topic_name};
 
 const UNAVAILABLE: i16 = ErrorCode::LeaderNotAvailable.code();
 
-/// Partitions 0 and 1 have just lost their leader, broker 2; partition 2 is led here.
+/// Sets up three partitions. Partitions 0 and 1 have just lost their leader, broker 2. The broker under test leads
+/// partition 2.
 fn scene() -> (World, ConnectionId, [TopicPartition; 3]) {
     let mut world = World::new(1);
     (2..=4).for_each(|id| world.neighbour(id, None));
@@ -230,8 +231,8 @@ fn a_leader_that_may_be_unreachable_is_not_named() {
     assert!(world.receive_bytes(connection).is_none(), "now it waits for the next leader");
     elect(&mut world, at, 3);
     assert_eq!(leaders(&world.receive::<MetadataRequest>(connection, 9).expect("an answer").1), [(0, 3)]);
-    // A broker that has lost only one of several connections stays reachable. After a short wait, the response names it
-    // as the leader.
+    // One of several connections to broker 3 closes, but broker 3 stays reachable. The request waits briefly, and the
+    // response then names broker 3 as the leader.
     world.shared.directory.note_disconnect(world.now.instant, millrace_types::BrokerId(3));
     world.send(connection, 9, 2, &all());
     world.advance(100);

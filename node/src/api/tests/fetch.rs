@@ -295,8 +295,8 @@ fn watches_outlive_a_fetch_and_are_reused_by_the_next() {
     );
 }
 
-/// A broker whose sealed segments are not in the page cache. Unless `keeps` is set, pages are evicted again right after
-/// they are loaded.
+/// Sets up a broker whose sealed segments are not in the page cache. Unless `keeps` is set, pages are evicted again
+/// right after they are loaded.
 fn cold(keeps: bool) -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 2, &[("segment.bytes", "1048576")]);

@@ -1,5 +1,5 @@
-//! Tests a consumer that fetches in a session while others write. It must get every record in order, and no watch may
-//! be missed.
+//! Tests a consumer that fetches in a session while a producer writes. The consumer must get every record in order, and
+//! its fetch must never keep waiting while records are available.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::testing::{Dice, World, batch, fetch, produce, topic_name};
 const VERSION: i16 = 12;
 const PARTITIONS: i32 = 6;
 
-/// A consumer with the client's side of a session (KIP-227).
+/// A test consumer that implements the client's side of a fetch session (KIP-227).
 struct Consumer {
     connection: ConnectionId,
     session: i32,

@@ -17,7 +17,8 @@ use millrace_types::{ErrorCode, TopicPartition};
 
 use crate::testing::{World, batch, fetch, produce, topic_name};
 
-/// Partition 0 is led by broker 2 and followed here, partition 1 is led here, partition 2 is not hosted here.
+/// Sets up three partitions. The broker under test follows broker 2 in partition 0, leads partition 1, and has no
+/// replica of partition 2.
 fn scene() -> (World, ConnectionId, [TopicPartition; 3]) {
     let mut world = World::new(1);
     world.neighbour(2, None);

@@ -13,7 +13,8 @@ use millrace_types::{ErrorCode, TopicPartition};
 
 use crate::testing::{START_WALL, World, fetch, produce, topic_name};
 
-/// Three batches of two records. The timestamps differ by 10 ms between the batches, and by 1 ms within a batch.
+/// Sets up a partition with three batches of two records. The timestamps differ by 10 ms between the batches, and by 1
+/// ms within a batch.
 fn scene() -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 2, &[]);
@@ -77,7 +78,8 @@ fn a_timestamp_finds_the_first_record_at_or_after_it() {
     assert_eq!(list(&mut world, connection, 8, START_WALL + 22), (ErrorCode::None, -1, -1, -1), "after the last");
 }
 
-/// sarama before 1.45 writes batches without a max timestamp.
+/// The Go client sarama, before 1.45, leaves the max timestamp of a batch at -1. A lookup by time must still find the
+/// records in such batches.
 #[test]
 fn records_are_found_by_time_in_batches_without_a_max_timestamp() {
     let mut world = World::new(1);
@@ -179,7 +181,8 @@ fn the_offset_of_a_corrupt_record_is_never_returned_as_the_log_end() {
     let (mut world, _) = scene();
     let topic = world.shared.directory.image().topic("t").expect("the topic").id;
     let file = partition_dir(TopicPartition::new(topic, 0)).join(format!("{:020}.log", 0));
-    // Create another topic only to cause a write to the write-ahead log, which also records the flushed offset of `t`.
+    // Creating another topic causes a write to the write-ahead log. That write also records the flushed offset of `t`,
+    // so the next start treats the flipped bit as corruption rather than as a torn write.
     world.topic("other", 1, &[]);
     // The batches have equal lengths. The flipped bit is in the length field of the second batch.
     let second = batch_size();
@@ -247,7 +250,8 @@ fn a_search_by_time_waits_until_cold_pages_are_warmed() {
     assert!(world.storage.memory.warmed.load(Ordering::Relaxed) > 0);
 }
 
-/// Requests the latest offset while another request waits.
+/// Requests the latest offset while an earlier request on the connection is still waiting. Returns the offset in the
+/// next response, or `None` if no response has arrived.
 fn list_while_waiting(world: &mut World, connection: ConnectionId) -> Option<i64> {
     world.send(connection, 8, 2, &request(&[(0, -1, -1)]));
     let (_, response) = world.receive::<ListOffsetsRequest>(connection, 8)?;

@@ -60,7 +60,7 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
     fate
 }
 
-/// The shared state of a broker with one topic. The fuzzer requires an unwind-safe value. `AssertUnwindSafe` is
+/// Returns the shared state of a broker with one topic. The fuzzer requires an unwind-safe value. `AssertUnwindSafe` is
 /// harmless here, because a panic ends the test.
 fn shared() -> AssertUnwindSafe<Arc<FrontState>> {
     let mut world = World::new(1);

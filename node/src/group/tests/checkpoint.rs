@@ -2,8 +2,10 @@
 
 use super::*;
 
-/// Partitions whose offsets are committed only once, so only a checkpoint can preserve them. They sort first and last,
-/// to cover both ends of the checkpoint.
+/// Partitions whose offsets are committed only once, at the start. Those records are deleted later, so the offsets
+/// survive only through a checkpoint.
+///
+/// The partitions sort first and last, to cover both ends of the checkpoint.
 const EARLY: [i32; 2] = [0, 9_999];
 
 #[test]

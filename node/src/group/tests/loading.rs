@@ -1,4 +1,4 @@
-//! Tests of the load at a start and after a failed append.
+//! Tests of how the coordinator loads its log, at startup and after a failed append.
 
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
 use millrace_replica::Acks;
@@ -11,7 +11,8 @@ fn requests_wait_at_a_start_until_the_whole_log_is_committed() {
     assert!(is_committed(&host.answer(commit(&[(0, 5)], ""))));
     host.world.hold = true;
     host.ask(commit(&[(0, 6)], ""));
-    // A new coordinator starts while the last batch is in the log and not yet durable.
+    // A new coordinator starts while the last batch is in the log but not yet flushed. It must not answer until that
+    // batch is committed, and must then return the batch's offset, 6.
     let Host { world, partition, .. } = host;
     let mut host = Host::over(world, partition);
     assert!(host.core.stats().loading);

@@ -9,7 +9,7 @@ use crate::settings::Settings;
 use crate::testing::Cluster;
 use millrace_metadata::config::BrokerConfig;
 
-/// A coordinator beside each replica of one partition.
+/// Three brokers, each with a replica of the same partition and a group coordinator on top of that replica.
 struct Hosts {
     cluster: Cluster,
     cores: BTreeMap<usize, (GroupCoordinator, Instant, u64)>,
@@ -29,7 +29,7 @@ impl Hosts {
         hosts
     }
 
-    /// Starts the coordinator of a new process.
+    /// Starts a fresh coordinator on broker `at`, as after a process start.
     fn start(&mut self, at: usize) {
         let config = BrokerConfig::new([("node.id", "1"), ("group.initial.rebalance.delay.ms", "0")]).expect("valid");
         let settings = Settings::new(&config, 1, "/data".to_owned());
@@ -73,7 +73,7 @@ impl Hosts {
         }
     }
 
-    /// Delivers answers, due timers and changes of views.
+    /// Delivers the replicas' answers, due timers and leadership changes to the coordinators.
     fn settle(&mut self) {
         let answered: BTreeSet<u64> =
             self.calls.keys().copied().filter(|call| self.cluster.answers.contains_key(call)).collect();

@@ -1,4 +1,4 @@
-//! Tests of when gossip runs, and of what its host publishes.
+//! Tests when gossip starts and stops, and which liveness, load and addresses it publishes.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ fn decide(world: &World, change: MembershipChange) {
     world.shared.directory.publish_image(Arc::new(image));
 }
 
-/// The greeting of a process of the other broker.
+/// Returns the first gossip datagram that broker 2 sends to this broker. In it, broker 2 claims this incarnation, data
+/// directory and peer port.
 fn greeting(incarnation: u64, directory: DirectoryId, port: u16) -> GossipInput {
     let (mut gossip, mut effects) = (Gossip::new(Process { broker: OTHER, start: 1, incarnation }, 0), Vec::new());
     let location = Location { directory, address: PeerAddress { host: "moved".to_owned(), port } };

@@ -27,7 +27,7 @@ fn retired() -> SupervisorEvent {
     SupervisorEvent::Stopped { retired: Some((Part::Replica, Box::default())), is_flushed: false }
 }
 
-/// A supervisor that runs `count` replicas.
+/// Sets up a supervisor that runs `count` replicas.
 fn running(count: i32) -> (World, Supervisor, Recorder) {
     let world = World::new(1);
     let (mut supervisor, mut host) = (Supervisor::default(), Recorder::new(&world));

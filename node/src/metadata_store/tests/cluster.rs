@@ -24,7 +24,7 @@ struct Node {
     /// The start numbers from `Registered` effects.
     registered: Vec<u64>,
     retargeted: Vec<TopicPartition>,
-    /// The requests to retire, or to stay after all.
+    /// The `RetireReplica` effects so far: `true` tells the replica to retire, `false` cancels that.
     retiring: Vec<(TopicPartition, bool)>,
     /// How many times a request to retire was repeated.
     reminded: usize,
@@ -63,7 +63,8 @@ fn store(process: Proposer, role: BrokerRole, journal: &[Bytes]) -> MetadataStor
 }
 
 impl Cluster {
-    /// All brokers have started and can reach each other; the cluster is not created yet.
+    /// Starts three brokers that can reach each other, but have not created the cluster yet. `witness` is the broker
+    /// that stores no records, if any.
     fn new(witness: Option<i32>) -> Self {
         let mut cluster = Self {
             nodes: BTreeMap::new(),
@@ -180,7 +181,7 @@ impl Cluster {
         }
     }
 
-    /// Advances the time by milliseconds, and fires every timer that is due.
+    /// Advances the time by `millis` milliseconds, and fires every timer that is due.
     fn pass(&mut self, millis: u64) {
         let end = self.now.instant.after(std::time::Duration::from_millis(millis));
         self.settle();

@@ -10,7 +10,8 @@ fn put_string(body: &mut BytesMut, text: &str) {
     body.put_slice(text.as_bytes());
 }
 
-/// A request of a consumer without group management. Each partition has an offset, a timestamp and metadata.
+/// Encodes a commit by a consumer that is not a group member. `partitions` holds the offset, the commit timestamp and
+/// the metadata for partitions 0, 1 and so on.
 fn request(topic: &str, partitions: &[(i64, i64, Option<&str>)]) -> Bytes {
     let mut body = BytesMut::new();
     put_string(&mut body, "g");

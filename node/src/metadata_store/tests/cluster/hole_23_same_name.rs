@@ -1,5 +1,7 @@
-//! Pitfall 23: a topic is created again under the same name. Its epochs and offsets start again, so state kept by name
-//! would mix the two topics. All state is kept by topic id.
+//! Tests a topic that is deleted and created again under the same name (pitfall 23).
+//!
+//! The new topic's epochs and offsets start again, so state kept by name would mix the two topics. The tests expect
+//! that a broker which missed both changes ends up with replicas of the new topic only.
 
 use super::*;
 

@@ -7,7 +7,8 @@ use super::*;
 use crate::metadata_store::target;
 use crate::mutation::{Mutation, assert_noticed};
 
-/// The topic `t` with one partition on these brokers.
+/// Creates a cluster and the topic `t`, with one partition on the brokers `replicas`. `witness` is the broker that
+/// stores no records, if any.
 fn scene(replicas: &[i32], witness: Option<i32>) -> (Cluster, TopicPartition) {
     let mut cluster = Cluster::founded_with(witness);
     let assignments = vec![(0, replicas.iter().map(|id| BrokerId(*id)).collect())];
@@ -56,7 +57,8 @@ fn hosts(cluster: &Cluster) -> (Vec<i32>, Vec<i32>) {
     (with(&|node| !node.replicas.is_empty()), with(&|node| !node.witnesses.is_empty()))
 }
 
-/// The old replica is told to retire when the reassignment completes, not when it starts.
+/// Moves a partition from brokers 1 and 2 to brokers 2 and 3. Broker 1's replica must be told to retire when the
+/// reassignment completes, not when it starts.
 fn a_replica_moves() {
     let (mut cluster, partition) = scene(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
