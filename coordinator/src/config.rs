@@ -1,4 +1,5 @@
-//! Timeouts and limits of a shard: Kafka's `group.*` and `offsets.*` settings, plus Millrace's own limits.
+//! Timeouts and limits of a shard (the groups of one partition of `__consumer_offsets`): Kafka's `group.*` and
+//! `offsets.*` settings, plus Millrace's own limits.
 
 use std::time::Duration;
 
@@ -37,8 +38,9 @@ pub struct GroupConfig {
 
 impl Default for GroupConfig {
     /// Apache Kafka 4's defaults, plus Millrace's own per-shard limits, which assume 50 shards. Within these limits a
-    /// hostile client can occupy a few gigabytes of memory across all shards. The largest known Kafka clusters need far
-    /// less.
+    /// hostile client can occupy a few gigabytes of memory across all shards.
+    ///
+    /// The largest known Kafka clusters stay far below the limits.
     fn default() -> Self {
         Self {
             min_session_timeout: Duration::from_millis(6_000),

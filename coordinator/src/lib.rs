@@ -1,15 +1,16 @@
 //! Classic consumer groups as a deterministic state machine: a request in, records and responses out.
 //!
 //! One [`GroupShard`] holds the groups of one partition of `__consumer_offsets`. It has no clock, thread, socket or
-//! random source. A request yields an [`Outcome`]: records to append, and replies. After a start or a failed append,
-//! [`GroupShard::replay`] rebuilds the same state from the partition's records.
+//! random source; its caller, the *host*, does all I/O. A request yields an [`Outcome`]: records to append, and
+//! replies. After a start or a failed append, [`GroupShard::replay`] rebuilds the same state from the partition's
+//! records.
 //!
 //! # The host's duties, in order
 //!
 //! 1. Pass every record of the partition's log to `replay`, then call [`GroupShard::loaded`] once.
-//! 2. After each `handle` and `on_timer`, append the records of the outcome in their order. Send its replies only when
-//!    these records and those of all earlier outcomes are committed: a reply may reflect the changes of an uncommitted
-//!    record.
+//! 2. After each `handle` and `on_timer`, append the records of the outcome in their order. Send the outcome's replies
+//!    only when these records and those of all earlier outcomes are committed. A reply sent sooner could show a client
+//!    a change that is then lost.
 //! 3. When an append fails, drop the shard, answer the waiting requests with an error, and begin again at 1.
 //! 4. Call `on_timer` at [`GroupShard::next_deadline`]. Earlier calls are harmless.
 

@@ -114,7 +114,7 @@ pub struct LeaveGroup {
 /// One member of a [`LeaveGroup`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeavingMember {
-    /// The member; empty when only its instance id is given.
+    /// The member id; empty when only its instance id is given.
     pub member_id: Arc<str>,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Arc<str>>,
@@ -125,15 +125,15 @@ pub struct LeavingMember {
 pub struct CommitOffsets {
     /// The group id.
     pub group: Arc<str>,
-    /// The member; empty for a consumer without group management.
+    /// The member id; empty for a consumer without group management.
     pub member_id: Arc<str>,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Arc<str>>,
     /// The last generation that the member has joined, negative without group management.
     pub generation: i32,
-    /// How long to keep the offsets (`OffsetCommit` 2 to 4); `None` for the broker's retention.
+    /// How long to keep the offsets (`OffsetCommit` v2 to v4); `None` for the broker's retention.
     pub retention: Option<Duration>,
-    /// Whether the client understands `GROUP_ID_NOT_FOUND` (`OffsetCommit` 9, KIP-848). Older clients get
+    /// Whether the client understands `GROUP_ID_NOT_FOUND` (`OffsetCommit` v9, KIP-848). Older clients get
     /// `ILLEGAL_GENERATION` for a missing group.
     pub knows_missing_group: bool,
     /// The offsets.

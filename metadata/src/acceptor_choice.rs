@@ -8,7 +8,8 @@ use crate::broker::Broker;
 use crate::identity::Acceptor;
 use crate::image::Image;
 
-/// The number of acceptors in a cluster of `brokers`. It is odd, since one more would tolerate no further failure.
+/// The number of acceptors in a cluster of `brokers`. The number is odd, because an even number tolerates no more
+/// failures than the odd number below it.
 #[must_use]
 pub const fn acceptor_count(brokers: usize) -> usize {
     match brokers {
@@ -31,7 +32,8 @@ pub(crate) struct Health {
 
 /// Returns the acceptors that the cluster should have, sorted. Returns `None` while too few brokers are eligible.
 ///
-/// The count follows the registered brokers, reachable or not: a cut network must not look like a smaller cluster.
+/// The number of acceptors depends on how many brokers are registered, reachable or not. Otherwise a network partition
+/// would look like a smaller cluster, and the number would shrink.
 pub(crate) fn choose(image: &Image, health: &Health) -> Option<Vec<Acceptor>> {
     let count = acceptor_count(image.staying_brokers().count() + health.awaited);
     let is_acceptor = |id: BrokerId| image.acceptors().iter().any(|acceptor| acceptor.broker == id);

@@ -1,4 +1,5 @@
-//! Applies metadata log entries to an image, with one function for each kind of change.
+//! Applies metadata log entries to an image (the in-memory state of the metadata), with one function for each kind of
+//! change.
 //!
 //! `apply` succeeds for every entry that [`crate::plan`] produced from the same image. An error therefore means a
 //! corrupt log or a bug, and the broker stops.

@@ -9,8 +9,8 @@ use crate::identity::Proposer;
 /// The bytes of an entry, as its proposer has encoded them.
 pub type Value = Arc<[u8]>;
 
-/// A Paxos ballot in one slot. Ballot 0 is reserved for the slot's owner, the proposer of the previous entry, which may
-/// skip the prepare phase.
+/// A Paxos ballot in one slot (one position of the metadata log). Ballot 0 is reserved for the slot's owner, the
+/// proposer of the previous entry, which may skip the prepare phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ballot {
     /// The ballot number. Ballots are ordered by this number first.

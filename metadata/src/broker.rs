@@ -5,7 +5,7 @@ use std::fmt;
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use serde::{Deserialize, Serialize};
 
-/// The role of a broker, which decides whether it may host replicas or only witnesses.
+/// The role of a broker: whether it may host replicas, or only witnesses (voters that store no records).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum BrokerRole {
@@ -34,7 +34,8 @@ pub struct Broker {
     /// already assigned to the broker.
     #[serde(default, skip_serializing_if = "is_data")]
     pub role: BrokerRole,
-    /// The address at which other brokers reach this one. The first release reports none.
+    /// The address at which other brokers reach this one. `None` if the broker runs release 0.1.0, which does not
+    /// report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<PeerAddress>,
     /// The highest feature level that the process supports.
@@ -76,7 +77,8 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// The address of a broker for other brokers: TCP for sessions and knocks, UDP for gossip.
+/// The address of a broker for other brokers: TCP for sessions and for one-off requests such as joining, UDP for
+/// gossip.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PeerAddress {
     /// Host name or address, IPv6 without brackets.

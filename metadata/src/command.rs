@@ -36,7 +36,7 @@ pub enum Command {
         /// The acceptors: registered brokers with their registered directories.
         acceptors: Vec<Acceptor>,
     },
-    /// Admit or remove a broker, finalize an upgrade, or control an operation.
+    /// Admit or remove a broker, finalize an upgrade, or control a cluster operation such as a drain or a decommission.
     Membership(MembershipCommand),
 }
 

@@ -38,8 +38,8 @@ pub enum Change {
         /// The acceptors from the next entry on. If there are none, the first registered broker becomes the acceptor.
         acceptors: Vec<Acceptor>,
     },
-    /// Records which proposal this entry came from. Its proposer owns the next slot, and so may skip the prepare phase
-    /// there.
+    /// Records which proposal this entry came from. The process that proposed it may skip the Paxos prepare phase for
+    /// the next entry.
     Proposed(Proposal),
     /// Replaces the acceptors from the next entry on.
     SetAcceptors {
@@ -92,7 +92,7 @@ pub enum Change {
         /// The group's complete set of configuration overrides.
         overrides: BTreeMap<String, String>,
     },
-    /// Changes the feature level, the set of brokers, or an operation.
+    /// Changes the feature level, the set of brokers, or a cluster operation such as a decommission.
     Membership(MembershipChange),
 }
 
@@ -213,8 +213,8 @@ const VERSION: u16 = 1;
 /// quorum.
 const GENESIS_WITH_ACCEPTORS: u16 = 2;
 
-/// The version of a change that mentions a witness. A reader that ignored the witness would miscount the partition's
-/// voters, or place records on a witness.
+/// The version of a change that mentions a witness (a voter that stores no records). A reader that ignored the witness
+/// would miscount the partition's voters, or place records on a witness.
 const WITH_WITNESS: u16 = 3;
 
 /// The version of a change that mentions a reassignment in progress. A reader that ignored the reassignment would

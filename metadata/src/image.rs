@@ -125,7 +125,8 @@ impl Image {
         &self.acceptors
     }
 
-    /// The identity of the last entry's proposal; `None` if a sole acceptor decided that entry without a proposal.
+    /// Identifies the proposal that became the last entry. `None` if the cluster's only acceptor wrote that entry
+    /// directly, without a Paxos round.
     #[must_use]
     pub const fn proposal(&self) -> Option<Proposal> {
         self.proposal
@@ -150,25 +151,25 @@ impl Image {
         self.starts.get(&id).copied()
     }
 
-    /// The feature level, the brokers that join or were removed, and the operations.
+    /// The feature level, the brokers that are joining or were removed, and cluster operations such as decommissions.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// Whether the broker `id` was removed, and no directory has been admitted with that id since.
+    /// Whether the broker `id` was removed, and its id has not been given to another data directory since.
     #[must_use]
     pub fn is_vacated(&self, id: BrokerId) -> bool {
         let is_in_use = self.brokers.contains_key(&id) || self.membership.admitted.contains_key(&id);
         !is_in_use && self.membership.has_removed_id(id)
     }
 
-    /// The registered brokers that no operation is removing, by id.
+    /// The registered brokers, ordered by id, without those that an operation such as a decommission is removing.
     pub fn staying_brokers(&self) -> impl Iterator<Item = &Broker> {
         self.brokers.values().filter(|broker| !self.membership.is_leaving(broker.id))
     }
 
-    /// The brokers that may get new replicas, by id.
+    /// The brokers that may get new replicas, ordered by id.
     pub fn data_brokers(&self) -> impl Iterator<Item = &Broker> {
         self.staying_brokers().filter(|broker| broker.holds_data())
     }

@@ -1,14 +1,14 @@
 //! The cluster's metadata as a replicated state machine: brokers, topics, their placement and their configuration.
 //!
 //! 1. A [`Command`] asks for a change.
-//! 2. [`plan`] checks the command against an [`Image`] by Kafka's rules. It returns the [`Entry`] to log, and the
-//!    [`CommandResult`] to answer once that entry is durable.
+//! 2. [`plan`] checks the command by Kafka's rules against an [`Image`], the current state of the metadata. It returns
+//!    the [`Entry`] to log, and the [`CommandResult`] to answer once that entry is durable.
 //! 3. [`apply`] is the only way to change an image: `S_e = apply(S_{e-1}, entry_e)`. It does not depend on a clock,
 //!    randomness or hash map order, so brokers that apply the same entries hold the same image. Brokers verify this by
 //!    comparing the hash chain `H_e = h(H_{e-1}, entry_e)`.
 //!
-//! [`log::Log`] is the protocol by which the brokers agree on the entries. The crate does no I/O: its host writes the
-//! journal and carries the messages.
+//! [`log::Log`] is the protocol by which the brokers agree on the entries. The crate does no I/O: its caller, the
+//! *host*, writes the journal and carries the messages.
 
 #![forbid(unsafe_code)]
 

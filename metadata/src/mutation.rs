@@ -16,9 +16,9 @@ pub enum Mutation {
     AdoptAnyAccepted,
     /// M4: the proposer adopts no accepted entry.
     AdoptNothing,
-    /// M5: a restarted process still owns the slot that its predecessor owned.
+    /// M5: a restarted broker skips the prepare phase, although only its previous process was entitled to.
     OwnerWithoutIncarnation,
-    /// M5: a process with a wiped disk still owns the slot that its predecessor owned.
+    /// M5: a broker with a wiped disk skips the prepare phase, although only its previous process was entitled to.
     OwnerWithoutDirectory,
     /// M6: an acceptor's promised and accepted ballots are cleared before the chosen entry is durable.
     ForgetCellEarly,
@@ -26,9 +26,9 @@ pub enum Mutation {
     CountWipedAcceptor,
     /// M8: a majority of the acceptors, rather than all of them, is enough to found a cluster.
     FoundByMajority,
-    /// M9: a command that changes nothing is answered without a barrier.
+    /// M9: a command that changes nothing is answered without a read barrier, so possibly from stale metadata.
     AnswerWithoutBarrier,
-    /// M9: acceptors answer a barrier as if they had accepted nothing.
+    /// M9: acceptors answer a read barrier as if they had accepted nothing.
     BarrierIgnoresAccepted,
     /// M10: a broker answers a command before the entry is durable there.
     AnswerBeforeDurable,
@@ -64,7 +64,7 @@ pub enum Mutation {
     WitnessOnFirst,
     /// Reassignment: a late completion report for an earlier target completes the current reassignment.
     BelieveLateTarget,
-    /// Membership J3: a directory that asks again gets a second broker id.
+    /// Membership J3: a data directory that asks to join a second time gets a second broker id.
     AdmitTwice,
     /// Membership J4: the id of a reachable broker is given to another directory.
     AdmitOverLiving,
@@ -72,7 +72,7 @@ pub enum Mutation {
     OpenWithoutMajority,
     /// Membership J12: the acceptors change although most of the new ones are unreachable.
     AcceptorsUnheard,
-    /// Membership J14: answers wait for brokers that are still fetching the log.
+    /// Membership J14: answers to commands wait for brokers that are still fetching the log.
     WaitForNewcomers,
     /// Membership U2: a command of this release is forwarded to a broker that may not know it.
     ForwardUnknownCommand,
@@ -84,11 +84,12 @@ pub enum Mutation {
     MoveWithoutLimit,
     /// Membership P7: placement ignores the racks of a partition's other replicas.
     LoseRack,
-    /// I26: a broker is removed although a partition or the acceptors name it.
+    /// I26: a broker is removed although it is still assigned to a partition or is an acceptor.
     RemoveNamed,
     /// I26: the directory of a removed broker registers again.
     RegisterRemoved,
-    /// Membership G2: a session does not make gossip greet a broker that it lists as down.
+    /// Membership G2: gossip does not contact a broker that it lists as down, even when a session shows that the broker
+    /// is back.
     NoWakeBySession,
     /// Membership G2: a broker ignores that the sender of a datagram lists it as a suspect or as down.
     IgnoreVerdict,
@@ -98,7 +99,7 @@ pub enum Mutation {
     LastReportWins,
     /// Membership G8: no broker probes another on behalf of a third.
     NoIndirectProbe,
-    /// Gossip: a broker counts its own pause as the silence of others.
+    /// Gossip: a broker that was paused counts the pause towards its probe timeouts, and suspects live brokers.
     CountOwnPause,
     /// Gossip: brokers that the metadata log has removed are listed and probed.
     GossipOfRemoved,

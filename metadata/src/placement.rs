@@ -1,4 +1,5 @@
-//! Chooses the brokers for the replicas of new partitions, and their witnesses.
+//! Chooses the brokers for the replicas of new partitions, and for their witnesses (tie-breaking voters that store no
+//! records).
 
 use millrace_mutation::mutation;
 use millrace_types::BrokerId;
@@ -17,7 +18,7 @@ pub struct Placement {
     pub partitions: i32,
     /// Number of replicas of each partition. It is limited by the number of brokers.
     pub replication_factor: i16,
-    /// Spreads the preferred leaders of different topics over the brokers.
+    /// Selects the broker at which the round-robin starts, so that different topics get different preferred leaders.
     pub seed: u64,
 }
 

@@ -28,7 +28,7 @@ pub struct Reassignment {
     /// Brokers of earlier targets that may still be a witness.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving_witnesses: Vec<BrokerId>,
-    /// The operation that has set the target; `None` if a client has.
+    /// The number of the operation, such as a decommission, that set the target; `None` if a client set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<u64>,
 }
@@ -52,7 +52,7 @@ pub struct PartitionTarget {
     /// The target broker of the witness.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<BrokerId>,
-    /// The operation that has set the target; `None` if a client has.
+    /// The number of the operation, such as a decommission, that set the target; `None` if a client set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<u64>,
 }

@@ -108,7 +108,7 @@ pub struct Restored {
     pub image: Image,
     /// The encoded entries that follow the snapshot, each with the chain hash at its epoch.
     pub tail: Vec<(Value, ChainHash)>,
-    /// The ballots that this acceptor has promised and accepted for the open slot.
+    /// The ballots that this acceptor has promised and accepted for the next, still undecided entry.
     pub cell: Option<Cell>,
     /// The count and total size in bytes of the records since the last snapshot.
     pub unsnapshotted: (usize, usize),
@@ -255,7 +255,8 @@ fn snapshot_changes(image: &Image) -> impl Iterator<Item = Change> {
         .iter()
         .map(|(group, overrides)| Change::SetGroupConfig { group: group.clone(), overrides: overrides.clone() });
     let configs = all.into_iter().chain(each).chain(client_metrics).chain(groups);
-    // The first release can read the snapshot as long as there is no state of membership (membership U5).
+    // Omit the membership state while it is at its default. Release 0.1.0 cannot read that change, and a downgrade must
+    // stay possible until the upgrade is finalized (membership U5).
     let membership = Some(&*image.membership).filter(|membership| **membership != Membership::default());
     let membership = membership.map(|state| Change::Membership(MembershipChange::Restore(Box::new(state.clone()))));
     genesis.into_iter().chain(proposed).chain(brokers).chain(membership).chain(configs).chain(topics)

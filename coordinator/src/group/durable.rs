@@ -39,8 +39,10 @@ impl Group {
         true
     }
 
-    /// Appends tombstones for the group's offsets, then for its metadata record. A crash in between leaves a group with
-    /// fewer offsets. The reverse order could leave offsets that a new group of the same name would inherit.
+    /// Deletes the group: appends tombstones for its offsets, then for its metadata record.
+    ///
+    /// A crash in between only leaves the group with fewer offsets. In the reverse order, a crash could leave offsets
+    /// without a group, and a new group of the same name would inherit them.
     pub(crate) fn delete(&mut self, work: &mut Work<'_>) {
         debug_assert!(self.members.is_empty(), "only empty groups are deleted");
         while let Some(member_id) = self.pending.first().cloned() {
@@ -59,8 +61,11 @@ impl Group {
         self.reset();
     }
 
-    /// Restores the group from a metadata record; `value` is `raw` decoded. A group with members is restored as stable,
-    /// because such a record is only written once the assignment is complete.
+    /// Restores the group from a metadata record; `raw` holds the bytes of the record's value, and `value` their
+    /// decoded form.
+    ///
+    /// A group with members is restored as stable, because such a record is only written once the assignment is
+    /// complete.
     pub(crate) fn apply_metadata(&mut self, raw: &[u8], value: GroupValue) {
         self.reset();
         self.set_persisted(Some(Bytes::copy_from_slice(raw)));
@@ -135,8 +140,8 @@ impl Group {
         Some(Record { key: group_key(&self.id), value: Some(value) })
     }
 
-    /// Returns a record for each committed offset, ordered by topic and partition. Starts just past the partition
-    /// `after`, or at the beginning if `after` is `None`.
+    /// Returns a record for each committed offset with its topic and partition, in that order. `after` is the topic and
+    /// partition of the last offset to skip; `None` skips nothing.
     pub(crate) fn offset_records<'a>(
         &'a self,
         after: Option<&'a (Arc<str>, i32)>,

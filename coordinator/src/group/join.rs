@@ -30,8 +30,10 @@ impl Group {
         }
     }
 
-    /// Whether the member can join without exceeding `group.max.size`. During a rebalance only members that have
-    /// already rejoined count, so after the limit is lowered, the last members to rejoin are refused.
+    /// Whether the member can join without exceeding `group.max.size`. During a rebalance, only the members that have
+    /// already rejoined count.
+    ///
+    /// So if the group is larger than a newly lowered limit, the last members to rejoin are refused.
     fn has_room_for(&self, member_id: &str, work: &Work<'_>) -> bool {
         let max = work.config.max_group_size;
         let member = self.members.get(member_id);
@@ -124,8 +126,9 @@ impl Group {
             GroupState::CompletingRebalance if unchanged => {
                 work.reply(token, self.joined(member_id, is_leader, false));
             }
-            // Only a follower gets the current generation back without a rebalance. A leader rejoins to change the
-            // assignment, for example when a topic has gained partitions.
+            // A member other than the group leader gets the current generation back without a rebalance. The leader's
+            // rejoin does start one, because a leader rejoins to change the assignment, for example when a topic has
+            // gained partitions.
             GroupState::Stable if unchanged && !is_leader => {
                 work.reply(token, self.joined(member_id, false, false));
             }

@@ -22,9 +22,9 @@ pub(crate) struct Member {
     /// The supported protocols, the preferred one first. Their names are distinct.
     pub(crate) protocols: Vec<JoinProtocol>,
     pub(crate) assignment: Bytes,
-    /// Token of the `JoinGroup` that waits for the rebalance.
+    /// The reply token of this member's `JoinGroup`, while that request waits for the rebalance.
     pub(super) join: Option<u64>,
-    /// Token of the `SyncGroup` that waits for the leader's assignment.
+    /// The reply token of this member's `SyncGroup`, while that request waits for the leader's assignment.
     pub(super) sync: Option<u64>,
     /// Whether the member is still waiting for its first rebalance to complete. Until then it sends no heartbeats, and
     /// may not even know its member id.

@@ -10,12 +10,15 @@ use super::{Group, Member, Timer, Work};
 use crate::request::JoinGroup;
 use crate::response::{GroupResponse, JoinedGroup, SyncedGroup};
 
-/// How long a new member may wait for its first rebalance. It has no id for heartbeats yet, so its session cannot
-/// expire. This timeout removes the member if its client is gone. Kafka uses the same five minutes.
+/// How long a new member may wait for its first rebalance. Such a member sends no heartbeats yet, so the session
+/// timeout cannot apply. This timeout removes the member instead if its client is gone.
+///
+/// Kafka uses the same five minutes.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Group {
-    /// Registers a new member id. A member must join with it within `session_timeout` (KIP-394).
+    /// Records a member id that the coordinator hands out to a client. The id expires unless the client joins with it
+    /// within `session_timeout` (KIP-394).
     pub(super) fn add_pending(&mut self, member_id: Arc<str>, session_timeout: Duration, work: &mut Work<'_>) {
         debug_assert!(!self.members.contains_key(&member_id), "member ids are unique");
         work.set_timer(Timer::Session(self.id.clone(), member_id.clone()), session_timeout);

@@ -73,11 +73,11 @@ pub(crate) struct Group {
 /// The initial rebalance delay, during which a previously empty group waits for more members (KIP-134).
 #[derive(Debug, Clone, Copy)]
 struct InitialDelay {
-    /// Length of the current delay.
+    /// The length of the current wait. The group may wait several times in a row.
     delay: Duration,
-    /// How long the group may still wait after the current delay.
+    /// The time that is left for further waits after the current one.
     remaining: Duration,
-    /// Whether a member has joined during the current delay. If so, another delay follows, up to `remaining`.
+    /// Whether a member has joined during the current wait. If so, the group waits again, for at most `remaining`.
     extended: bool,
 }
 

@@ -13,8 +13,9 @@ use super::{Group, InitialDelay, Timer, Work};
 use crate::response::{GroupResponse, JoinedGroup};
 use crate::state::GroupState;
 
-/// The shortest rebalance timeout when only static members are left and none has joined. With a timeout of zero the
-/// timer would expire continuously.
+/// A lower bound on the rebalance timeout while only static members are left and none has rejoined.
+///
+/// In that state the timer is set again whenever it fires, so a timeout of zero would make it fire in a loop.
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
 impl Group {
@@ -173,8 +174,8 @@ impl Group {
         })
     }
 
-    /// Whether a joining member is compatible with the group: the protocol type must match, and all current members
-    /// must support at least one common entry of `protocols`.
+    /// Whether a joining member is compatible with the group: the protocol type must match, and at least one of
+    /// `protocols` must be supported by every current member.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[crate::request::JoinProtocol]) -> bool {
         if self.members.is_empty() {
             return !protocol_type.is_empty() && !protocols.is_empty();

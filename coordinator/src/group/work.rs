@@ -14,7 +14,8 @@ use crate::timers::Timers;
 /// The timers of a shard.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
-    /// A member's session has expired, or a pending member id was not used in time. Holds the group id and member id.
+    /// A member's session has expired, or an id that was handed out was not used to join in time. Holds the group id
+    /// and the member id.
     Session(Arc<str>, Arc<str>),
     /// The deadline for a group's members to send `JoinGroup` has passed.
     Join(Arc<str>),

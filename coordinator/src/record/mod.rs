@@ -9,8 +9,8 @@
 //! key 3..   groups of KIP-848 and KIP-932                            skipped
 //! ```
 //!
-//! Keys are written with the numbers 1 and 2, and values with version 3. An offset with an expiry of its own is written
-//! with version 1, the only one with that field.
+//! This crate writes key types 1 and 2, and values of version 3. The exception is an offset with its own expiry time:
+//! it is written as version 1, the only version that has that field.
 
 mod group;
 mod key;

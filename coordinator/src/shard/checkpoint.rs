@@ -4,7 +4,8 @@
 //! value, interleaved with normal writes. Let C be the offset of the checkpoint's first record. The records from C on
 //! then determine the value of every key, so the log before C can be deleted:
 //!
-//! - If the key does not change between C and the moment of its visit, the checkpoint writes its value after C.
+//! - If the key does not change between C and the moment when the checkpoint visits it, the checkpoint writes its value
+//!   after C.
 //! - If it changes in between, the record of that change is after C.
 //! - If it is deleted in between, the checkpoint does not write it, and its last record after C is a tombstone.
 

@@ -1,4 +1,5 @@
-//! The shard's timers: member sessions after a load, group deadlines, and the scan for expired offsets.
+//! Starts and handles the shard's timers: member sessions, the deadlines of a rebalance, and the scan for expired
+//! offsets.
 
 use millrace_types::Now;
 
@@ -10,8 +11,8 @@ use crate::outcome::Outcome;
 const EXPIRY_GROUPS_PER_CALL: usize = 64;
 
 impl GroupShard {
-    /// Begins to serve after the log is replayed: starts the members' sessions, and a rebalance of each group that is
-    /// larger than `group.max.size`.
+    /// Starts the shard after its log has been replayed. Starts the members' session timers, and rebalances each group
+    /// that is larger than `group.max.size`.
     pub fn loaded(&mut self, now: Now, out: &mut Outcome) {
         let max = self.config.max_group_size;
         let groups: Vec<_> = self.groups.keys().cloned().collect();

@@ -68,14 +68,16 @@ impl GroupShard {
         Ok(())
     }
 
-    /// Checks that the shard has room for another group. Fails with `GROUP_MAX_SIZE_REACHED`, which clients report to
-    /// the application; after a retriable error they would retry forever.
+    /// Checks that the shard has room for another group. The error is `GROUP_MAX_SIZE_REACHED` because clients report
+    /// it to the application. With a retriable error they would retry forever.
     pub(super) fn check_new_group(&self) -> Result<(), ErrorCode> {
         if self.groups.len() < self.config.max_groups { Ok(()) } else { Err(ErrorCode::GroupMaxSizeReached) }
     }
 
-    /// Checks that the shard has room for the offsets of the request. An offset that replaces another one needs room
-    /// only for longer metadata. So a group can continue to commit its offsets in a full shard.
+    /// Checks that the shard has room for the offsets of the request. Overwriting a committed offset needs room only if
+    /// the new metadata string is longer.
+    ///
+    /// So existing groups can keep committing when the shard is full.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         let group = self.groups.get(&request.group);
         let mut offsets = self.usage.offsets;

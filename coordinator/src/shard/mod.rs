@@ -23,8 +23,8 @@ use crate::outcome::Outcome;
 use crate::state::GroupState;
 use crate::timers::Timers;
 
-/// The groups of one partition of `__consumer_offsets`. The documentation of the crate describes the duties of its
-/// host.
+/// The groups of one partition of `__consumer_offsets`. The crate documentation describes how a caller must drive the
+/// shard.
 #[derive(Debug)]
 pub struct GroupShard {
     config: GroupConfig,

@@ -63,9 +63,11 @@ impl GroupShard {
         self.ids = ids;
     }
 
-    /// Frees a member slot by revoking a pending id (handed out, but not yet used to join) of the group that has the
-    /// most. This keeps clients that request ids and never join from filling the shard. A live client whose id is
-    /// revoked requests another id.
+    /// Makes room for one member by revoking a pending id (handed out, but not yet used to join). The id is taken from
+    /// the group with the most pending ids.
+    ///
+    /// Otherwise clients that request ids and never join could fill the shard. A live client whose id is revoked
+    /// requests another id.
     fn revoke_pending_id(&mut self, now: Now, out: &mut Outcome) {
         let most = self.groups.iter().max_by_key(|(_, group)| group.pending());
         if let Some(id) = most.filter(|(_, group)| group.pending() > 0).map(|(id, _)| Arc::clone(id)) {

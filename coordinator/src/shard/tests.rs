@@ -11,7 +11,8 @@ use crate::outcome::Record;
 use crate::request::*;
 use crate::response::GroupResponse;
 
-/// One step of a random test sequence. Each number picks one of the available choices, modulo the number of choices.
+/// One step of a random test sequence: the kind of action, the group, and two numbers that select the details. Each
+/// number is taken modulo the number of choices.
 type Step = (u8, u8, u8, u16);
 
 /// The shard under test, with its log and the state that its clients keep.

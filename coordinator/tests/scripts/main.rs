@@ -2,8 +2,8 @@
 //! shard.
 //!
 //! A block consists of a command, a line `----` and the printed outcome.
-//! `UPDATE_SCRIPTS=1 cargo test -p millrace-coordinator` replaces the outcomes, for review. A member id is printed as
-//! `name#n`, where `n` counts the ids.
+//! `UPDATE_SCRIPTS=1 cargo test -p millrace-coordinator` overwrites the expected outcomes with the actual ones; review
+//! the diff afterwards. The `n`th member id of a script is printed as `name#n`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

@@ -7,7 +7,8 @@ use millrace_types::BrokerId;
 use crate::image::Image;
 use crate::membership::{Ended, EndedOperation, Membership, MembershipChange, OperationKind, Removed};
 
-/// The number of removed brokers whose directories are refused. An older one could join again as an empty broker.
+/// How many removed brokers are remembered, so that their data directories can be refused. A broker that has dropped
+/// off this list could join again as an empty broker.
 const MAX_REMOVED: usize = 1_024;
 
 /// The number of ended operations that operators can look up.
@@ -41,7 +42,8 @@ pub(super) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), 
     Ok(())
 }
 
-/// Removes a broker. Its counter of starts stays, so that a later broker with this id hands out other producer ids.
+/// Removes a broker. Its counter of process starts is kept, because producer ids are derived from it. A later broker
+/// with the same id thus never repeats a producer id.
 fn remove(image: &mut Image, id: BrokerId) -> Result<(), String> {
     let broker = Arc::make_mut(&mut image.brokers).remove(&id);
     let broker = broker.ok_or_else(|| format!("broker {id} cannot be removed: it is not registered"))?;
@@ -61,7 +63,8 @@ fn end(membership: &mut Membership, number: u64, ended: Ended) -> Option<()> {
     Some(())
 }
 
-/// Ends the drain of a broker that has registered a new process.
+/// Ends the drain operation of `broker`, if it has one. Called when the broker has restarted, since a drain lasts only
+/// until then.
 pub(super) fn end_drain(image: &mut Image, broker: BrokerId) {
     let drain = image.membership.operation_of(broker).filter(|one| one.kind == OperationKind::Drain { broker });
     if let Some(number) = drain.map(|operation| operation.number) {
@@ -69,7 +72,7 @@ pub(super) fn end_drain(image: &mut Image, broker: BrokerId) {
     }
 }
 
-/// Counts a finished move of the operation `number`, if that is still in progress.
+/// Adds one to the finished partition moves of the operation `number`, if that operation is still in progress.
 pub(super) fn note_finished_move(image: &mut Image, number: u64) {
     if let Some(operation) = Arc::make_mut(&mut image.membership).operations.get_mut(&number) {
         operation.moved += 1;

@@ -101,7 +101,8 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// `witness.placement`: which brokers hold the witnesses of partitions with an even number of replicas.
+/// `witness.placement`: which brokers hold witnesses. A witness is a voter without records that breaks ties in a
+/// partition with an even number of replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WitnessPlacement {
     /// Only brokers with the role `witness`.

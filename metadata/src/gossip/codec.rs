@@ -1,4 +1,5 @@
-//! The encoding of the parts of a payload. Numbers are unsigned LEB128, so a member usually takes 6 bytes.
+//! Encodes and decodes the parts of a gossip datagram. Numbers are unsigned LEB128, so the entry of one SWIM member
+//! usually takes 6 bytes.
 
 use bytes::{Buf, BufMut};
 use foca::{Header, Member, Message, State};
@@ -12,7 +13,7 @@ use crate::PeerAddress;
 /// The longest encoded report: a process, four numbers, a hash, and a location with a host name of 255 bytes.
 pub(super) const MAX_REPORT: usize = 25 + 40 + 4 + (1 + 255 + 2 + 16);
 
-/// Bytes that are no valid part of a payload, or a part that does not fit into its datagram.
+/// The error for bytes that cannot be decoded, and for an encoded part that does not fit into its datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed gossip")]
 pub(super) struct Malformed;
@@ -122,7 +123,8 @@ impl Wire for Message<Identity> {
             Self::ForwardedAck { origin, probe_number } => (5, Some(probe_number), Some(origin)),
             Self::Announce => (6, None, None),
             Self::Feed => (7, None, None),
-            // With our configuration foca sends only the first of these. The others would have no further fields.
+            // With our configuration, foca (the SWIM library) never sends `Broadcast` or `TurnUndead`. Like `Gossip`
+            // they have no fields, so all three can share one code.
             Self::Gossip | Self::Broadcast | Self::TurnUndead => (8, None, None),
         };
         out.push(kind);
@@ -161,7 +163,7 @@ impl Wire for Header<Identity> {
 }
 
 impl Wire for Option<Location> {
-    /// A host name of more than 255 bytes is left out, since no resolver accepts it.
+    /// A location whose host name exceeds 255 bytes is encoded as `None`, since no resolver accepts such a name.
     fn put(&self, out: &mut Vec<u8>) {
         let length = self.as_ref().and_then(|location| u8::try_from(location.address.host.len()).ok()).unwrap_or(0);
         out.push(length);
@@ -204,7 +206,7 @@ impl Wire for Report {
     }
 }
 
-/// Gives foca the encoding of headers and members.
+/// Implements the codec trait of foca, the SWIM library, for message headers and members.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Codec;
 

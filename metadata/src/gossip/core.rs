@@ -15,14 +15,17 @@ use super::peer::Peer;
 use super::report::{OwnReport, Report};
 use super::swim::Swim;
 
-/// The time between two rounds while rumours are queued, for each other broker. A large cluster has many rumours, which
-/// share datagrams if they wait. In a small one, waiting would only delay them.
+/// While updates (rumours) are queued, gossip rounds are this far apart, multiplied by the number of other brokers.
+///
+/// A large cluster has many updates, and waiting lets them share datagrams. In a small cluster, waiting would only
+/// delay them.
 const ROUND_PER_PEER: Duration = Duration::from_millis(10);
 
-/// The number of other brokers from which on the rounds get no slower.
+/// The interval between gossip rounds stops growing at this number of other brokers.
 const MANY_PEERS: u32 = 20;
 
-/// The least time between two rounds. News is passed on at once unless a round has just been sent.
+/// The minimum time between two gossip rounds. New information is passed on at once, unless the last round was less
+/// than this long ago.
 const NEWS_ROUND: Duration = Duration::from_millis(20);
 
 /// The gossip of one broker process.
@@ -31,14 +34,15 @@ pub struct Gossip {
     swim: Swim,
     /// The other registered brokers.
     peers: BTreeMap<BrokerId, Peer>,
-    /// The brokers with a session. A session may begin before its broker is registered.
+    /// The brokers with which this broker has a session (a live TCP link). A session may begin before the other broker
+    /// is registered.
     sessions: BTreeSet<BrokerId>,
     own: OwnReport,
     random: Random,
     last_round: Instant,
     /// Whether this broker has learned something since the last round.
     has_news: bool,
-    /// Whether the standings have changed in this step.
+    /// Whether the result of `standings` has changed in this step.
     has_changed: bool,
 }
 
@@ -59,7 +63,7 @@ impl Gossip {
         }
     }
 
-    /// The brokers of which gossip has an opinion, this one included.
+    /// Returns the liveness and load of each broker, including this one. Omits brokers whose state is not known yet.
     pub fn standings(&self) -> impl Iterator<Item = (BrokerId, Standing)> {
         let own = Standing { state: State::Alive, digest: self.own.last().map(|report| report.digest) };
         let others = self.peers.iter().filter_map(|(broker, peer)| Some((*broker, peer.standing()?)));
@@ -139,7 +143,8 @@ impl Gossip {
 
     fn receive(&mut self, mut packet: Packet, out: &mut Vec<GossipEffect>) {
         let me = self.swim.me();
-        // The receiver is another broker if two brokers have swapped their addresses.
+        // Drop datagrams from unregistered brokers, and datagrams for another broker. The latter arrive when two
+        // brokers have swapped their addresses.
         if packet.header.dst.broker() != me.broker() || !self.is_peer(packet.header.src.broker()) {
             return;
         }
@@ -148,13 +153,15 @@ impl Gossip {
         }
         std::mem::take(&mut packet.reports).into_iter().for_each(|report| self.learn(report, out));
         self.answer_verdict(&packet.verdict);
-        // A sender that knows an earlier identity of this broker gets an answer, and learns the new one from it.
+        // The sender may have addressed an earlier identity of this broker. Readdress the message to the current
+        // identity, so that it is answered. The sender learns the new identity from the answer.
         packet.header.dst = self.swim.me();
         packet.members.retain(|member| *member.id() == packet.header.dst || self.is_peer(member.id().broker()));
         self.detect(&packet);
     }
 
-    /// Membership G8: the failure detector also probes on behalf of others, so a broken link makes nobody a suspect.
+    /// Passes a message to the failure detector, including requests to ping a third broker. Thanks to these indirect
+    /// probes, one broken link does not make a live broker look dead (membership G8).
     #[mutation(NoIndirectProbe => match packet.header.message {
         Message::PingReq { .. } => (),
         _ => self.swim.receive(&packet.message()),
@@ -163,13 +170,15 @@ impl Gossip {
         self.swim.receive(&packet.message());
     }
 
-    /// Only registered brokers are listed. Otherwise brokers that lag would bring a removed one back.
+    /// Whether `broker` is another registered broker. Gossip about any other id is ignored. Otherwise a broker with
+    /// outdated metadata could gossip a removed broker back into the member list.
     #[mutation(GossipOfRemoved => broker != self.swim.me().broker())]
     fn is_peer(&self, broker: BrokerId) -> bool {
         self.peers.contains_key(&broker)
     }
 
-    /// Every datagram tells its receiver whether it is suspected, since the rumour may have been lost in a cut.
+    /// Refutes `verdict`, the sender's view of this broker, if it says suspect or down. Every datagram carries such a
+    /// verdict, because the original rumour may have been lost during a network partition.
     #[mutation(IgnoreVerdict)]
     fn answer_verdict(&mut self, verdict: &Member<Identity>) {
         if *verdict.id() == self.swim.me() && verdict.state() != State::Alive {
@@ -210,7 +219,8 @@ impl Gossip {
             peer.note_greeting(now);
         }
         if is_searching {
-            // The answer lists the brokers that the third one reaches.
+            // Some registered broker is still unknown, and there is no session with it. Ask a random live broker for
+            // its member list, which may include the missing broker.
             let living = self.swim.members().filter(|member| member.state() == State::Alive);
             let living: Vec<Identity> = living.map(|member| *member.id()).collect();
             living.get(self.random.below(living.len())).inspect(|third| self.swim.announce(**third));
@@ -224,7 +234,8 @@ impl Gossip {
         }
         let listed = self.peers.get(&to.broker()).and_then(Peer::member).filter(|member| *member.id() == to);
         let verdict = listed.cloned().unwrap_or_else(|| Member::alive(to));
-        // A broker that has just started would otherwise wait half a minute for the reports of the others.
+        // Attach this broker's report to `Announce` and to its answer, `Feed`. Otherwise a broker that has just started
+        // would wait up to 30 s for the other brokers' next reports.
         let own = self.own.last().filter(|_| matches!(header.message, Message::Announce | Message::Feed));
         Some(GossipEffect::Send { to: to.broker(), payload: Packet::encode(&verdict, own, message) })
     }

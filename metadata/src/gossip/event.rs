@@ -13,15 +13,16 @@ use super::report::{Digest, Location, Report};
 pub enum GossipEvent {
     /// The registered brokers. Gossip forgets all others, and ignores datagrams and rumours about them.
     Brokers(BTreeSet<BrokerId>),
-    /// The metadata log has a greater start number for this broker.
+    /// The metadata log has registered this broker with the given start number, which counts its process starts. Gossip
+    /// adopts the number if it is greater than the one in use.
     Registered(u64),
     /// A session with the broker has begun.
     SessionUp(BrokerId),
     /// The session with the broker has ended.
     SessionDown(BrokerId),
-    /// The present figures and address of this broker. The host measures them every few seconds.
+    /// This broker's current metadata epoch, load and address. The host measures them every few seconds.
     Measured(Digest, Option<Location>),
-    /// The payload of an authentic datagram.
+    /// The payload of a datagram that the host has authenticated and decrypted.
     Datagram(Bytes),
     /// The time of [`super::Gossip::deadline`] has come.
     Timer,
@@ -45,11 +46,11 @@ pub enum GossipEffect {
     Malformed,
 }
 
-/// The knowledge that gossip has of one broker.
+/// The liveness and load of one broker, as far as gossip knows them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
     /// Whether the broker is alive.
     pub state: State,
-    /// Its newest figures; `None` until a report arrives.
+    /// The broker's latest metadata epoch and load; `None` until a report arrives.
     pub digest: Option<Digest>,
 }

@@ -1,4 +1,5 @@
-//! The names of processes in gossip. Of two names for one broker, the greater is the newer (membership G6).
+//! The identities of broker processes in gossip. Of two identities of one broker, the newer compares greater
+//! (membership G6).
 
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Incarnation};
@@ -8,17 +9,20 @@ use millrace_types::{BrokerId, Incarnation};
 pub struct Process {
     /// The broker.
     pub broker: BrokerId,
-    /// [`crate::Image::start_of`] as the process knows it. The number grows also when the disk is replaced.
+    /// The broker's count of registered process starts ([`crate::Image::start_of`]), as far as this process knows it.
+    /// The count keeps growing when the disk is replaced.
     pub start: u64,
-    /// The number of the start on its data directory. It orders the starts that the metadata log has not registered.
+    /// The count of process starts on the broker's data directory. It orders processes that have the same `start`
+    /// because the metadata log has not registered them.
     pub incarnation: Incarnation,
 }
 
-/// A member of SWIM. A member that was declared down stays down, so a living process returns under a new identity.
+/// The identity of a process in SWIM. An identity that was declared down stays down. So a process that was wrongly
+/// declared down rejoins under a new identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Identity {
     pub(super) process: Process,
-    /// How often the process has returned.
+    /// How many times the process has taken a new identity after being declared down.
     pub(super) renewal: u32,
 }
 
@@ -44,7 +48,8 @@ impl foca::Identity for Identity {
         self.broker()
     }
 
-    /// Membership G6: the newest process of a broker wins, in whatever order the rumours arrive.
+    /// Of two identities of one broker, the newer wins, in whatever order the gossip about them arrives (membership
+    /// G6).
     #[mutation(OldestStartWins => self.process < other.process || (self.process == other.process && self > other))]
     fn win_addr_conflict(&self, other: &Self) -> bool {
         self > other

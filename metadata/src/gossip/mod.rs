@@ -1,8 +1,9 @@
 //! Gossip: the liveness, load and address of each broker, spread in datagrams (`docs/internals/gossip.md`).
 //!
-//! The failure detector is SWIM, from the crate foca. It asks third brokers before it suspects one, so it tells a dead
-//! broker from a broken link. Gossip carries hints and decides nothing. [`Gossip`] does no I/O: it addresses datagrams
-//! by broker id, and its host resolves, seals and sends them.
+//! The failure detector is SWIM, from the crate foca. Before it suspects a broker, it asks other brokers to ping that
+//! broker. This tells a dead broker from a broken link. Gossip carries hints and decides nothing. [`Gossip`] does no
+//! I/O: it addresses datagrams by broker id, and its caller (the host) looks up the address, encrypts the datagram and
+//! sends it.
 
 mod codec;
 mod core;

@@ -1,11 +1,11 @@
-//! The payload of a datagram: a short preface, then a message as foca frames it.
+//! The payload of a datagram: a short preface, then a message in the framing of foca, the SWIM library.
 //!
 //! ```text
 //! preface: state and incarnation of the receiver as the sender lists it | 0, or 1 and the sender's report
 //! foca:    header | count (2 bytes) and members | reports, each after its length (2 bytes)
 //! ```
 //!
-//! An announcement ends after its header.
+//! An `Announce` message ends after its header.
 
 use bytes::{Buf, BufMut, Bytes};
 use foca::{Header, Member, Message, State};
@@ -14,7 +14,8 @@ use super::codec::{MAX_REPORT, Malformed, Wire, number};
 use super::identity::Identity;
 use super::report::Report;
 
-/// The longest payload. A sealed datagram then fits into the 1,280 bytes that IPv6 never fragments (membership G3).
+/// The maximum payload size in bytes. With encryption and headers, the datagram then stays within 1,280 bytes, which
+/// IPv6 never fragments (membership G3).
 pub const MAX_PAYLOAD: usize = 1_152;
 
 /// The longest message of foca. It leaves room for the longest preface.
@@ -24,14 +25,15 @@ pub(super) const MAX_MESSAGE: usize = MAX_PAYLOAD - MAX_REPORT - 5;
 #[derive(Debug)]
 pub(super) struct Packet {
     pub(super) header: Header<Identity>,
-    /// The receiver, as the sender lists it.
+    /// The sender's view of the receiver: alive, suspect or down, and at which SWIM incarnation.
     pub(super) verdict: Member<Identity>,
     pub(super) members: Vec<Member<Identity>>,
     pub(super) reports: Vec<Report>,
 }
 
 impl Packet {
-    /// Puts the preface before a message of foca.
+    /// Builds a payload from `verdict` (this broker's view of the receiver), this broker's `own` report if given, and a
+    /// `message` that foca has encoded.
     pub(super) fn encode(verdict: &Member<Identity>, own: Option<&Report>, message: &[u8]) -> Bytes {
         let mut out = verdict.state().encoded();
         u64::from(verdict.incarnation()).put(&mut out);
@@ -61,14 +63,14 @@ impl Packet {
         while bytes.has_remaining() {
             let length = bytes.try_get_u16()?.into();
             let (mut report, rest) = bytes.split_at_checked(length).ok_or(Malformed)?;
-            // A later release may append fields to a report, so the rest of it is ignored.
+            // A later release may append fields to a report, so any bytes after the known fields are ignored.
             reports.push(Report::get(&mut report)?);
             *bytes = rest;
         }
         Ok(Self { verdict: Member::new(header.dst, incarnation, state), header, members, reports })
     }
 
-    /// The header and the members as a message of foca.
+    /// Encodes the header and the members again, without the reports, as a message to pass to foca.
     pub(super) fn message(&self) -> Vec<u8> {
         let mut out = self.header.encoded();
         if self.header.message != Message::Announce {

@@ -1,7 +1,9 @@
-//! The knowledge about one other broker, and the rule for when to greet it (membership G2).
+//! Gossip's state for one other broker, and the rule for when to *greet* it: to send it a SWIM `Announce` message
+//! (membership G2).
 //!
-//! SWIM alone needs most of a minute to find a broker that it has declared down. A session shows at once that the
-//! broker is back. So this broker greets it with an announcement until both agree.
+//! After SWIM has declared a broker down, it needs most of a minute to notice that the broker is back. A new session
+//! (TCP link) shows that at once. So this broker greets every broker with which it has a session, until gossip also
+//! lists that broker as alive.
 
 use std::time::Duration;
 
@@ -13,30 +15,33 @@ use super::event::Standing;
 use super::identity::Identity;
 use super::report::Report;
 
-/// The interval of the first greetings.
+/// The interval between the first greetings (`Announce` messages) to a broker.
 const EAGER: Duration = Duration::from_millis(100);
 
-/// The number of greetings at that interval.
+/// How many greetings are sent at the interval `EAGER`.
 const EAGER_GREETINGS: u32 = 20;
 
-/// The interval of later greetings. A firewall that lets only TCP pass keeps them going for ever.
+/// The interval of later greetings. They may never stop: behind a firewall that blocks UDP, the TCP session is up but
+/// no greeting is answered.
 const PATIENT: Duration = Duration::from_millis(500);
 
-/// A registered broker that no living broker lists for this time counts as down. It may have died before they started.
+/// How long to search for a registered broker that is in no member list. After this time it counts as down. SWIM alone
+/// would never report it if it died before the other brokers started.
 const SEARCH: Duration = Duration::from_secs(10);
 
 /// Another registered broker.
 #[derive(Debug)]
 pub(super) struct Peer {
-    /// Its entry in the failure detector.
+    /// A copy of the broker's entry in the SWIM member list; `None` until SWIM has learned of the broker.
     member: Option<Member<Identity>>,
     pub(super) report: Option<Report>,
     has_session: bool,
-    /// Whether a datagram has arrived from it since the last greeting, although it is listed as down.
+    /// Whether the broker, although listed as down, has sent a datagram since it was last greeted.
     has_spoken: bool,
-    /// The end of the search for a broker without an entry; `None` once the search is over.
+    /// While SWIM has no entry for the broker: the time from which it counts as down. `None` once an entry exists or
+    /// that time has passed.
     searched_until: Option<Instant>,
-    /// The greetings since the two last agreed, or since the session began.
+    /// The number of greetings since `is_settled` was last true, or since the session began.
     greetings: u32,
     greeted: Option<Instant>,
 }
@@ -59,7 +64,8 @@ impl Peer {
         Some(Standing { state: self.state()?, digest: self.report.as_ref().map(|report| report.digest) })
     }
 
-    /// Copies the entry of the failure detector. Returns whether it has changed.
+    /// Stores `member`, the broker's current entry in the SWIM member list. Returns whether it differs from the stored
+    /// entry.
     pub(super) fn list(&mut self, member: &Member<Identity>) -> bool {
         let is_news = self.member.replace(member.clone()).as_ref() != Some(member);
         self.searched_until = None;
@@ -73,29 +79,35 @@ impl Peer {
         (self.has_session, self.greetings) = (is_up, 0);
     }
 
-    /// Notes a datagram of the broker. If it is listed as down, only a greeting tells it so.
+    /// Records that the broker has sent a datagram. If the broker is listed as down, this triggers a greeting, because
+    /// nothing else would tell the broker that it was declared down.
     pub(super) fn note_datagram(&mut self) {
         self.has_spoken |= self.state() == Some(State::Down);
     }
 
-    /// Ends the search if its time is over. Returns whether it has ended now.
+    /// Stops searching for a broker without a SWIM entry once the deadline has passed; the broker then counts as down.
+    /// Returns whether this call ended the search.
     pub(super) fn end_search(&mut self, now: Instant) -> bool {
         self.searched_until.take_if(|until| *until <= now).is_some()
     }
 
-    /// Whether the broker is alive, and its report is of the process that is listed.
+    /// Whether SWIM lists the broker as alive, and a report has arrived from the listed process or a newer one.
     fn is_settled(&self) -> bool {
         let (Some(member), Some(report)) = (&self.member, &self.report) else { return false };
         member.state() == State::Alive && report.process >= member.id().process
     }
 
-    /// Membership G2: a broker with a session is greeted until gossip lists it as alive.
+    /// Whether to greet the broker. A broker with a session is greeted until it is listed as alive and its report has
+    /// arrived (membership G2).
+    ///
+    /// A broker that sends datagrams while listed as down is greeted too.
     #[mutation(NoWakeBySession => self.has_spoken || (self.has_session && self.member.is_none()))]
     pub(super) fn needs_greeting(&self) -> bool {
         self.has_spoken || (self.has_session && !self.is_settled())
     }
 
-    /// The time of the next greeting. While the broker is searched without a session, a third broker gets it.
+    /// When the next greeting is due. If the broker has neither a SWIM entry nor a session, the greeting goes to some
+    /// live broker instead, to get that broker's member list.
     pub(super) fn next_greeting(&self) -> Instant {
         let interval = match self.needs_greeting() {
             true if self.greetings < EAGER_GREETINGS => EAGER,

@@ -11,14 +11,17 @@ use crate::{Image, PeerAddress};
 /// An unchanged report is sent again after this time, for brokers that have missed it.
 const REFRESH: Duration = Duration::from_secs(30);
 
-/// The least time between two reports, for each broker of the cluster. All brokers pass on all reports, so this keeps
-/// the traffic of one broker independent of the cluster's size.
+/// The minimum time between two reports of a broker is this value times the number of brokers.
+///
+/// Every broker relays every report. So reports must get rarer as the cluster grows, to keep each broker's traffic
+/// constant.
 const SPACING_PER_BROKER: Duration = Duration::from_millis(50);
 
-/// A change of a figure by less than this is no news, even if it is more than a tenth.
+/// A change of the stored bytes or the write rate by less than this amount triggers no new report, even if it exceeds
+/// the usual threshold of 10 %.
 const NOISE: u64 = 1_024;
 
-/// The figures of a broker.
+/// A broker's metadata version and load, as it reports them by gossip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Digest {
     /// The metadata epoch that it has applied.
@@ -39,7 +42,7 @@ impl Digest {
         Self { metadata_epoch: image.epoch(), metadata_hash: [a, b, c, d], stored_bytes, bytes_per_second }
     }
 
-    /// Whether the broker has other metadata than `image` at the same epoch.
+    /// Whether the reporting broker's metadata has diverged from `image`: the epochs are equal, but the hashes differ.
     #[must_use]
     pub fn contradicts(&self, image: &Image) -> bool {
         self.metadata_epoch == image.epoch() && self.metadata_hash != Self::new(image, 0, 0).metadata_hash
@@ -69,14 +72,15 @@ pub struct Report {
     pub process: Process,
     /// Counts the reports of the process.
     pub number: u64,
-    /// Its figures.
+    /// The broker's metadata version and load.
     pub digest: Digest,
     /// Its address, if it knows one.
     pub location: Option<Location>,
 }
 
 impl Report {
-    /// Membership G6: the author's newest report wins, not the one that arrives last.
+    /// Whether this report is newer than `known`, a report of the same broker. Datagrams can be reordered, so the order
+    /// of arrival does not count (membership G6).
     #[mutation(LastReportWins => self != known)]
     pub(super) fn replaces(&self, known: &Self) -> bool {
         (self.process, self.number) > (known.process, known.number)
@@ -94,7 +98,8 @@ impl OwnReport {
         self.sent.as_ref().map(|(report, _)| report)
     }
 
-    /// Numbers `report` and returns it if it must be spread, in a cluster of `brokers` brokers.
+    /// Decides whether `report` must be sent. If so, gives it the next number, stores it and returns it. `brokers` is
+    /// the size of the cluster, which limits how often a report is sent.
     pub(super) fn offer(&mut self, now: Instant, mut report: Report, brokers: usize) -> Option<&Report> {
         if let Some((sent, at)) = &self.sent {
             let spacing = SPACING_PER_BROKER.saturating_mul(u32::try_from(brokers).unwrap_or(u32::MAX));

@@ -1,4 +1,4 @@
-//! Runs foca: its parameters, its timers, and the messages that it wants to send.
+//! Runs foca, the SWIM library: its parameters, its timers, and the messages that it wants to send.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +16,7 @@ use super::identity::{Identity, Process};
 use super::packet::MAX_MESSAGE;
 use super::report::Report;
 
-/// A timer that is later than this shows that the process itself has not run.
+/// If a timer fires more than this late, the process itself must have been paused.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The parameters for a cluster of `brokers` brokers. `docs/internals/gossip.md` gives the reasons.
@@ -38,19 +38,21 @@ fn config(brokers: usize) -> Config {
         // A dead broker stays listed until the metadata log removes it.
         remove_down_after: None,
         max_packet_size: count(MAX_MESSAGE),
-        // Foca would also notify a broker that has refuted the suspicion. The preface of a payload does this job.
+        // With `true`, foca would also send "you are down" to a broker that has already refuted the suspicion. Instead,
+        // the preface of every datagram tells the receiver its state.
         notify_down_members: false,
         periodic_announce: rarely.clone(),
         periodic_announce_to_down_members: rarely,
-        // The core starts the rounds, so that an idle broker needs no timer for them.
+        // `Gossip::step` starts the gossip rounds, so that an idle broker needs no timer for them.
         periodic_gossip: None,
     }
 }
 
-/// Lets foca pass on every report that it is given. The core gives it only those that are news.
+/// A broadcast handler that lets foca relay every report. It needs no filter, because `Gossip` hands foca only new
+/// reports.
 struct Relay;
 
-/// The author of a report. A report takes the place of the previous one of its author in foca's queue.
+/// The author of a report. In foca's broadcast queue, a new report replaces the previous report of the same author.
 struct Author(BrokerId);
 
 impl Invalidates for Author {
@@ -68,12 +70,13 @@ impl BroadcastHandler<Identity> for Relay {
     }
 }
 
-/// Collects the requests of foca. Its clock stands still while the process is paused.
+/// Collects the timers that foca sets and the messages that it sends. The clock of these timers stands still while the
+/// process is paused.
 #[derive(Debug, Default)]
 struct Requests {
-    /// The time of the present step, without the pauses.
+    /// The time of the current step, minus `paused`.
     now: Instant,
-    /// The sum of the pauses.
+    /// The total time for which the process has been paused.
     paused: Duration,
     /// The timers by their time and their order of arrival. None lasts longer than 30 s.
     timers: BTreeMap<(Instant, u64), Timer<Identity>>,
@@ -82,7 +85,7 @@ struct Requests {
 }
 
 impl Runtime<Identity> for Requests {
-    /// Foca does not report suspicions, so the core compares the list of members after each step instead.
+    /// Foca does not report suspicions, so `Gossip` compares the list of members after each step instead.
     fn notify(&mut self, _: Notification<'_, Identity>) {}
 
     fn send_to(&mut self, to: Identity, message: &[u8]) {
@@ -97,7 +100,8 @@ impl Runtime<Identity> for Requests {
 
 /// The failure detector.
 ///
-/// The methods drop the errors of foca. It stays usable after each, and the effect is that of a lost datagram.
+/// The methods ignore foca's errors. Foca stays usable after an error, and the effect is the same as that of a lost
+/// datagram.
 pub(super) struct Swim {
     foca: Foca<Identity, Codec, Xoshiro256PlusPlus, Relay>,
     requests: Requests,
@@ -136,7 +140,8 @@ impl Swim {
         self.requests.now = Instant::ZERO.after(now.since(Instant::ZERO.after(self.requests.paused)));
     }
 
-    /// A broker that was paused has given nobody the time to answer, so the pause does not count towards a timeout.
+    /// Returns how long this process was paused before `now`, judging by how late its next timer is. A paused process
+    /// cannot receive answers, so the pause must not count towards the timeout of a probe.
     #[mutation(CountOwnPause => Duration::ZERO)]
     fn pause_before(&self, now: Instant) -> Duration {
         Some(now.since(self.deadline())).filter(|late| *late > PAUSE).unwrap_or_default()
@@ -159,7 +164,7 @@ impl Swim {
         drop(self.foca.apply_many(std::iter::once(verdict), true, &mut self.requests));
     }
 
-    /// Asks a broker for its members.
+    /// Sends `Announce` to a broker, which answers with its member list.
     pub(super) fn announce(&mut self, to: Identity) {
         drop(self.foca.announce(to, &mut self.requests));
     }
@@ -172,7 +177,8 @@ impl Swim {
         drop(self.foca.set_config(config(brokers)));
     }
 
-    /// Drops a member without a word to the others. Foca drops only members that are down.
+    /// Removes a member locally, without gossiping the removal. Foca removes only members that are down, so the member
+    /// is marked as down first.
     pub(super) fn forget(&mut self, member: Identity) {
         drop(self.foca.apply_many(std::iter::once(Member::down(member)), false, &mut self.requests));
         drop(self.foca.handle_timer(Timer::RemoveDown(member), &mut self.requests));
@@ -183,7 +189,7 @@ impl Swim {
         drop(self.foca.add_broadcast(&report.encoded()));
     }
 
-    /// Whether rumours are queued, and a broker is there to receive them.
+    /// Whether member updates or reports (rumours) are queued, and at least one other broker is alive to receive them.
     pub(super) fn has_rumours(&self) -> bool {
         self.foca.num_members() > 0 && self.foca.updates_backlog() + self.foca.custom_broadcast_backlog() > 0
     }

@@ -1,4 +1,5 @@
-//! The Paxos acceptor. It promises and accepts ballots only in the open slot, which follows the last chosen entry (M3).
+//! The Paxos acceptor. It promises and accepts ballots only in the open slot: the log position right after the last
+//! chosen entry (M3).
 
 use millrace_mutation::mutation;
 use millrace_types::BrokerId;
@@ -46,13 +47,13 @@ impl Log {
         self.voters() == [self.me.broker] && self.is_voter(self.me)
     }
 
-    /// The owner of the next slot: the process that proposed the last chosen entry.
+    /// The owner of the next slot: the process that proposed the last chosen entry, and so may skip the prepare phase.
     pub(super) fn owner(&self) -> Option<Proposer> {
         self.head.proposal().map(|proposal| proposal.by)
     }
 
     /// The highest ballot that this acceptor has promised for the next slot. Every acceptor implicitly promises ballot
-    /// 0 to the slot's owner.
+    /// 0 to the proposer of the previous entry (the slot's owner).
     fn promised(&self) -> Option<Ballot> {
         let written = self.cell.as_ref().and_then(|cell| cell.promised);
         written.max(self.owner().map(|by| Ballot { n: 0, by }))
@@ -147,8 +148,8 @@ impl Log {
     /// Whether the entry can be applied to the latest image. Acceptors check this first, because an invalid entry would
     /// halt every broker if it were chosen.
     fn applies(&self, value: &Value) -> bool {
-        // The entry must be a bare JSON list. The journal would drop surrounding whitespace, so the entry's hash would
-        // differ after a restart.
+        // The entry must be a bare JSON list. The journal does not store whitespace around the list. An entry with such
+        // whitespace would therefore have a different hash after a restart.
         let is_bare_list = value.first() == Some(&b'[') && value.last() == Some(&b']');
         is_bare_list && apply_encoded(&mut self.head.clone(), value).is_ok()
     }

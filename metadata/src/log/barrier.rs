@@ -23,8 +23,8 @@ impl Log {
     pub(super) fn on_query(&mut self, from: Proposer, id: u64, slot: u64) {
         let applied = self.head.epoch();
         if slot != applied + 1 {
-            // If this broker is behind, it has accepted nothing in the slot. If it is ahead, `applied` shows the asking
-            // broker that it must catch up.
+            // If this broker is behind, it has accepted nothing in the slot. If this broker is ahead, the asking broker
+            // sees from `applied` that it has to catch up.
             self.send(from.broker, Message::Head { id, applied, undecided: false });
         } else if self.is_voter(self.me) {
             self.send(from.broker, Message::Head { id, applied, undecided: self.has_accepted() });
@@ -57,8 +57,8 @@ impl Log {
             self.back_off();
         } else if undecided {
             // The sender has accepted an entry, which may already be chosen. The barrier can still pass if a majority
-            // reports that it has accepted nothing. Start a Paxos round to decide the slot only when too few acceptors
-            // remain for that majority, because the round would preempt the entry's proposer.
+            // reports that it has accepted nothing. A Paxos round could decide the slot, but it would preempt the
+            // entry's proposer. So start one only when too few acceptors remain for that majority.
             accepted.insert(from.broker);
             if voters - accepted.len() < quorum {
                 self.start_round();

@@ -28,7 +28,7 @@ pub(super) enum Origin {
     Local(u64),
     /// This broker's own registration.
     Registration,
-    /// A command that the log has submitted by itself (`upkeep.rs`).
+    /// A maintenance command that the log has submitted by itself, such as a change of acceptors (`upkeep.rs`).
     Upkeep,
     /// Commands forwarded by the process `from`, which first proposed them in `slot` as its proposal `number`.
     Forwarded { from: Proposer, id: u64, slot: u64, number: u64 },
@@ -47,7 +47,8 @@ pub(super) struct Request {
 pub(super) struct Batch {
     pub(super) slot: u64,
     pub(super) number: u64,
-    /// The encoded entry to propose; `None` when the commands change nothing and wait for a barrier.
+    /// The encoded entry to propose; `None` when the commands change nothing, and only wait for a read barrier to
+    /// confirm that their results are current.
     pub(super) value: Option<Value>,
     /// Whether an acceptor may have received the entry.
     pub(super) sent: bool,
@@ -134,8 +135,9 @@ impl Log {
             }
             let registered = batch.requests.iter().any(|(request, ..)| request.origin == Origin::Registration);
             if registered || batch.after.acceptors() != self.head.acceptors() {
-                // End the batch after this broker's registration or a change of acceptors. Later commands must wait
-                // until the broker is registered, or must be decided by the new acceptors.
+                // End the batch after this broker's registration or a change of acceptors. Commands after the
+                // registration must wait until the broker is registered. Commands after a change of acceptors must be
+                // decided by the new acceptors.
                 break;
             }
         }
@@ -287,8 +289,8 @@ impl Log {
     /// Answers commands that have failed, or whose outcome is unknown.
     pub(super) fn answer_failure(&mut self, origin: Origin, result: &CommandResult) {
         match origin {
-            // Let the forwarding broker time out. An answer would claim that the commands were not executed, but they
-            // may have been.
+            // Send nothing, and let the forwarding broker time out. The only failure answer in the protocol means "not
+            // executed", but these commands may have been executed.
             Origin::Forwarded { .. } => {}
             origin => self.answer(origin, 0, vec![result.clone()]),
         }

@@ -66,7 +66,7 @@ pub struct Log {
     pub(super) pending_answers: VecDeque<PendingAnswer>,
     pub(super) catch_up: CatchUp,
     pub(super) upkeep: Upkeep,
-    /// The time since which most acceptors have been unreachable.
+    /// The time since which this broker has been unable to reach a majority of the acceptors; `None` while it can.
     pub(super) minority_since: Option<Instant>,
     /// The last sequence number that this process gave to a proposal, a barrier query or a forwarded request.
     pub(super) number: u64,

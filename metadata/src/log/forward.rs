@@ -38,7 +38,10 @@ impl Log {
         true
     }
 
-    /// Whether every broker can decode the commands. The first release would drop the whole batch (membership U2).
+    /// Whether every broker can decode the commands. Until the upgrade is finalized, the receiver may run release
+    /// 0.1.0.
+    ///
+    /// That release cannot decode membership commands, and would drop the whole batch (membership U2).
     #[mutation(ForwardUnknownCommand => true)]
     fn all_can_read(&self, commands: &[Command]) -> bool {
         self.head.membership().is_finalized() || !commands.iter().any(|one| matches!(one, Command::Membership(_)))

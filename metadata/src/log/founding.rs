@@ -56,8 +56,9 @@ impl Log {
     fn found_alone(&mut self) {
         let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors: Vec::new() };
         let level = self.registration.feature_level;
-        // A new cluster has no release to return to, so it begins finalized. Brokers of a cluster file may run another
-        // release, so they register first (`upkeep.rs`).
+        // A new cluster never needs a downgrade, so a broker that founds it alone sets the feature level at once. If a
+        // cluster file lists other brokers, they may run an older release. Then the level is set only after they have
+        // registered (`upkeep.rs`).
         let level = (level > 0 && self.members.is_alone()).then_some(MembershipChange::SetFeature(level));
         let founders = self.members.founders().map(|founders| MembershipChange::Found(founders.to_vec()));
         let membership = level.into_iter().chain(founders).map(Change::Membership);

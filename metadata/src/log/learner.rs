@@ -17,7 +17,8 @@ use super::message::Message;
 use super::proposer::{Round, Stage};
 
 impl Log {
-    /// Applies the chosen entry of the open slot. If the entry cannot be applied, halts the log and returns false.
+    /// Applies `value`, the entry that was chosen for the next epoch. If the entry cannot be applied, halts the log and
+    /// returns false.
     fn learn(&mut self, value: Value) -> bool {
         let mut after = self.head.clone();
         match apply_encoded(&mut after, &value) {

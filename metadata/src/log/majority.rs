@@ -16,7 +16,8 @@ impl Log {
         self.voters().into_iter().filter(|id| !is_reachable(id)).collect()
     }
 
-    /// Notes whether a majority of the acceptors is reachable. Before the first entry there are no acceptors to miss.
+    /// Notes whether a majority of the acceptors is reachable. Before the cluster is founded, a missing majority is not
+    /// recorded.
     pub(super) fn note_majority(&mut self) {
         let reachable = self.voters().len() - self.unreachable_acceptors().len();
         let is_minority = self.head.epoch() > 0 && reachable < self.quorum();

@@ -37,20 +37,23 @@ impl Members {
         Self::new(BTreeMap::from([(broker, Member { host: String::new(), port: 0 })]))
     }
 
-    /// For a broker that has joined a cluster. It never founds one, even if its journal is empty.
+    /// Creates the empty list for a broker that has joined an existing cluster. Such a broker never founds a cluster,
+    /// even if its journal is empty.
     #[must_use]
     pub const fn joined() -> Self {
         Self::new(BTreeMap::new())
     }
 
-    /// For the broker that `founders` have named. It founds the cluster alone, and keeps it closed until a majority of
-    /// them has joined (membership J7, J8).
+    /// Creates the list for `broker`, which a group of new brokers, the `founders`, has chosen to found their cluster.
+    ///
+    /// That broker writes the first entry alone. The cluster serves no clients until a majority of the founders has
+    /// joined (membership J7, J8).
     #[must_use]
     pub fn named_by(broker: BrokerId, founders: Vec<Founder>) -> Self {
         Self { founders: Some(founders), ..Self::alone(broker) }
     }
 
-    /// The founding set, if this broker was named by one.
+    /// The new brokers that chose this broker to found their cluster; `None` if it was not chosen that way.
     pub(crate) fn founders(&self) -> Option<&[Founder]> {
         self.founders.as_deref()
     }

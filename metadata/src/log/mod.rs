@@ -7,8 +7,8 @@
 //!
 //! # The host's duties
 //!
-//! The host owns the journal, the sessions and the clock. It calls `step` with one event at a time, and carries out the
-//! effects in their order before the next event.
+//! The host is the code that drives the log. It owns the journal, the sessions and the clock. It calls `step` with one
+//! event at a time, and carries out the effects in their order before the next event.
 //!
 //! 1. *Start.* Make the process's incarnation durable, replay the journal ([`crate::Replay::restore`]), then deliver
 //!    [`Event::Start`].

@@ -1,7 +1,7 @@
 //! The Paxos proposer. It proposes one batch at a time, in the first undecided slot (M4, M5).
 //!
-//! The process remembers the ballots that it used in a slot even after the round ends. A full disk can roll the broker
-//! back to that slot, and a ballot must never be reused for a different entry.
+//! A ballot must never be reused for a different entry. So the process remembers the ballots that it used in a slot
+//! even after the round ends, because a full disk can roll the broker back to that slot.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -28,7 +28,8 @@ impl Session {
         self.applied.is_some_and(|applied| applied >= self.began_at)
     }
 
-    /// Whether answers wait until the peer has their entry. A broker that joins would delay them all (membership J14).
+    /// Whether the answer to a command waits until this peer has applied the command's entry. A peer that is still
+    /// catching up is not waited for, because it would delay every answer (membership J14).
     #[mutation(WaitForNewcomers => true)]
     fn is_awaited(&self) -> bool {
         self.has_caught_up()
@@ -93,7 +94,8 @@ impl Sessions {
         (farthest.1.reaches > epoch).then_some(*farthest.0)
     }
 
-    /// Returns the lowest durably applied epoch among the peers that answers wait for, or `None` if there is none.
+    /// Returns the lowest durably applied epoch among the peers, ignoring those that are still catching up. Returns
+    /// `None` if no peer is left.
     pub(super) fn least_applied(&self) -> Option<u64> {
         self.live.values().filter(|session| session.is_awaited()).map(|session| session.applied.unwrap_or(0)).min()
     }

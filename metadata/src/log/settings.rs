@@ -22,11 +22,11 @@ pub struct Settings {
     pub fetch_timeout: Duration,
     /// The delay before retrying after a failed registration or a full disk.
     pub register_retry: Duration,
-    /// How long the choice of acceptors must be stable before they change.
+    /// How long the desired set of acceptors must stay the same before the log switches to it.
     pub acceptors_settle: Duration,
     /// How long an acceptor may be unreachable before another broker replaces it.
     pub acceptor_timeout: Duration,
-    /// How long an admitted broker may take to register.
+    /// How long a joining broker may take to register after it has been given its id.
     pub admission_timeout: Duration,
     /// How long all brokers must support a feature level before it is finalized; `None` to wait for the operator.
     pub finalize_after: Option<Duration>,

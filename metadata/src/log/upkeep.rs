@@ -1,5 +1,7 @@
-//! The commands that the log submits by itself: it finalizes an upgrade, changes the acceptors, opens a new cluster,
-//! and forgets brokers that were admitted and never came (membership U4, J12, J8).
+//! The maintenance commands that the log submits by itself (membership U4, J12, J8).
+//!
+//! They finalize an upgrade, change the acceptors, open a new cluster to clients, and forget brokers that were given an
+//! id but never registered.
 //!
 //! Each command is checked again when it is planned, so two brokers that submit the same one do no harm.
 
@@ -25,17 +27,18 @@ pub(super) struct Upkeep {
     pub(super) is_submitted: bool,
     /// No command is submitted before this time, because the last one failed.
     pub(super) paused_until: Option<Instant>,
-    /// Whether this process has seen that all founders had empty logs. A new cluster has no release to return to.
+    /// Whether this process has seen that all founders had empty logs. If so, the cluster is new and needs no downgrade
+    /// path, so its feature level is finalized without delay.
     pub(super) has_founded: bool,
     /// The time of the next command, if the conditions stay as they are.
     pub(super) due: Option<Instant>,
-    /// All brokers support this release's feature level.
+    /// The time since which all brokers have supported this release's feature level.
     upgraded: Option<Instant>,
-    /// These brokers should be the acceptors, and are not.
+    /// The desired set of acceptors if it differs from the current set, and the time since which it has been desired.
     wanted: Option<(Vec<Acceptor>, Instant)>,
-    /// These acceptors are unreachable.
+    /// The unreachable acceptors, each with the time since which it has been unreachable.
     unreachable: BTreeMap<BrokerId, Instant>,
-    /// These brokers are admitted and not registered.
+    /// The brokers that have an id but have not registered yet, each with the time when it was first seen.
     admitted: BTreeMap<BrokerId, Instant>,
 }
 
@@ -58,7 +61,8 @@ impl Log {
         self.queue.push_back(Request { origin: Origin::Upkeep, commands: vec![command], deadline });
     }
 
-    /// Returns when to finalize the upgrade. A restart of this broker begins the wait anew.
+    /// Returns the command that finalizes the upgrade, and when to submit it. The delay is not stored durably, so it
+    /// starts over when this broker restarts.
     fn finalizing(&mut self) -> Option<(Instant, Command)> {
         let all_registered = self.sessions.brokers().all(|id| self.durable.broker(id).is_some());
         if !all_registered || !outdated_brokers(&self.durable).is_empty() {
@@ -70,7 +74,9 @@ impl Log {
         Some((since.after(delay?), Command::Membership(MembershipCommand::Finalize)))
     }
 
-    /// Returns the earliest command of a finalized cluster. The reachable broker with the lowest id submits it.
+    /// Returns the maintenance command that is due first, and its due time. Called only after the upgrade is finalized.
+    ///
+    /// Only the reachable broker with the lowest id submits these commands; the others get `None`.
     fn next_duty(&mut self) -> Option<(Instant, Command)> {
         let health = self.health();
         let acceptors = self.acceptor_change(&health);
@@ -98,8 +104,10 @@ impl Log {
         Health { current, dead, awaited }
     }
 
-    /// Returns when to replace the acceptors. The choice must be stable for a while, so that brokers which join
-    /// together cause one change. A closed cluster does not wait, since it has no clients.
+    /// Returns the command that replaces the acceptors, and when to submit it.
+    ///
+    /// The desired set must stay the same for a while, so that brokers which join together cause only one change. A new
+    /// cluster that does not serve clients yet skips this wait.
     fn acceptor_change(&mut self, health: &Health) -> Option<(Instant, Command)> {
         let is_other = |acceptors: &Vec<Acceptor>| {
             acceptors.len() != self.durable.acceptors().len()
@@ -125,7 +133,8 @@ impl Log {
         Some((since.after(self.settings.admission_timeout), Command::Membership(command)))
     }
 
-    /// Opens a new cluster once a majority of its founders has joined, and the acceptors are as many as they should be.
+    /// Returns the command that opens a new cluster to clients. It is due once a majority of the founding brokers has
+    /// joined, and the cluster has its desired number of acceptors.
     fn opening(&self, health: &Health) -> Option<(Instant, Command)> {
         let founders = self.durable.membership().founders.as_ref()?;
         let has_acceptors =
@@ -134,8 +143,10 @@ impl Log {
         may_open.then_some((self.now, Command::Membership(MembershipCommand::Open)))
     }
 
-    /// Whether most founders have a session with this broker. A founder that was only admitted may never have learned
-    /// of it, and may found another cluster (membership J8).
+    /// Whether a majority of the founding brokers has registered and is reachable.
+    ///
+    /// Having been given an id is not enough: that answer may have been lost, and the broker may then found another
+    /// cluster (membership J8).
     #[mutation(OpenWithoutMajority => true)]
     fn has_majority_of(&self, founders: &[Founder], health: &Health) -> bool {
         let joined = health.current.iter().filter_map(|id| self.durable.broker(*id)).filter(|broker| {
@@ -152,7 +163,8 @@ fn can_decide(acceptors: &[Acceptor], health: &Health) -> bool {
     acceptors.iter().filter(|acceptor| health.current.contains(&acceptor.broker)).count() > acceptors.len() / 2
 }
 
-/// Makes `since` hold exactly `brokers`. New ones get the time `now`.
+/// Updates the map `since` so that its keys are exactly `brokers`. A broker that was already in the map keeps its time,
+/// and a new one gets `now`.
 fn keep_since(since: &mut BTreeMap<BrokerId, Instant>, brokers: impl Iterator<Item = BrokerId>, now: Instant) {
     *since = brokers.map(|id| (id, since.get(&id).copied().unwrap_or(now))).collect();
 }

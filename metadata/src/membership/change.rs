@@ -5,23 +5,25 @@ use serde::{Deserialize, Serialize};
 
 use super::{Admission, Ended, Founder, Membership, Operation};
 
-/// One change of [`Membership`]. The first release cannot read these, so they follow `SetFeature` (membership U5).
+/// One change of [`Membership`]. Release 0.1.0 cannot read these changes, so none is written before `SetFeature` has
+/// finalized the upgrade (membership U5).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum MembershipChange {
     /// Finalizes an upgrade to this feature level.
     SetFeature(u16),
-    /// Keeps a new cluster closed until a majority of these brokers has joined.
+    /// Keeps a new cluster closed to clients until a majority of these brokers has joined.
     Found(Vec<Founder>),
-    /// Opens a new cluster.
+    /// Opens a new cluster to clients.
     Open,
     /// Gives a broker id to a data directory.
     AdmitBroker(BrokerId, Admission),
-    /// Forgets an admitted broker that has not registered.
+    /// Forgets a broker that was given an id but has not registered.
     ForgetAdmission(BrokerId),
-    /// Removes a registered broker that no assignment and no acceptor names.
+    /// Removes a registered broker that is neither assigned to a partition nor an acceptor.
     RemoveBroker(BrokerId),
-    /// Begins an operation, or replaces the limits of the one with the same number.
+    /// Begins an operation such as a decommission. If an operation with this number is in progress, updates its options
+    /// instead.
     BeginOperation(Operation),
     /// Ends an operation.
     EndOperation(u64, Ended),

@@ -11,31 +11,34 @@ use crate::broker::PeerAddress;
 pub enum MembershipCommand {
     /// Finalize the upgrade, if every registered broker supports this release's feature level.
     Finalize,
-    /// Open a new cluster (membership J8).
+    /// Open a new cluster to clients, once enough of its founding brokers have joined (membership J8).
     Open,
     /// Give a broker id to a data directory. The same directory gets the same id again.
     Admit(Applicant),
-    /// Remove a broker at once, if no partition and no acceptor names it. This is Kafka's UnregisterBroker.
+    /// Remove a broker at once, if it is neither assigned to a partition nor an acceptor. This is Kafka's
+    /// UnregisterBroker.
     Forget(BrokerId),
     /// Forget a broker that was admitted with this directory, unless it has registered.
     ForgetAdmission(BrokerId, DirectoryId),
-    /// Begin an operation. If one with the same aim is in progress, its number is the result.
+    /// Begin an operation such as a decommission. If the same operation is already in progress, return its number.
     Begin {
         /// The aim.
         kind: OperationKind,
         /// The most bytes per second that the operation copies.
         bytes_per_second: Option<u64>,
     },
-    /// Cancel an operation. Its unfinished moves return to their assignments.
+    /// Cancel an operation. Partitions that it is still moving go back to their previous replicas.
     Cancel(u64),
-    /// Begin moves for an operation. A move whose partition has changed since the plan is skipped (membership P2).
+    /// Begin partition reassignments (moves) for an operation. A move is skipped if the partition's replicas have
+    /// changed since the move was planned (membership P2).
     Move {
         /// The operation.
         operation: u64,
         /// The moves.
         moves: Vec<Move>,
     },
-    /// End an operation that has reached its aim, and remove its broker if that leaves.
+    /// End an operation that has reached its aim, and, for a decommission, replace or heal, remove the departing
+    /// broker.
     Finish(u64),
 }
 
@@ -68,7 +71,7 @@ pub struct Move {
 pub enum MembershipResult {
     /// The command has taken effect, now or earlier.
     Done,
-    /// The applicant has this broker id.
+    /// The broker that asked to join has been given this id.
     Admitted(BrokerId),
     /// The operation has this number.
     Begun(u64),

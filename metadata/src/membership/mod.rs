@@ -15,8 +15,8 @@ pub use self::command::{Applicant, MembershipCommand, MembershipResult, Move};
 pub use self::operation::{Ended, EndedOperation, Operation, OperationKind};
 use crate::broker::PeerAddress;
 
-/// The feature level of this release. Level 1 has joins, operations and gossip. The first release reports no level,
-/// which reads as 0.
+/// The feature level of this release. Level 1 has joins, operations and gossip. Release 0.1.0 reports no level, which
+/// reads as 0.
 pub const FEATURE_LEVEL: u16 = 1;
 
 /// The highest broker id. Producer ids have no room for a greater one.
@@ -28,7 +28,7 @@ pub const MAX_BROKER_ID: BrokerId = BrokerId(524_287);
 pub struct Membership {
     /// The finalized feature level. Brokers use no feature above it.
     pub feature_level: u16,
-    /// The brokers that found the cluster together, until the cluster opens (membership J8).
+    /// The brokers that are founding the cluster together; `None` once the cluster is open to clients (membership J8).
     pub founders: Option<Vec<Founder>>,
     /// The highest id that was ever admitted or removed. Registered brokers may have a higher one.
     pub highest_id: Option<BrokerId>,
@@ -44,7 +44,7 @@ pub struct Membership {
     pub last_operation: u64,
 }
 
-/// A member of the founding set, as the founder saw it.
+/// One of the new brokers that found a cluster together, as recorded by the broker that wrote the first entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founder {
     /// The member's data directory.
@@ -72,13 +72,15 @@ pub struct Removed {
 }
 
 impl Membership {
-    /// Whether all brokers support joins, operations and gossip, and the first release can no longer run.
+    /// Whether all brokers support joins, operations and gossip, and a downgrade to release 0.1.0 is no longer
+    /// possible.
     #[must_use]
     pub const fn is_finalized(&self) -> bool {
         self.feature_level >= FEATURE_LEVEL
     }
 
-    /// Whether the cluster serves clients. Brokers that found a cluster together open it late (membership J8).
+    /// Whether the cluster serves clients. When several brokers found a cluster together, it stays closed until a
+    /// majority of them has joined (membership J8).
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.founders.is_none()
@@ -96,7 +98,7 @@ impl Membership {
         self.removed.iter().any(|removed| removed.broker == id)
     }
 
-    /// The operation whose subject is `broker`. A broker is the subject of at most one.
+    /// The operation in progress that drains or removes `broker`. There is at most one for each broker.
     #[must_use]
     pub fn operation_of(&self, broker: BrokerId) -> Option<&Operation> {
         self.operations.values().find(|operation| operation.kind.subject() == Some(broker))

@@ -1,4 +1,5 @@
-//! An operation on the cluster. The log stores its aim; the steps follow from the assignments (membership P1).
+//! An operation on the cluster, such as a drain or a decommission. The log stores only its goal. The remaining steps
+//! are computed from the current replica assignments (membership P1).
 
 use std::fmt;
 
@@ -15,7 +16,8 @@ pub struct Operation {
     pub kind: OperationKind,
     /// The most bytes per second that the operation copies; `None` for `replica.catch.up.bytes.per.second`.
     pub bytes_per_second: Option<u64>,
-    /// The number of its moves that have finished. It is shown to operators, and no step depends on it.
+    /// The number of partition reassignments that the operation has finished. It is shown to operators, and no step
+    /// depends on it.
     pub moved: u64,
 }
 
@@ -44,14 +46,15 @@ pub enum OperationKind {
     },
     /// Replicas are spread evenly over the brokers.
     Rebalance {
-        /// Partitions with fewer replicas get this many.
+        /// If set, partitions with fewer replicas than this are raised to this number.
         replicas: Option<u16>,
     },
     /// A lost broker is decommissioned, unless it returns first.
     Heal {
         /// The broker.
         broker: BrokerId,
-        /// The broker's last process ([`crate::Image::start_of`]) when it was found lost.
+        /// The broker's start number ([`crate::Image::start_of`]) when it was declared lost. A higher number later
+        /// shows that it has restarted.
         start: u64,
     },
 }

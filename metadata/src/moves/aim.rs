@@ -1,4 +1,5 @@
-//! The aim of an operation, expressed as conditions on the assignments (membership P1).
+//! Decides from the replica assignments whether an operation, such as a decommission, has reached its goal (membership
+//! P1).
 
 use millrace_types::BrokerId;
 
@@ -7,16 +8,18 @@ use crate::membership::{Operation, OperationKind};
 use crate::name::CONSUMER_OFFSETS;
 use crate::topic::{Assignment, Topic};
 
-/// The most replicas that a partition on `replicas` can have once the leaving brokers are gone. A broker that has
-/// become a witness keeps the replicas that it has.
+/// The most replicas that a partition on `replicas` can have once the leaving brokers are gone. A witness-only broker
+/// gets no new replicas, but counts if it still holds one from before its role changed.
 pub(crate) fn capacity(image: &Image, replicas: &[BrokerId]) -> usize {
     let stays = |id: &&BrokerId| !image.membership().is_leaving(**id);
     let kept = replicas.iter().filter(stays).filter_map(|id| image.broker(*id)).filter(|one| !one.holds_data());
     image.data_brokers().count() + kept.count()
 }
 
-/// Whether an operation of this kind may leave the topic with fewer replicas. The offsets topic follows the size of the
-/// cluster, since the operator has not chosen its replicas.
+/// Whether an operation of this kind may leave the topic with fewer replicas. A decommission may do so if the operator
+/// has allowed it.
+///
+/// It may always shrink `__consumer_offsets`, because the operator did not choose that topic's replicas.
 pub(crate) fn may_lower(kind: OperationKind, topic: &Topic) -> bool {
     matches!(kind, OperationKind::Decommission { reduce_replicas, .. } if reduce_replicas || is_offsets(topic))
 }
@@ -25,7 +28,8 @@ fn is_offsets(topic: &Topic) -> bool {
     &*topic.name == CONSUMER_OFFSETS
 }
 
-/// The number of replicas to which an operation of this kind raises the partitions of the topic.
+/// The minimum number of replicas that an operation of this kind gives each partition of the topic; 0 if it adds none.
+/// Only a rebalance adds replicas.
 pub(super) fn least_replicas(image: &Image, kind: OperationKind, topic: &Topic) -> usize {
     let OperationKind::Rebalance { replicas } = kind else { return 0 };
     let configured = usize::try_from(image.defaults().offsets_topic_replication_factor).unwrap_or(0);
@@ -33,7 +37,8 @@ pub(super) fn least_replicas(image: &Image, kind: OperationKind, topic: &Topic) 
     if wanted == 0 { 0 } else { wanted.min(image.data_brokers().count()) }
 }
 
-/// The broker that replaces `old`, unless it is leaving too.
+/// The broker that a replace operation names in place of `old`. `None` if there is no such operation, or if the named
+/// broker is leaving too.
 pub(crate) fn successor_of(image: &Image, old: BrokerId) -> Option<&crate::Broker> {
     match image.membership().operation_of(old)?.kind {
         OperationKind::Replace { new, .. } if !image.membership().is_leaving(new) => image.broker(new),
@@ -43,8 +48,9 @@ pub(crate) fn successor_of(image: &Image, old: BrokerId) -> Option<&crate::Broke
 
 /// Whether the operation cannot end before this partition has moved.
 ///
-/// A decommission that may lower the number of replicas also answers for the partitions of other leaving brokers that
-/// need it. Otherwise it could end first, and take its permission with it.
+/// A decommission that may reduce the number of replicas also waits for partitions that can get off *other* leaving
+/// brokers only by losing a replica. The permission to reduce ends with this operation, so those partitions would be
+/// stuck if it ended first.
 #[must_use]
 pub fn concerns(image: &Image, operation: &Operation, topic: &Topic, assignment: &Assignment) -> bool {
     let Some(subject) = operation.kind.leaving() else {

@@ -7,14 +7,15 @@ use millrace_types::{BrokerId, TopicPartition};
 
 use crate::image::Image;
 
-/// Each replica is charged this many bytes beside its records, so that empty partitions are spread by their number.
+/// A fixed size that is added to each replica's real size, so that empty partitions are also spread evenly over the
+/// brokers.
 pub const REPLICA_BYTES: u64 = 1 << 20;
 
-/// Rates are compared with the mean rate of the brokers, but at least with this one. So a trickle in an idle cluster
-/// moves nothing.
+/// A lower bound, in bytes per second, on the mean write rate against which brokers are compared. Without it, tiny
+/// differences in a nearly idle cluster would look large and cause moves.
 const LEAST_MEAN_RATE: f64 = 1_048_576.0;
 
-/// Larger figures count as this one, so that no sum overflows.
+/// Sizes and rates are capped at this value, so that no sum overflows.
 const MAX_FIGURE: u64 = 1 << 42;
 
 /// The size of a partition and the rate at which it is written.
@@ -45,10 +46,11 @@ impl Load {
 #[derive(Debug)]
 pub(super) struct Host {
     pub(super) id: BrokerId,
-    /// The number of its rack. A broker without a rack has a number of its own.
+    /// An index that identifies the broker's rack. A broker without a rack counts as being alone in its own rack.
     pub(super) rack: usize,
     pub(super) is_leaving: bool,
-    /// Whether it may get replicas: it holds data, stays, and is not avoided.
+    /// Whether the broker may get new replicas: it is not witness-only, not leaving, and not to be avoided as
+    /// unreachable.
     pub(super) is_open: bool,
     pub(super) load: Load,
     /// The number of partitions whose preferred leader it is.
@@ -73,9 +75,9 @@ pub(super) struct Layout {
     /// The brokers, by id.
     pub(super) hosts: Vec<Host>,
     pub(super) items: Vec<Item>,
-    /// The items that may need a move, in the order in which they were first changed.
+    /// The indexes in `items` of the partitions that may need a move, in the order in which they were first changed.
     pub(super) changed: Vec<usize>,
-    /// The bytes and the rate that count as a fullness of 1.
+    /// The mean bytes and mean write rate per broker. A broker's load is expressed as a multiple of these.
     mean: (f64, f64),
 }
 
@@ -105,7 +107,7 @@ impl Layout {
         (0..self.hosts.len()).filter(|at| self.hosts[*at].is_open)
     }
 
-    /// Charges a partition to its brokers.
+    /// Adds `load` to each of `hosts`, and counts the first of them as the partition's preferred leader.
     pub(super) fn charge(&mut self, hosts: &[usize], load: Load) {
         for (rank, at) in hosts.iter().enumerate() {
             let host = &mut self.hosts[*at];
@@ -114,7 +116,7 @@ impl Layout {
         }
     }
 
-    /// Gives an item other brokers.
+    /// Plans the partition at index `item` onto `hosts`, and moves its load from its previous brokers to these.
     pub(super) fn assign(&mut self, item: usize, hosts: Vec<usize>) {
         let load = self.items[item].load;
         self.charge(&hosts, load);
@@ -128,7 +130,7 @@ impl Layout {
         }
     }
 
-    /// Sets the mean to the load that each open broker would have if all were equally full.
+    /// Recomputes `mean`: the load per broker if it were spread evenly over the brokers that may get replicas.
     pub(super) fn measure(&mut self) {
         let counted = self.hosts.iter().filter(|host| host.is_open || host.is_leaving);
         let total = counted.fold(Load::default(), |sum, host| sum.plus(host.load));
@@ -136,17 +138,18 @@ impl Layout {
         self.mean = ((total.bytes as f64 / open).max(1.0), (total.rate as f64 / open).max(LEAST_MEAN_RATE));
     }
 
-    /// The bytes and the rate of `load`, as shares of the mean.
+    /// Returns the bytes and the write rate of `load`, each divided by its mean per broker.
     pub(super) fn shares(&self, load: Load) -> (f64, f64) {
         (load.bytes as f64 / self.mean.0, load.rate as f64 / self.mean.1)
     }
 
-    /// The bytes that make up this share of the mean.
+    /// Converts `share`, a multiple of the mean bytes per broker, to bytes.
     pub(super) fn bytes_of(&self, share: f64) -> u64 {
         (share * self.mean.0).round() as u64
     }
 
-    /// The fullness of a broker if it also had `more`: the larger of its two shares.
+    /// How full the broker would be with the additional load `more`: its bytes or its write rate relative to the mean,
+    /// whichever is larger.
     pub(super) fn fullness(&self, host: usize, more: Load) -> f64 {
         let (bytes, rate) = self.shares(self.hosts[host].load.plus(more));
         bytes.max(rate)

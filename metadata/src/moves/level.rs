@@ -1,7 +1,8 @@
 //! The second part of a rebalance: moves replicas from full brokers to empty ones (membership P7).
 //!
-//! Each move lowers the sum of the squared shares of all brokers, so the search ends. It runs in passes. Within a pass,
-//! a pair of brokers looks at each replica once. The last pass finds no move, so a second plan finds none either.
+//! A broker's *share* is its load divided by the mean load. Each move lowers the sum of the squared shares of all
+//! brokers, so the search ends. It runs in passes, and in one pass each replica is considered once for each pair of
+//! brokers. The search stops after a pass without a move, so planning again on the result finds no move either.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -10,16 +11,18 @@ use millrace_types::Random;
 
 use super::layout::{Layout, Load};
 
-/// Two brokers count as equally full if they differ by this share of the mean.
+/// Two brokers count as equally full if their loads differ by at most this fraction of the mean load.
 const TOLERANCE: f64 = 0.05;
 
-/// A smaller gain could be a rounding error, and two such moves could undo each other for ever.
+/// The minimum improvement in balance for which a replica is moved. A smaller gain could be a rounding error, and two
+/// such moves could undo each other forever.
 const LEAST_GAIN: f64 = 1e-14;
 
-/// Orders the replicas of a broker: a figure, a hash that mixes the topics among equal figures, and the item.
+/// The sort key of a replica: its size or its write rate per byte, then a hash, then its index in `Layout::items`. The
+/// hash breaks ties, so that equal replicas are not all taken from one topic.
 type Key = (u64, u64, usize);
 
-/// The replicas that one broker can give.
+/// The replicas that can be moved off one broker.
 #[derive(Debug, Default)]
 struct Stock {
     by_bytes: BTreeSet<Key>,
@@ -27,7 +30,8 @@ struct Stock {
     by_heat: BTreeSet<Key>,
 }
 
-/// The last replicas that a pair of brokers has looked at in this pass.
+/// For one pair of brokers, the last replica that each of the three scans in `Level::choose` has considered in this
+/// pass.
 #[derive(Debug, Clone, Copy, Default)]
 struct Cursors {
     smaller: Option<Key>,
@@ -40,15 +44,15 @@ struct Cursors {
 pub(super) struct Level {
     stocks: BTreeMap<usize, Stock>,
     cursors: BTreeMap<(usize, usize), Cursors>,
-    /// The pairs of giver and receiver that have no move in this pass.
+    /// The pairs (source broker, destination broker) for which this pass has found no further move.
     spent_pairs: BTreeSet<(usize, usize)>,
-    /// The givers that have no move in this pass.
+    /// The source brokers for which this pass has found no further move to any destination.
     spent: BTreeSet<usize>,
     has_moved: bool,
 }
 
 impl Level {
-    /// Offers the replicas of an item for moving.
+    /// Adds the replicas of the partition at index `item` to the candidates for moving.
     pub(super) fn offer(&mut self, layout: &Layout, item: usize) {
         layout.items[item].hosts.iter().for_each(|host| self.stock(layout, item, *host));
     }
@@ -59,7 +63,8 @@ impl Level {
         stock.by_heat.extend(by_heat);
     }
 
-    /// Tries one pair of brokers. Returns the work done, or `None` once the brokers are level.
+    /// Tries to move one replica from a full broker to an emptier one. Returns the units of work done, or `None` once
+    /// the brokers are balanced.
     pub(super) fn advance(&mut self, layout: &mut Layout) -> Option<usize> {
         let fullness = |host: &usize| layout.fullness(*host, Load::default());
         let givers = layout.open().filter(|host| !self.spent.contains(host));
@@ -70,7 +75,8 @@ impl Level {
             self.spent.clear();
             return std::mem::take(&mut self.has_moved).then_some(work);
         };
-        // A broker that is full by its rate may still take idle replicas from one that is full by its bytes.
+        // Compare the brokers only in the measure, bytes or write rate, in which the giver is fuller. So a broker with
+        // a high write rate can still take idle replicas from a broker that stores too many bytes.
         let share = |host: &usize| share_that_fills(layout, giver, layout.hosts[*host].load);
         let emptier = layout.open().filter(|host| fullness(&giver) - share(host) > TOLERANCE);
         let untried = emptier.filter(|host| !self.spent_pairs.contains(&(giver, *host)));
@@ -85,7 +91,8 @@ impl Level {
         Some(work)
     }
 
-    /// Chooses the replica that relieves the giver most for each byte that is copied.
+    /// Chooses the replica to move from `giver` to `receiver`: the one that relieves `giver` most per byte copied.
+    /// Returns its index in `Layout::items`, and adds the number of replicas examined to `work`.
     fn choose(&mut self, layout: &Layout, giver: usize, receiver: usize, work: &mut usize) -> Option<usize> {
         let stock = self.stocks.get(&giver)?;
         let cursors = self.cursors.entry((giver, receiver)).or_default();
@@ -99,8 +106,8 @@ impl Level {
             let mut hottest = stock.by_heat.range((Unbounded, cursors.hot.map_or(Unbounded, Excluded))).rev();
             return hottest.find(|key| fits(key, &mut cursors.hot)).map(|key| key.2);
         }
-        // A replica that takes either broker across the mean causes further moves, so such a replica is the last
-        // resort.
+        // A replica that is too large would push the giver below the mean or the receiver above it, which causes
+        // further moves. So try replicas up to the `ideal` size first, and larger ones only as a last resort.
         let theirs = layout.shares(layout.hosts[receiver].load).0;
         let ideal = (bytes - 1.0).min(1.0 - theirs).max(TOLERANCE / 2.0).min((bytes - theirs) / 2.0);
         let ideal = (layout.bytes_of(ideal), u64::MAX, usize::MAX);
@@ -125,14 +132,17 @@ impl Level {
     }
 }
 
-/// The share of `load` in the figure by which `giver` is fuller: bytes or rate.
+/// Returns `load` relative to the mean, in the measure in which `giver` is fuller: bytes or write rate.
 fn share_that_fills(layout: &Layout, giver: usize, load: Load) -> f64 {
     let ((bytes, rate), shares) = (layout.shares(layout.hosts[giver].load), layout.shares(load));
     if rate > bytes { shares.1 } else { shares.0 }
 }
 
-/// Whether the move keeps the partition's racks, clearly narrows the gap between the brokers in the figure that fills
-/// the giver, and gains more there than it loses in the other figure.
+/// Whether moving the replica from `giver` to `receiver` is allowed and worthwhile. The partition must not end up in
+/// fewer racks.
+///
+/// The move must clearly narrow the gap between the two brokers in the measure (bytes or write rate) in which `giver`
+/// is fuller. That gain must outweigh any loss in the other measure.
 fn may_move(layout: &Layout, item: usize, giver: usize, receiver: usize) -> bool {
     let (hosts, load) = (&layout.items[item].hosts, layout.items[item].load);
     let others = || hosts.iter().copied().filter(|host| *host != giver);

@@ -1,8 +1,9 @@
-//! Decides which replicas an operation moves, and where to (membership P4, P7; `docs/internals/operations.md`).
+//! Decides which replicas an operation such as a decommission moves, and where to (membership P4, P7;
+//! `docs/internals/operations.md`).
 //!
 //! [`Planner`] turns an image and the loads of its partitions into a list of moves. [`Traffic`] counts the moves that
-//! are under way. [`obstacle`] tells whether an operation has reached its aim. The executor and the planning of
-//! commands use the same functions, so they agree.
+//! are under way. [`obstacle`] tells whether an operation has reached its aim. The broker that runs an operation (the
+//! executor) uses the same functions as the code that validates its commands, so the two agree.
 
 mod aim;
 mod layout;

@@ -14,15 +14,17 @@ use crate::image::Image;
 use crate::membership::{Move, Operation, OperationKind};
 use crate::topic::{Assignment, Topic};
 
-/// The work of reading, indexing or writing one partition. One unit is a look at one broker or replica.
+/// The cost, in units of work, of reading, indexing or writing one partition. One unit is the cost of examining one
+/// broker or one replica.
 const PARTITION_WORK: usize = 16;
 
-/// The brokers that the executor cannot reach.
+/// The brokers that are unreachable from the broker that plans the moves.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Absent {
-    /// These get no new replica.
+    /// The brokers that get no new replica.
     pub avoided: BTreeSet<BrokerId>,
-    /// These have been unreachable for so long that their unfinished moves get another receiver.
+    /// The brokers that have been unreachable for so long that unfinished moves to them are redirected to other
+    /// brokers.
     pub given_up: BTreeSet<BrokerId>,
 }
 
@@ -42,11 +44,11 @@ pub struct Plan {
     pub moves: VecDeque<PlannedMove>,
     /// The number of partitions for which too few brokers are available.
     pub unplaced: u64,
-    /// The first of these partitions.
+    /// The first of the partitions counted in `unplaced`.
     pub first_unplaced: Option<TopicPartition>,
 }
 
-/// The part of the plan that is being worked on. The numbers are positions in the list that the part walks.
+/// The current phase of planning. The numbers are the position that the phase has reached in the list it iterates over.
 #[derive(Debug, Clone, Copy)]
 enum Phase {
     Read { topic: usize, partition: usize },
@@ -58,7 +60,7 @@ enum Phase {
     Done,
 }
 
-/// A plan in the making. The result depends only on the arguments, and not on how the work is divided.
+/// Computes a `Plan` incrementally. The result depends only on the inputs, not on how the work is split over calls.
 #[derive(Debug)]
 pub struct Planner {
     image: Arc<Image>,
@@ -74,7 +76,8 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// Begins to plan. With `levels`, the plan also evens out the brokers. Without, it has only the necessary moves.
+    /// Creates a planner for `operation`. If `levels` is true, the plan also balances the load of the brokers.
+    /// Otherwise it has only the moves that the operation requires.
     #[must_use]
     pub fn new(image: Arc<Image>, operation: Operation, absent: Absent, levels: bool) -> Self {
         Self {
@@ -91,8 +94,8 @@ impl Planner {
         }
     }
 
-    /// Does about `budget` units of work, and returns the plan once it is complete. A unit is a look at one broker or
-    /// one replica.
+    /// Does about `budget` units of work, and returns the plan once it is complete. One unit is the cost of examining
+    /// one broker or replica. `loads` returns the size and write rate of a partition.
     pub fn advance(&mut self, mut budget: usize, loads: &dyn Fn(TopicPartition) -> Load) -> Option<Plan> {
         while budget > 0 {
             let (next, work) = match self.phase {

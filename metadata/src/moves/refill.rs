@@ -1,9 +1,9 @@
-//! The first part of a plan: finds brokers for the replicas that must go, and for those that are missing (membership
-//! P7).
+//! The first part of a plan: finds new brokers for replicas that must leave their broker, and for replicas that a
+//! partition lacks (membership P7).
 
 use super::layout::{Layout, Load};
 
-/// A partition that cannot stay as it is.
+/// A partition that must move a replica or its witness, or needs more replicas.
 #[derive(Debug)]
 pub(super) struct Need {
     pub(super) item: usize,
@@ -11,7 +11,7 @@ pub(super) struct Need {
     pub(super) going: Vec<(usize, Option<usize>)>,
     /// The number of replicas that the partition should have.
     pub(super) wanted: usize,
-    /// The least number of replicas with which it may move.
+    /// The minimum number of replicas. If fewer brokers are available, the partition is left as it is.
     pub(super) least: usize,
 }
 
@@ -43,17 +43,19 @@ pub(super) fn refill(layout: &mut Layout, need: &Need) -> bool {
     is_complete
 }
 
-/// The open broker that is least full with the replica. A rack without a replica comes first.
+/// Chooses the broker for a new replica of a partition that is on `hosts`. Prefers a rack without a replica, then the
+/// broker that would be least full after adding `load`.
 fn receiver(layout: &Layout, hosts: &[usize], load: Load) -> Option<usize> {
     let rank = |host: usize| {
         let is_crowded = layout.shares_rack(host, hosts.iter().copied());
-        // The bits of a float that is not negative are ordered like the float.
+        // Floats are not `Ord`, so compare their bits. For non-negative floats this gives the same order.
         (is_crowded, layout.fullness(host, load).to_bits(), layout.hosts[host].load.bytes)
     };
     layout.open().filter(|host| !hosts.contains(host)).min_by_key(|host| rank(*host))
 }
 
-/// The rank in `hosts` of the open broker that is the preferred leader of the fewest partitions.
+/// Returns the index in `hosts` of the broker that is the preferred leader of the fewest partitions. Considers only
+/// brokers that may get new replicas.
 fn least_leading(layout: &Layout, hosts: &[usize]) -> Option<usize> {
     let open = (0..hosts.len()).filter(|rank| layout.hosts[hosts[*rank]].is_open);
     open.min_by_key(|rank| layout.hosts[hosts[*rank]].leads)

@@ -17,7 +17,7 @@ const REBALANCE: OperationKind = OperationKind::Rebalance { replicas: None };
 const TOPIC: TopicId = TopicId(Uuid::from_u128(1));
 const MIB: u64 = 1 << 20;
 
-/// A cluster with one topic, whose moves end at once.
+/// A model of a cluster with one topic, in which planned moves complete instantly.
 struct Model {
     image: Image,
     loads: Vec<Load>,
@@ -77,7 +77,8 @@ impl Model {
             .len()
     }
 
-    /// Carries out a plan that must lose no rack, and returns the bytes that it has copied.
+    /// Plans and carries out an operation, and returns the bytes copied. Asserts that no move leaves a partition in
+    /// fewer racks.
     fn run(&mut self, kind: OperationKind) -> u64 {
         let (mut replicas, plan) = (self.replicas(), self.plan(kind));
         assert_eq!(plan.unplaced, 0);
@@ -92,7 +93,7 @@ impl Model {
         plan.moves.iter().map(|planned| planned.bytes).sum()
     }
 
-    /// The sum of `figure` over the replicas of each broker that stays.
+    /// Returns, for each broker that is not leaving, the sum of `figure` over its replicas.
     fn sums(&self, figure: impl Fn(Load) -> u64) -> BTreeMap<BrokerId, u64> {
         let mut sums: BTreeMap<BrokerId, u64> = self.image.data_brokers().map(|broker| (broker.id, 0)).collect();
         for (replicas, load) in self.replicas().iter().zip(&self.loads) {
@@ -101,7 +102,8 @@ impl Model {
         sums
     }
 
-    /// The bytes of each broker if partitions could be divided at will. A rack holds at most one replica of each.
+    /// The bytes of each broker if partitions could be divided at will. A rack holds at most one replica of each
+    /// partition.
     fn ideal(&self, replicas: usize) -> BTreeMap<BrokerId, f64> {
         let copy = self.loads.iter().map(|load| load.bytes as f64).sum::<f64>();
         let mut racks: BTreeMap<_, Vec<BrokerId>> = BTreeMap::new();
@@ -118,8 +120,10 @@ impl Model {
         ideal
     }
 
-    /// A lower bound for the fullest broker if only the replicas of `leaving` move. Each must go to a rack without
-    /// another replica of its partition, so every set of racks must hold the replicas that can go nowhere else.
+    /// A lower bound on the bytes of the fullest broker after only the replicas of `leaving` have moved.
+    ///
+    /// Each replica must go to a rack that has no other replica of its partition. So some replicas can go only to a
+    /// certain set of racks. The bound is the highest mean load that this forces on any set of racks.
     fn least_fullest_without(&self, leaving: BrokerId, racks: &[usize]) -> f64 {
         let bit = |id: &BrokerId| 1_u32 << racks[usize::try_from(id.0 - 1).unwrap()];
         let (sums, replicas) = (self.sums(|load| load.bytes), self.replicas());
@@ -141,8 +145,8 @@ fn spread(figures: impl IntoIterator<Item = u64>) -> u64 {
     figures.iter().max().unwrap() - figures.iter().min().unwrap()
 }
 
-/// Adds a broker to a random cluster or removes one. Returns the bytes moved and the fullest broker, each divided by
-/// the least that is possible.
+/// Adds a broker to a random cluster or removes one. Returns two ratios: the bytes moved, and the bytes on the fullest
+/// broker, each divided by its theoretical minimum.
 fn change_random_cluster(seed: u64) -> (f64, f64) {
     let mut random = Random::new(seed);
     let (rack_count, replicas) = (3 + random.below(3), 1 + random.below(3));
@@ -161,7 +165,7 @@ fn change_random_cluster(seed: u64) -> (f64, f64) {
         assert_eq!(model.plan(REBALANCE), Plan::default(), "seed {seed}: the second plan");
         (moved, least, model.ideal(replicas).into_values().fold(0.0, f64::max))
     } else {
-        // The last broker shares its rack with another.
+        // Remove the last broker. It always shares its rack with another broker, so no rack disappears.
         let broker = BrokerId(i32::try_from(racks.len()).unwrap());
         let best = model.least_fullest_without(broker, &racks);
         (model.run(OperationKind::Decommission { broker, reduce_replicas: false }), before[&broker] as f64, best)

@@ -9,10 +9,12 @@ use millrace_types::{BrokerId, TopicPartition};
 use crate::image::Image;
 use crate::topic::{Assignment, Topic};
 
-/// The most moves of operations that add a replica to one broker or take one from it, at a time.
+/// The maximum number of concurrent moves that add a replica to one broker or remove one from it. Reassignments that
+/// clients have requested do not count.
 pub const MAX_MOVES_PER_BROKER: usize = 4;
 
-/// The most moves in one command. A move that only changes the preferred leader ends at once, so many fit.
+/// The most moves in one command. The limit is high because moves that only change the preferred leader finish at once,
+/// and are not limited per broker.
 pub const MAX_MOVES_PER_COMMAND: usize = 256;
 
 /// The partitions that are being reassigned, by operations or by clients.
@@ -23,7 +25,8 @@ pub fn moving(image: &Image) -> impl Iterator<Item = (TopicPartition, &Arc<Topic
     })
 }
 
-/// The brokers that each move of an operation occupies. Reassignments of clients are not counted.
+/// Tracks which brokers gain or lose a replica in each move of an operation. Reassignments that clients have requested
+/// are not counted.
 #[derive(Debug, Clone, Default)]
 pub struct Traffic {
     moves: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
@@ -52,8 +55,10 @@ impl Traffic {
         self.counts.values().copied().max().unwrap_or(0)
     }
 
-    /// Counts a move of the partition to the replicas `to`, in place of its present move. Returns `false` and counts
-    /// nothing if a broker has no room for it.
+    /// Counts a move of the partition to the replicas `to`, replacing any move that is already counted for it. `known`
+    /// is its current assignment.
+    ///
+    /// Returns `false` and counts nothing if a broker would exceed `MAX_MOVES_PER_BROKER`.
     pub fn admit(&mut self, image: &Image, partition: TopicPartition, known: &Assignment, to: &[BrokerId]) -> bool {
         let stays = |id: BrokerId| !image.membership().is_leaving(id) && !known.has_replica(id) && !to.contains(&id);
         let brokers = occupied(known, to, to.len().is_multiple_of(2) && known.witness.is_some_and(stays));
@@ -80,7 +85,8 @@ impl Traffic {
     }
 }
 
-/// The brokers that gain or lose a replica, and the broker that loses the witness. A new witness copies nothing.
+/// The brokers that a move to `to` keeps busy: those that gain or lose a replica, and the one that loses the witness.
+/// The broker of a new witness does not count, because a witness copies no records.
 fn occupied(known: &Assignment, to: &[BrokerId], keeps_witness: bool) -> BTreeSet<BrokerId> {
     let gaining = to.iter().filter(|id| !known.replicas.contains(id));
     let losing = known.replicas.iter().filter(|id| !to.contains(id));

@@ -1,4 +1,4 @@
-//! Plans the commands by which brokers enter and leave the image: admission, registration, removal and finalizing.
+//! Plans the commands that give a broker its id (admission), register it, remove it, and finalize an upgrade.
 
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, ErrorCode};
@@ -16,7 +16,8 @@ use crate::outcome::CommandResult;
 /// The most brokers that are admitted and not yet registered.
 const MAX_ADMITTED: usize = 256;
 
-/// Plans a command of membership. All but `Finalize` need a finalized cluster (membership U5).
+/// Plans a command of membership. All but `Finalize` are refused until the upgrade is finalized, because release 0.1.0
+/// could not read their entries (membership U5).
 pub(super) fn plan(image: &Image, command: MembershipCommand) -> Planned {
     match command {
         MembershipCommand::Finalize => finalize(image),
@@ -53,7 +54,8 @@ pub(super) fn register(image: &Image, broker: Broker) -> Planned {
         return refused_as_removed();
     }
     let is_known = image.broker(broker.id) == Some(&broker);
-    // An applicant whose admission was forgotten gets a new id, and may still receive the late answer with the old one.
+    // A directory can end up with two ids: its first admission is forgotten, it asks again and gets a new id, and then
+    // the delayed first answer arrives. Release any id other than the one that it registers with.
     let admitted = image.membership().admitted.iter();
     let unused = admitted.filter(|(id, admission)| **id != broker.id && admission.directory == broker.directory);
     let mut changes: Vec<Change> =
@@ -73,8 +75,10 @@ fn refused_as_removed() -> Planned {
     Planned::refused(ErrorCode::BrokerIdNotRegistered, text)
 }
 
-/// Raises the feature level. The entry repeats all registrations, because a snapshot of the first release drops their
-/// peer addresses and levels (membership U3).
+/// Raises the feature level. The entry repeats all registrations, because release 0.1.0 omits peer addresses and
+/// feature levels from its snapshots.
+///
+/// A broker that loaded such a snapshot would otherwise lack them (membership U3).
 fn finalize(image: &Image) -> Planned {
     if image.membership().is_finalized() {
         return done(None);
@@ -135,7 +139,8 @@ fn admit(image: &Image, applicant: Applicant) -> Planned {
     Planned::new(change.into_iter().collect(), CommandResult::Membership(MembershipResult::Admitted(id)))
 }
 
-/// The id that the directory already has. An applicant that crashed before it stored its id asks again (membership J3).
+/// The id that the directory already has. A joining broker that crashed before storing its id asks again, and must get
+/// the same id (membership J3).
 #[mutation(AdmitTwice => None)]
 fn id_of(image: &Image, directory: DirectoryId) -> Option<BrokerId> {
     let registered = image.brokers().values().find(|broker| broker.directory == directory).map(|broker| broker.id);
@@ -143,14 +148,16 @@ fn id_of(image: &Image, directory: DirectoryId) -> Option<BrokerId> {
     registered.or_else(admitted)
 }
 
-/// Whether another directory has the id and may be in use: it is reachable, or is just joining (membership J4).
+/// Whether a broker with another data directory may be using `id`: that broker is registered and reachable, or is in
+/// the middle of joining (membership J4).
 #[mutation(AdmitOverLiving => false)]
 fn is_taken(image: &Image, id: BrokerId) -> bool {
     let is_running = image.broker(id).is_some() && !image.is_unreachable(id);
     is_running || image.membership().admitted.contains_key(&id)
 }
 
-/// The id above all that were ever given. The id of a removed broker is not given again (membership J4).
+/// Returns an id higher than every id that was ever given out. The id of a removed broker is not given again
+/// (membership J4).
 fn next_id(image: &Image) -> BrokerId {
     let acceptors = image.acceptors().iter().map(|acceptor| acceptor.broker);
     let highest = image.brokers().keys().copied().chain(acceptors).chain(image.membership().highest_id).max();
@@ -172,7 +179,8 @@ fn forget(image: &Image, id: BrokerId) -> Planned {
     done(removal(image, id))
 }
 
-/// The changes that remove a broker without duties, and end the operations that name it.
+/// Returns the changes that remove a broker and end the operations that involve it. The caller has checked that
+/// `duty_of` finds nothing.
 pub(super) fn removal(image: &Image, id: BrokerId) -> impl Iterator<Item = MembershipChange> {
     let ended = image.membership().operations.values().filter_map(move |operation| match operation.kind {
         OperationKind::Replace { new, .. } if new == id => Some((operation.number, Ended::Cancelled)),
@@ -181,7 +189,8 @@ pub(super) fn removal(image: &Image, id: BrokerId) -> impl Iterator<Item = Membe
     ended.map(|(number, how)| MembershipChange::EndOperation(number, how)).chain([MembershipChange::RemoveBroker(id)])
 }
 
-/// Describes a duty that keeps the broker from being removed; `None` if it has none (I26).
+/// Describes why the broker cannot be removed yet: it is assigned to a partition, or is an acceptor. Returns `None` if
+/// it can be removed (I26).
 #[mutation(RemoveNamed => None)]
 pub(super) fn duty_of(image: &Image, id: BrokerId) -> Option<String> {
     let partition = image.topics().find_map(|topic| {

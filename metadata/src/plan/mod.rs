@@ -75,8 +75,8 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
     }
 }
 
-/// Whether a cluster that is not open yet decides the command. Such a cluster may be abandoned, so it must hold nothing
-/// that a client relies on (membership J8).
+/// Whether the command is allowed in a new cluster that still waits for its founding brokers. Such a cluster may yet be
+/// abandoned, so it must not store anything that a client relies on (membership J8).
 fn helps_to_open(command: &Command) -> bool {
     use MembershipCommand::{Admit, ForgetAdmission, Open};
     matches!(

@@ -23,7 +23,8 @@ use crate::topic::{Assignment, Topic};
 /// New targets, by topic.
 type Targets = BTreeMap<TopicId, Vec<PartitionTarget>>;
 
-/// Ends the operation, and sends its unfinished moves back to their assignments (membership P8).
+/// Ends the operation, and reassigns the partitions that it is still moving back to their previous replicas (membership
+/// P8).
 pub(super) fn cancel(image: &Image, number: u64) -> Planned {
     let operations = &image.membership().operations;
     let Some(operation) = operations.get(&number) else {
@@ -32,7 +33,8 @@ pub(super) fn cancel(image: &Image, number: u64) -> Planned {
     let (witnesses, mut targets) = (Witnesses::of(image), Targets::new());
     for (TopicPartition { topic, partition }, _, known) in moving(image) {
         let Some(owner) = known.reassignment.as_ref().and_then(|target| target.operation) else { continue };
-        // The moves of a superseded operation still carry its number.
+        // This operation may have superseded another one, whose moves still carry the old number. Cancel those moves
+        // too, if they involve the broker that this operation removes.
         let is_inherited =
             !operations.contains_key(&owner) && known.hosts().any(|id| Some(id) == operation.kind.leaving());
         if owner == number || is_inherited {
@@ -43,8 +45,10 @@ pub(super) fn cancel(image: &Image, number: u64) -> Planned {
     with_targets(Some(MembershipChange::EndOperation(number, Ended::Cancelled)), targets)
 }
 
-/// Begins the moves that are still valid and within the limits, and skips the others. The executor sees in the next
-/// image which have begun.
+/// Begins the moves that are still valid and within the limits, and skips the others.
+///
+/// The result does not list the skipped moves: the broker that runs the operation sees from the updated metadata which
+/// ones have begun.
 pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move]) -> Planned {
     let Some(operation) = image.membership().operations.get(&number) else {
         return not_in_progress(image, number, None);
@@ -77,14 +81,15 @@ pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move]) -> Planned
     with_targets(None, targets)
 }
 
-/// Whether the partition is where the executor saw it. Otherwise a late executor would undo a newer move (membership
-/// P2).
+/// Whether the partition's target replicas are still those from which the move was planned. Without this check, a
+/// delayed command could undo a newer reassignment (membership P2).
 #[mutation(MoveUnguarded => true)]
 fn is_as_planned(known: &Assignment, step: &Move) -> bool {
     known.target_replicas() == step.from
 }
 
-/// Whether the target has distinct brokers that stay, and loses a replica only where an operator has allowed it.
+/// Whether the move is valid. Its target brokers must be distinct, able to hold the replica, and not leaving. It may
+/// reduce the number of replicas only if an operation in progress permits that.
 fn is_valid(image: &Image, topic: &Topic, Move { from, to, .. }: &Move) -> bool {
     let membership = image.membership();
     let may_hold = |(rank, id): (usize, &BrokerId)| {
@@ -96,7 +101,8 @@ fn is_valid(image: &Image, topic: &Topic, Move { from, to, .. }: &Move) -> bool 
     !to.is_empty() && is_enough && to.iter().enumerate().all(may_hold)
 }
 
-/// Chooses the witness of a move. It is not on a leaving broker, and a new one is reachable if possible.
+/// Chooses the broker for the partition's witness (its tie-breaking voter) after the move. Never picks a leaving
+/// broker. If the witness needs a new broker, prefers a reachable one.
 fn staying_witness(image: &Image, witnesses: &Witnesses<'_>, known: &Assignment, step: &Move) -> Option<BrokerId> {
     let mut taken = step.to.clone();
     taken.extend(known.involved().filter(|id| known.has_replica(*id)));
@@ -110,7 +116,7 @@ fn staying_witness(image: &Image, witnesses: &Witnesses<'_>, known: &Assignment,
         .or_else(|| witnesses.choose(&step.to, &taken, turn))
 }
 
-/// Ends an operation that has reached its aim, and removes its broker if that leaves.
+/// Ends an operation that has reached its aim, and, for a decommission, replace or heal, removes the departing broker.
 pub(super) fn finish(image: &Image, number: u64) -> Planned {
     let Some(operation) = image.membership().operations.get(&number) else {
         return not_in_progress(image, number, Some(Ended::Done));
@@ -137,7 +143,8 @@ fn unfinished(image: &Image, operation: &Operation) -> Option<String> {
     }
 }
 
-/// Whether the broker is unreachable, and has not registered a process after `start` (membership P6).
+/// Whether the broker is unreachable, and has not restarted since it was declared lost. `start` is its start number at
+/// that time (membership P6).
 fn is_still_lost(image: &Image, broker: BrokerId, start: u64) -> bool {
     image.is_unreachable(broker) && image.start_of(broker) == Some(start)
 }

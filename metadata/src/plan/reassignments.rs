@@ -78,7 +78,9 @@ fn find<'a>(image: &'a Image, wanted: &ReassignPartition) -> Outcome<(&'a Topic,
 }
 
 /// Chooses the witness for the target `replicas`, keeping the current witness if possible. Brokers that might still
-/// have a replica are excluded: a witness stores no records, so they would have to retract their acknowledgements.
+/// have a replica are excluded.
+///
+/// A witness stores no records, so such a broker would have to drop records that it has acknowledged.
 pub(super) fn witness(
     witnesses: &Witnesses<'_>,
     known: &Assignment,

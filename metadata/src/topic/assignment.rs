@@ -15,8 +15,10 @@ pub struct Assignment {
     /// stores no records.
     pub witness: Option<BrokerId>,
     /// The data directory ids of the replicas and then the witness, recorded when the partition was created or its last
-    /// reassignment completed. They identify the initial voters, so a broker whose disk has since been wiped does not
-    /// count as one. Empty for a single replica that is not being reassigned.
+    /// reassignment completed. They identify the initial voters.
+    ///
+    /// A broker whose disk was wiped later has a new directory id, and so is not mistaken for the voter that it used to
+    /// be. Empty for a single replica that is not being reassigned.
     pub directories: Vec<DirectoryId>,
     /// The reassignment in progress. Until it is completed, `replicas` and `witness` keep their old values.
     pub reassignment: Option<Reassignment>,

@@ -78,8 +78,10 @@ impl Assignment {
         self.hosts().chain(moving)
     }
 
-    /// Returns the assignment with a new reassignment target, set at `epoch`. `registered` holds the registered
-    /// directory ids of the current brokers, for an assignment that stores no directory ids (a single replica).
+    /// Returns the assignment with a new reassignment target, set at `epoch`. `registered` holds the directory ids with
+    /// which the current brokers are registered.
+    ///
+    /// It is used only if the assignment stores none, which is the case for a single replica.
     pub(crate) fn retargeted(&self, target: &PartitionTarget, epoch: u64, registered: Vec<DirectoryId>) -> Self {
         let PartitionTarget { replicas, witness, .. } = target;
         let named = |id: &BrokerId| replicas.contains(id);

@@ -111,8 +111,10 @@ impl World {
     }
 
     /// Whether a disk may be wiped without losing chosen entries. All brokers must be running. Before the cluster is
-    /// founded, only one wipe is allowed. Afterwards, all brokers must be caught up, and there must be at least three
-    /// acceptors, each still on its registered directory.
+    /// founded, only one wipe is allowed.
+    ///
+    /// Afterwards, all brokers must be caught up, and there must be at least three acceptors, none of which has been
+    /// wiped since it became one.
     fn may_wipe(&self, host: usize) -> bool {
         let epoch = self.history.last();
         if self.hosts.iter().any(|one| one.log.is_none()) {

@@ -13,7 +13,7 @@ pub(crate) enum Profile {
     Calm,
     /// A few faults of every kind.
     Mixed,
-    /// Many commands at many brokers, and many lost messages.
+    /// Competing proposers: many commands at many brokers, and many lost messages.
     Duel,
     /// Crashes, and slow disks.
     Crashes,

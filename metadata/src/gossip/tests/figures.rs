@@ -10,7 +10,8 @@ fn percentile(mut times: Vec<Duration>, per_cent: usize) -> Duration {
     times[(times.len() * per_cent).div_ceil(100) - 1]
 }
 
-/// Prints one row of figures, from `changes` changes of a broker's load and from `faults` cuts and kills.
+/// Prints the measurements for a cluster of `count` brokers. `changes` is the number of report changes whose spread is
+/// timed. `faults` is the number of runs with a network partition and a killed broker.
 fn measure(count: i32, changes: usize, faults: u64) {
     let mut network = Network::settled(count, 0);
     network.loss = 1;
@@ -21,7 +22,8 @@ fn measure(count: i32, changes: usize, faults: u64) {
     assert!(traffic < 6_000, "{traffic} bytes per second and broker");
     let mut spread = Vec::new();
     for id in (1..=count).cycle().take(changes) {
-        // A change that follows a report closely is held back, so the time counts from the broker's own report.
+        // A broker delays a new report if it has just sent one. To leave that delay out, start timing only once the
+        // broker has issued the report.
         network.change(id, |digest| digest.metadata_epoch += 1);
         network.until(seconds(8), "it is reported", |network| network.has_reported(id));
         spread.push(network.until(seconds(35), "a change reaches all", |network| network.all_know(id)));

@@ -1,4 +1,4 @@
-//! Brokers that gossip over a network with delay, loss and cuts, in virtual time.
+//! Brokers that gossip over a network with delay, loss and partitions, in virtual time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,10 +10,10 @@ use uuid::Uuid;
 use crate::PeerAddress;
 use crate::gossip::{Digest, Gossip, GossipEffect, GossipEvent, Location, MAX_PAYLOAD, Process, Standing, State};
 
-/// The seal of a datagram, and the headers of UDP and IPv4.
+/// The bytes that a datagram has besides its payload: 50 for encryption, and 28 for the UDP and IPv4 headers.
 const OVERHEAD: usize = 50 + 28;
 
-/// The interval at which hosts measure their figures.
+/// The interval at which each broker measures its load.
 const MEASURE: Duration = Duration::from_secs(2);
 
 pub(super) const fn seconds(seconds: u64) -> Duration {
@@ -46,7 +46,7 @@ pub(super) struct Network {
     pub(super) sent: usize,
     /// Every datagram that was sent since a test has set this to `Some`, with its receiver.
     pub(super) tapped: Option<Vec<(i32, Bytes)>>,
-    /// Every opinion other than alive that a broker has had: (of whom, whether down).
+    /// The brokers that any broker has ever listed as suspect or down, as (broker id, whether it was listed as down).
     pub(super) doubts: BTreeSet<(i32, bool)>,
     registered: BTreeSet<BrokerId>,
     brokers: BTreeMap<i32, Broker>,
@@ -59,7 +59,7 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// The registered brokers 1 to `count`, of which none runs.
+    /// Creates a network in which the brokers 1 to `count` are registered, but none is running yet.
     pub(super) fn registered(count: i32, seed: u64) -> Self {
         Self {
             now: Instant::ZERO.after(seconds(1)),
@@ -77,7 +77,8 @@ impl Network {
         }
     }
 
-    /// Starts the brokers 1 to `count`, and waits until they agree and the first rumours have ended.
+    /// Starts the brokers 1 to `count`, and runs until all list each other as alive and the gossip about their start
+    /// has died down.
     pub(super) fn settled(count: i32, seed: u64) -> Self {
         let mut network = Self::registered(count, seed);
         for id in 1..=count {
@@ -119,7 +120,7 @@ impl Network {
         self.follow_sessions();
     }
 
-    /// Cuts the brokers up to `last` off from the others.
+    /// Partitions the network: the brokers 1 to `last` on one side, all others on the other.
     pub(super) fn split(&mut self, last: i32) {
         let others: Vec<i32> = self.brokers.keys().copied().filter(|id| *id > last).collect();
         self.cut((1..=last).flat_map(|one| others.iter().flat_map(move |other| [(one, *other), (*other, one)])));
@@ -130,7 +131,8 @@ impl Network {
         self.follow_sessions();
     }
 
-    /// Two running brokers have a session if both directions work.
+    /// Begins and ends sessions, so that two running brokers have one exactly if they can reach each other in both
+    /// directions.
     fn follow_sessions(&mut self) {
         let pairs = self.brokers.keys().flat_map(|one| self.brokers.keys().map(move |other| (*one, *other)));
         let works = |&(one, other): &(i32, i32)| {
@@ -146,7 +148,8 @@ impl Network {
         }
     }
 
-    /// Changes the figures of a broker, and lets it measure them at once.
+    /// Applies `change` to the digest (metadata epoch and load) of broker `id`, and passes the result to its gossip at
+    /// once.
     pub(super) fn change(&mut self, id: i32, change: impl FnOnce(&mut Digest)) {
         let digest = &mut self.brokers.get_mut(&id).expect("it runs").digest;
         change(digest);
@@ -239,18 +242,18 @@ impl Network {
         self.brokers.keys().all(|id| self.standing(*id, of).is_some_and(|standing| standing.state == state))
     }
 
-    /// Whether the last report of a broker has its present figures.
+    /// Whether the last report of a broker contains its current digest.
     pub(super) fn has_reported(&self, id: i32) -> bool {
         self.standing(id, id).is_some_and(|standing| standing.digest == Some(self.brokers[&id].digest))
     }
 
-    /// Whether all running brokers have the present figures of `of`.
+    /// Whether all running brokers have the current digest of broker `of`.
     pub(super) fn all_know(&self, of: i32) -> bool {
         let digest = Some(self.brokers[&of].digest);
         self.brokers.keys().all(|id| self.standing(*id, of).is_some_and(|standing| standing.digest == digest))
     }
 
-    /// Whether all running brokers list each other as alive, with their present figures.
+    /// Whether all running brokers list each other as alive, and have each other's current digests.
     pub(super) fn agrees(&self) -> bool {
         let is_right = |(other, standing): &(BrokerId, Standing)| {
             let present = |other: &Broker| Standing { state: State::Alive, digest: Some(other.digest) };

@@ -1,4 +1,4 @@
-//! The format of payloads, their bound, and payloads that no broker would send.
+//! Tests of the payload format, its size limit, and the handling of corrupt payloads.
 
 use bytes::Bytes;
 use millrace_types::{BrokerId, Instant, Random};
@@ -27,7 +27,7 @@ fn payloads(effects: Vec<GossipEffect>) -> impl Iterator<Item = Bytes> {
     })
 }
 
-/// The first greeting of `from` to broker 1.
+/// Returns the first datagram, an `Announce`, that the author of the report `from` sends to broker 1.
 fn greeting(from: &Report) -> Bytes {
     let mut gossip = Gossip::new(from.process, 0);
     step(&mut gossip, GossipEvent::Measured(from.digest, from.location.clone()));
@@ -80,7 +80,8 @@ fn the_longest_fields_and_many_brokers_stay_within_the_bound() {
     assert!((MAX_PAYLOAD - 100..=MAX_PAYLOAD).contains(&longest_sent), "{longest_sent}");
 }
 
-/// Changes real payloads, since purely random bytes would hardly ever get past the header.
+/// Records real payloads, corrupts them, and delivers them to a broker, which must not panic. Real payloads are used
+/// because purely random bytes would hardly ever get past the header.
 #[test]
 fn no_payload_causes_a_panic() {
     let mut network = Network::settled(4, 0);

@@ -1,4 +1,5 @@
-//! Faults and their outcome. All times are virtual. `MILLRACE_GOSSIP_SEEDS` sets the number of seeds for each story.
+//! Scenarios that inject a fault and check what gossip concludes. All times are virtual. `MILLRACE_GOSSIP_SEEDS` sets
+//! the number of seeds for each scenario.
 
 use std::time::Duration;
 
@@ -31,7 +32,8 @@ fn a_killed_broker_goes_down_and_no_other() {
 fn a_new_process_is_alive_at_once() {
     each_seed(|seed| {
         let mut network = Network::settled(5, seed);
-        // A restart, one that the log has not registered, and one on a new disk.
+        // Broker 3 restarts three times: normally, without being registered by the metadata log (same `start`), and on
+        // a new disk (`incarnation` is 1 again). Each time, all brokers must list it as alive within a second.
         for (start, incarnation) in [(2, 2), (2, 3), (3, 1)] {
             network.kill(3);
             network.until(seconds(13), "it is down for all", |network| network.all_list(3, State::Down));
@@ -129,7 +131,8 @@ fn a_newcomer_without_a_link_is_found_through_third_brokers() {
 fn a_paused_broker_suspects_nobody() {
     each_seed(|seed| {
         let mut network = Network::settled(3, seed);
-        // Each pause begins just after a datagram was sent, so some begin between a ping and its answer.
+        // Pause broker 1 six times, each time just after a datagram was sent. Some pauses thus begin between its ping
+        // and the answer. Others may suspect broker 1, but no other broker may be suspected.
         for _ in 0..6 {
             network.tapped = Some(Vec::new());
             while network.tapped.iter().flatten().all(|(to, _)| *to == 1) {

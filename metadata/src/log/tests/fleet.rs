@@ -1,4 +1,4 @@
-//! Logs on a network without delay or loss, for tests in which brokers come and go.
+//! A cluster of metadata logs on a network without delay or loss, for tests in which brokers come and go.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(super) fn file(count: i32) -> Members {
 }
 
 impl Fleet {
-    /// A cluster that broker 1 has founded alone, and that the brokers up to `count` have joined.
+    /// A cluster that broker 1 has founded alone, and that the brokers 2 to `count` have then joined.
     pub(super) fn grown(count: i32) -> Self {
         let mut fleet = Self::default();
         fleet.start(broker(1), Members::alone(BrokerId(1)));

@@ -14,7 +14,7 @@ use crate::record::{Replay, snapshot_records};
 
 const DONE: CommandResult = CommandResult::Membership(MembershipResult::Done);
 
-/// Checks that `holds` is true, and false once the rule is broken.
+/// Checks that the scenario `holds` returns true normally, and false when `mutation` breaks the rule under test.
 fn notices(mutation: Mutation, holds: fn() -> bool) {
     assert!(holds(), "without {mutation:?}");
     assert!(!with_broken(Some(mutation), holds), "{mutation:?} goes unnoticed");
@@ -43,7 +43,8 @@ fn forget(id: i32) -> Command {
     Command::Membership(MembershipCommand::Forget(BrokerId(id)))
 }
 
-/// Three brokers of a cluster file that were founded by the first release, of which `upgraded` run this one.
+/// Returns a cluster of three brokers that was founded with release 0.1.0 from a cluster file. The brokers in
+/// `upgraded` have since restarted with the current release.
 fn upgrading(upgraded: &[i32]) -> Fleet {
     let mut fleet = Fleet::default();
     (1..=3).for_each(|id| fleet.start(old(id), file(3)));
@@ -97,7 +98,8 @@ fn an_unreachable_acceptor_is_replaced_after_five_minutes_and_never_dropped() {
 #[test]
 fn the_acceptors_change_only_to_a_set_that_can_decide() {
     notices(Mutation::AcceptorsUnheard, || {
-        // Seven brokers shrink to six while only the acceptors 1, 4 and 5 run. Their racks call for 1, 2 and 3.
+        // Removing broker 7 lowers the number of acceptors from five to three. By rack, the best three are 1, 2 and 3,
+        // but 2 and 3 are stopped. The log must not switch to that set, so creating a topic must still succeed.
         let mut fleet = Fleet::default();
         for (id, rack) in (1..).zip(["a", "b", "c", "a", "a", "a", "a"]) {
             let members = if id == 1 { Members::alone(BrokerId(1)) } else { Members::joined() };
@@ -253,7 +255,8 @@ fn an_upgrade_finalizes_itself_after_its_delay_and_a_new_cluster_at_once() {
 fn a_new_command_is_not_forwarded_before_the_upgrade_is_finalized() {
     notices(Mutation::ForwardUnknownCommand, || {
         let mut fleet = upgrading(&[1, 2, 3]);
-        // The brokers compete for one slot, and a proposer with a lower ballot would forward its batch.
+        // All three brokers propose `Finalize` at once. A proposer with a lower ballot normally forwards its commands
+        // to the winner, but must not forward this one, which an old release could not decode.
         let tickets = [3, 2, 1].map(|id| fleet.submit(id, Command::Membership(MembershipCommand::Finalize)));
         fleet.pass(2);
         assert!(tickets.iter().all(|ticket| fleet.answer(*ticket) == Some(DONE)));

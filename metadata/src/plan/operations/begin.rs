@@ -1,4 +1,5 @@
-//! Plans `Begin`. An operation that could never end is refused at once, with the remedy (membership P5).
+//! Plans `Begin`. An operation that could never finish is refused at once, with an error that tells the operator what
+//! to do (membership P5).
 
 use millrace_types::{BrokerId, ErrorCode};
 
@@ -15,7 +16,7 @@ use crate::topic::{Assignment, Topic};
 /// The most operations in progress.
 const MAX_OPERATIONS: usize = 128;
 
-/// The most partitions that a refusal names.
+/// The maximum number of partitions that an error message lists by name.
 const MAX_NAMED: usize = 5;
 
 pub(in crate::plan) fn begin(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) -> Planned {
@@ -43,7 +44,8 @@ fn changes(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) ->
     }
     let rival = membership.operations.values().find(|other| other.kind.subject() == kind.subject());
     if let Some(same) = rival.filter(|rival| is_same_aim(rival.kind, kind)) {
-        // A repeated request may change the rate, or add the permission to lower replicas. It takes nothing back.
+        // Repeating a request can change the rate limit, or add the permission to reduce replicas. If the repeat omits
+        // either option, the earlier value stays.
         let kind =
             if matches!(kind, OperationKind::Decommission { reduce_replicas: true, .. }) { kind } else { same.kind };
         let again = Operation { kind, bytes_per_second: bytes_per_second.or(same.bytes_per_second), ..same.clone() };
@@ -80,13 +82,15 @@ fn changes(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) ->
         }
         check_departure(&after, kind, subject)?;
     } else if image.brokers().len() == 1 {
-        // A broker alone is balanced, and may run without the sessions that host the executor.
+        // A single broker is already balanced, so end the operation in the same entry. Nothing else might end it:
+        // operations are run by the peer session layer, which a single broker might not have started.
         changes.push(MembershipChange::EndOperation(number, Ended::Done));
     }
     Ok((number, changes))
 }
 
-/// The operation with this aim that has already removed its broker. A client may repeat a request after a timeout.
+/// Returns the number of a finished operation with the same goal as `kind`, if its broker has been removed. A client
+/// that retries after a timeout then gets that number instead of an error.
 fn removed_by(image: &Image, kind: OperationKind) -> Option<u64> {
     kind.leaving().filter(|id| image.broker(*id).is_none())?;
     let mut done = image.membership().ended.iter().rev().filter(|one| one.ended == Ended::Done);
@@ -99,7 +103,7 @@ fn is_same_aim(one: OperationKind, other: OperationKind) -> bool {
         || matches!((one, other), (Decommission { broker, .. }, Decommission { broker: same, .. }) if broker == same)
 }
 
-/// Whether `new` takes the place of `old`, which has the same subject. The moves of `old` go on.
+/// Whether the operation `new` replaces `old`, which concerns the same broker. Moves that `old` has begun continue.
 const fn supersedes(new: OperationKind, old: OperationKind) -> bool {
     use OperationKind::{Decommission, Drain, Heal, Replace};
     matches!(
@@ -150,7 +154,8 @@ fn check_kind(image: &Image, kind: OperationKind) -> Outcome<()> {
     }
 }
 
-/// Checks that all partitions can do without `subject`. In `image` the operation has begun.
+/// Checks that every partition can do without the leaving broker `subject`. `image` must already contain the new
+/// operation.
 fn check_departure(image: &Image, kind: OperationKind, subject: BrokerId) -> Outcome<()> {
     let brokers = image.data_brokers().count();
     if brokers == 0 {

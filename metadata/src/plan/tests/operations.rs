@@ -54,7 +54,7 @@ impl Cluster {
         plan.moves.into_iter().map(|planned| planned.step).collect()
     }
 
-    /// Offers all planned moves of the operation to the log.
+    /// Plans the operation's moves and submits them all. Only those within the per-broker limit begin.
     fn offer(&mut self, operation: u64) {
         let moves = self.planned(operation, Absent::default());
         self.operate(MembershipCommand::Move { operation, moves }).unwrap();
