@@ -205,7 +205,7 @@ impl Admin {
         for broker in brokers {
             let listed = self.call(Target::Broker(broker), AdminRequest::ListGroups).await;
             // `NoBroker` would suggest that the whole cluster is down, but the metadata request above has just
-            // succeeded. Report instead that only `broker` is unreachable, so its groups are unknown.
+            // succeeded. So report that only `broker` is unreachable, and that the groups it coordinates are unknown.
             let listed = listed.map_err(|error| match error {
                 ClientError::NoBroker { reason, .. } => {
                     let message = format!(

@@ -176,7 +176,7 @@ impl ProducerConfig {
     /// Returns the maximum size of a record, including the batch overhead.
     ///
     /// With [`Acks::None`] the limit is lower by default. In that mode a broker refuses an oversized record by closing
-    /// the connection, so the valid records after it are lost too.
+    /// the connection. The valid records that follow on that connection would be lost too.
     pub(crate) fn record_limit(&self) -> usize {
         let is_unconfirmed = self.acks == Acks::None && self.max_request_size == MAX_REQUEST_SIZE;
         let limit = if is_unconfirmed { 1 << 20 } else { self.max_request_size };
@@ -279,8 +279,8 @@ pub struct ConsumerConfig {
     pub offset_reset: OffsetReset,
     /// `isolation.level`: whether the consumer also gets records of open and aborted transactions.
     pub isolation: Isolation,
-    /// `enable.auto.commit`: whether to regularly commit the offsets of the records that earlier calls of `poll` have
-    /// returned.
+    /// `enable.auto.commit`: whether to commit offsets automatically at an interval. A commit covers the records that
+    /// earlier calls of `poll` have returned.
     pub auto_commit: bool,
     /// `auto.commit.interval.ms`: time between automatic commits.
     pub auto_commit_interval: Duration,

@@ -227,8 +227,8 @@ impl Consumer {
         })
     }
 
-    /// Postpones looking up the start positions of these partitions until [`Consumer::release`]. If the group assigns
-    /// them before that, they are not read yet.
+    /// Postpones looking up the start positions of these partitions until [`Consumer::release`]. Until then the
+    /// consumer does not start to read them, even if the group assigns them to it.
     ///
     /// Use this for partitions whose leader is unreachable. The positions of all partitions are looked up together, so
     /// one such partition would delay the others.
@@ -268,9 +268,9 @@ impl Consumer {
         };
         let mut report = begin();
         loop {
-            // At the time `report`, tell `ConsumerCore` that the application is still polling. The timer below is not
-            // enough: empty fetch responses can keep waking this task before the timer fires. So check in every
-            // iteration.
+            // Once the time `report` has passed, tell `ConsumerCore` that the application is still polling. Check this
+            // in every iteration and not only when the timer below fires. Empty fetch responses can keep waking this
+            // task, so that the timer never fires.
             if report <= Instant::now() {
                 report = begin();
             }

@@ -44,8 +44,9 @@ impl<F: Front> Host<F> {
         let start = Instant::now();
         let end = start + patience;
         let last_probe = end - PROBE_TIMEOUT.min(patience / 2);
-        // If a server accepts the connection but does not respond, test up to twice which protocol it speaks. The
-        // server may be a broker that is merely slow, so only the last test closes the pending connections (`hang_up`).
+        // If a server accepts the connection but does not respond, test which protocol it speaks, at most twice. The
+        // server may be a broker that is merely slow. So the client's pending connections stay open during the first
+        // test, and are closed (`hang_up`) only for the last.
         for (at, hang_up) in [(start + FIRST_PROBE, false), (last_probe, true)] {
             if !hang_up && at + PROBE_TIMEOUT > last_probe {
                 continue;

@@ -60,11 +60,11 @@ pub(crate) struct Host<F: Front> {
     inner: Mutex<Inner<F>>,
     clock: Clock,
     timer: Arc<Notify>,
-    /// Notified after each call of the core.
+    /// Notified each time the state machine has advanced, so that waiting tasks can check its progress.
     pub(crate) moved: Notify,
     max_response_bytes: usize,
     connect_timeout: Duration,
-    /// Whether the core must be told when a frame has been written to its socket.
+    /// Whether the state machine must be told when a frame has been written to its socket. It needs this with acks=0.
     counts_writes: bool,
 }
 
@@ -129,8 +129,8 @@ impl<F: Front> Host<F> {
         result
     }
 
-    /// Runs `call` with the core locked, but does not advance the core. Use it for reads, or for changes whose effects
-    /// can wait.
+    /// Runs `call` with the state machine locked, but does not advance it. Use this for reads, or for changes that can
+    /// wait until the state machine next advances.
     pub(crate) fn peek<T>(&self, call: impl FnOnce(&mut F, Now) -> T) -> T {
         let mut inner = self.lock();
         let now = self.clock.now();
@@ -240,7 +240,7 @@ impl<F: Front> Drop for Host<F> {
     }
 }
 
-/// Calls the core at its deadlines, until the host is dropped or shut down.
+/// Advances the state machine at its deadlines, until `host` is dropped or shut down.
 async fn keep_time<F: Front>(host: Weak<Host<F>>, timer: Arc<Notify>) {
     loop {
         let Some(strong) = host.upgrade() else { return };
@@ -256,7 +256,7 @@ async fn keep_time<F: Front>(host: Weak<Host<F>>, timer: Arc<Notify>) {
         }
         let deadline = strong.lock().deadline;
         let at = strong.clock.tokio(deadline);
-        // While it sleeps, the task must not keep the host alive.
+        // Drop the strong reference before sleeping, so that this task does not keep the client alive.
         drop(strong);
         tokio::select! {
             () = timer.notified() => {}

@@ -1,7 +1,7 @@
 //! Identifies the kind of server at an address where a Kafka broker was expected.
 //!
-//! The first byte of its response decides. A server that ignores Kafka requests is probed with a TLS handshake and an
-//! HTTP request.
+//! The first byte of the server's response identifies its protocol. A server that ignores Kafka requests is probed with
+//! a TLS handshake and an HTTP request.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -74,7 +74,8 @@ async fn records_are_read_with_every_codec_and_acks() {
                 let values: Vec<String> = (0..500).map(|n| format!("{codec:?} {acks:?} {n}")).collect();
                 send(&producer, &topic, values.clone()).await;
                 sent.extend(values);
-                // With acks=0, leak the producer: closing it could lose records that have not reached the socket yet.
+                // With acks=0, leak the producer instead of closing it. Closing could lose records that have not
+                // reached the socket yet.
                 if acks != Acks::None {
                     producer.close().await.unwrap();
                 } else {

@@ -8,11 +8,11 @@
 //! - Compressed records are decompressed only if the topic has a different `compression.type`, requires keys, or limits
 //!   the age of timestamps. Decompressing every batch would cost more than all other work on it together.
 //!
-//! A batch with a valid checksum may therefore be accepted although its records cannot be decompressed. This harms only
-//! the producer that sent it, since every reader bounds and validates what it decompresses.
+//! So a batch with a valid checksum may be accepted although its records cannot be decompressed. Every reader limits
+//! and validates what it decompresses, so a reader of such a batch gets an error.
 //!
 //! The timestamp check uses the header's max timestamp, as indexes and retention do. Some producers leave that field
-//! unset. If its value is implausible, the records are decompressed and the header is corrected.
+//! unset. So the records are also decompressed if its value is implausible, and the header is then corrected.
 
 mod error;
 mod job;
@@ -37,8 +37,8 @@ pub struct ValidBatches {
     header: BatchHeader,
     /// The bytes after the header, as the log will store them.
     payload: Bytes,
-    /// Checksum of `payload`. Set only with LogAppendTime, where the leader changes the header and must update the
-    /// checksum.
+    /// Checksum of `payload`, set only with LogAppendTime. The leader then writes the append time into the header, and
+    /// uses this value to update the batch's checksum without reading the payload again.
     payload_crc: Option<u32>,
 }
 
@@ -64,8 +64,9 @@ impl ValidBatches {
         let is_needed = codec == Codec::None || codec != target || limits.concern_records();
         if is_needed || limits.distrust_max_timestamp(&header, now) {
             let body = match decompressed(&header, &records, limits.max_decompressed()) {
-                // The records exceed the decompression limit. No rule needs them: the only aim was to find their
-                // greatest timestamp. So accept them, and check the timestamps in the batch header instead.
+                // The records exceed the decompression limit. They were being decompressed only to find their greatest
+                // timestamp; no topic setting requires it. So do not refuse the batch: check the timestamps in its
+                // header instead.
                 Err(RecordError::Codec(CodecError::TooLarge { .. })) if !is_needed => {
                     return Self::by_header(header, payload, limits, now);
                 }

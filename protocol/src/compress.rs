@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_higher_level_gives_fewer_bytes() {
-        // Build a text of words in pseudo-random order. A regular text would compress about equally well at every
+        // Build a text of words in pseudo-random order. A repetitive text would compress about equally well at every
         // level.
         let mut state = 1_u32;
         let mut word = || {

@@ -143,9 +143,10 @@ impl BatchHeader {
         }
     }
 
-    /// Returns the header of an empty placeholder batch that replaces the records at `offsets`. `size` is the batch's
-    /// total size in bytes. `leader_epoch` and `newest` are the epoch and the max timestamp of the replaced records.
-    /// The checksum is not computed.
+    /// Returns the header of an empty placeholder batch that replaces the records at `offsets`.
+    ///
+    /// `size` is the batch's total size in bytes. `leader_epoch` is the leader epoch of the replaced records, and
+    /// `newest` is their greatest timestamp. The checksum is not computed.
     #[must_use]
     pub fn without_records(
         offsets: &Range<Offset>,
@@ -244,8 +245,8 @@ impl BatchHeader {
         is_set || self.records <= 0 || self.timestamp_type() == TimestampType::LogAppendTime
     }
 
-    /// Returns the header's max timestamp. If that field is implausible, returns the greater of it and the first
-    /// record's timestamp.
+    /// Returns the header's max timestamp. If that value is implausible, returns the first record's timestamp instead,
+    /// provided that it is greater.
     #[must_use]
     pub fn latest_timestamp(&self) -> Timestamp {
         if self.has_max_timestamp() { self.max_timestamp } else { self.max_timestamp.max(self.base_timestamp) }

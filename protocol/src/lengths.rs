@@ -20,16 +20,17 @@ use walk::{Limits, Walk};
 
 /// Maximum total number of array elements and tagged fields in a request.
 ///
-/// The size limit alone is not enough, since decoded elements take more space than on the wire. A request for 200,000
-/// partitions fits. Handling a much larger one would noticeably delay all other work on the same thread.
+/// The size limit alone is not enough, since decoded elements take more space than on the wire. This limit allows a
+/// request for 200,000 partitions. Handling a much larger request would noticeably delay all other work on the same
+/// thread.
 pub const MAX_ELEMENTS: usize = 1 << 18;
 
 /// Maximum tagged fields of one struct in a request. Kafka's own messages have fewer than ten.
 const MAX_TAGGED_FIELDS: u32 = 64;
 
 const REQUEST_LIMITS: Limits = Limits { elements: MAX_ELEMENTS, tagged_fields: MAX_TAGGED_FIELDS };
-/// Limits for responses. Only the message size limits their number of elements, since the client itself has asked for
-/// the data.
+/// Limits for responses. A response may have any number of elements that fits in its size, because the client itself
+/// has asked for the data.
 const RESPONSE_LIMITS: Limits = Limits { elements: usize::MAX, tagged_fields: u32::MAX };
 
 /// The reason why a message's lengths are refused.

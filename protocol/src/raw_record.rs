@@ -2,8 +2,8 @@
 
 use crate::varint::{FieldError, put_varint, take_length, take_varint, varint_size};
 
-/// Name and value of a record's header. A client may have sent a header without a name; the broker's check of produced
-/// batches refuses that.
+/// Name and value of a record's header. The name is optional because a client can send a null name, although the broker
+/// refuses such a record when it validates the produced batch.
 pub type HeaderFields<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 
 /// A record that borrows the bytes of its batch.
@@ -71,8 +71,8 @@ pub struct RawHeaders<'a> {
 }
 
 impl RawHeaders<'_> {
-    /// Upper bound for the number of unread headers. The declared count is capped by the remaining bytes, since a
-    /// header takes at least two.
+    /// Upper bound for the number of unread headers. Each header takes at least two bytes, so this is the declared
+    /// count or half the remaining bytes, whichever is less.
     #[must_use]
     pub fn at_most(&self) -> usize {
         self.left.min(self.rest.len() / 2)
@@ -117,7 +117,8 @@ impl<'a, H: Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone> RecordFields<
     /// Upper bound of the record's size in any batch.
     #[must_use]
     pub fn max_size(&self) -> usize {
-        // The length and the offset delta take up to 5 bytes each, the timestamp delta up to 10, the attributes one.
+        // 21 bytes of overhead: up to 5 for the record length, 5 for the offset delta, 10 for the timestamp delta, and
+        // 1 for the attributes.
         21 + self.size()
     }
 

@@ -19,7 +19,8 @@ const PURE_CRATES: &[&str] = &[
 /// Runtimes, actor frameworks, sockets and random sources.
 const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio", "mio", "socket2", "getrandom"];
 
-/// Runs all pre-commit checks in `root`. With `skip_tests` the caller runs `cargo test --workspace` itself.
+/// Runs all pre-commit checks in `root`. `skip_tests` omits `cargo test --workspace`, for a caller that runs it
+/// separately.
 pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     step("rustfmt", || cargo::run(root, &["fmt", "--all", "--", "--check"], &[]))?;
     step("tidy", || tidy::run(root))?;

@@ -17,7 +17,8 @@ const RULES: &[(&str, &str)] = &[
     ("storage", "storage/src/mutation.rs"),
 ];
 
-/// The tests that have to catch the mutations: a package, its target, and arguments for the test runner.
+/// The test runs that have to catch the mutations. Each is a package, the cargo arguments that select its test target,
+/// and the arguments for the test runner.
 const FINDERS: &[(&str, &[&str], &[&str])] = &[
     ("millrace-raft", &["--test", "cluster"], &["mutations::", "--include-ignored", "--skip", "print_trace"]),
     ("millrace-metadata", &["--test", "cluster"], &["mutations::", "--include-ignored"]),

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::cargo;
 
-/// First seed and number of seeds of the training run for profile-guided optimisation. Normal runs use other seeds.
-/// This many seeds are enough for a stable profile.
+/// First seed and number of seeds of the training run for profile-guided optimisation. The first seed is far above
+/// those of normal runs. This number of seeds is enough for a stable profile.
 const PROFILE_SEEDS: (u64, u64) = (10_000_000, 40);
 
 /// Options of a sweep: a simulator run over a range of seeds.

@@ -82,8 +82,8 @@ impl Calls {
         }
     }
 
-    /// Completes the call that sent `request`, or schedules its retry, and returns `None`. If no call sent `request`,
-    /// returns `result` for the caller to handle.
+    /// Handles the `result` of `request`. If a call sent the request, completes that call or schedules its retry, and
+    /// returns `None`. Otherwise returns `result` for the caller to handle.
     pub(crate) fn answered(
         &mut self,
         now: Instant,
@@ -206,8 +206,8 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
     (code != ErrorCode::None && code != ErrorCode::RebalanceInProgress && code_is_retriable(code)).then_some(code)
 }
 
-/// Returns the broker's error message from a response that leads to a retry. If the call times out, the message is
-/// reported as the cause.
+/// Returns the broker's error message from a response with a retriable error. If the retries then time out, this
+/// message is reported as the cause.
 fn message(response: &ResponseKind) -> Option<&str> {
     match response {
         ResponseKind::CreateTopics(response) => response.topics.first()?.error_message.as_deref(),

@@ -65,7 +65,7 @@ pub(crate) enum Arrival {
 pub(crate) struct Connection {
     /// `host:port`, for error messages.
     pub(crate) address: Arc<str>,
-    /// The cluster id that the broker must report before the connection is ready.
+    /// The cluster id that the broker must report before the connection is ready. `None` skips this check.
     pub(crate) expected_cluster: Option<Arc<str>>,
     client_id: StrBytes,
     state: State,

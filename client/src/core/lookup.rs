@@ -303,8 +303,8 @@ impl Lookup {
 
 /// Returns the leader of `partition`, or `None` while the leader is unknown.
 ///
-/// Metadata that lacks the topic or partition may just be stale. So that case is an error only if `believe_denial` is
-/// set, and `None` otherwise.
+/// Metadata that lacks the topic or partition may just be stale, so the result is then normally `None`. With
+/// `believe_denial`, the metadata is trusted and a missing topic or partition is an error.
 pub(crate) fn locate(cluster: &Cluster, partition: &TopicPartition, believe_denial: bool) -> Result<Option<i32>> {
     let Some(topic) = cluster.metadata.topics.get(&partition.topic) else { return Ok(None) };
     match topic.error {

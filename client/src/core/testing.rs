@@ -48,7 +48,7 @@ pub(crate) struct Net {
     pub(crate) topics: Vec<(&'static str, Vec<(i32, i32)>)>,
     /// Number of times that the topics were deleted and created again. The number is part of every topic id.
     pub(crate) recreated: u64,
-    /// Whether the test provides the responses to Metadata and FindCoordinator.
+    /// If set, Metadata and FindCoordinator requests get no automatic response, and the test must answer them.
     pub(crate) manual: bool,
 }
 

@@ -87,8 +87,8 @@ impl BatchBuilder {
     }
 }
 
-/// A batch whose records are final. The producer id, epoch and sequence in its header may still change between attempts
-/// to send it.
+/// A batch whose records are final. The producer may still change the producer id, epoch and sequence in the header
+/// before it resends the batch.
 #[derive(Debug)]
 pub struct SealedBatch(protocol::SealedBatch);
 

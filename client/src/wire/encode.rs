@@ -37,8 +37,8 @@ pub(crate) fn encode_request(
     Ok(out.freeze())
 }
 
-/// Estimates the encoded size of a request, so that its buffer is allocated only once. Growing the buffer would copy
-/// the records of a Produce request again.
+/// Estimates the encoded size of a request, so that its buffer is allocated only once. If the buffer had to grow, the
+/// records of a Produce request would be copied a second time.
 fn payload_bytes(request: &RequestKind) -> usize {
     let RequestKind::Produce(produce) = request else { return 448 };
     let partitions = produce.topic_data.iter().flat_map(|topic| &topic.partition_data);

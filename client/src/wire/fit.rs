@@ -1,8 +1,9 @@
 //! Adapts a request to the API version negotiated with the broker.
 //!
 //! The clients build requests without knowing the version, but the encoder rejects values in fields that the version
-//! lacks. So this module clears such fields, or moves their values to the fields of the older version. It clears a
-//! field only if the older broker behaves correctly without it. Otherwise the value stays, and encoding fails.
+//! lacks. So this module clears such fields, or moves their values to the fields of the older version. A field is
+//! cleared only if the older broker can still serve the request without it. Any other field keeps its value, and
+//! encoding then fails.
 
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{BrokerId, GroupId, RequestKind, TopicName};

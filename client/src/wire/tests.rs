@@ -211,7 +211,7 @@ fn the_check_of_lengths_accepts_the_responses_of_the_codec() {
 fn a_length_that_the_frame_cannot_hold_is_refused() {
     // A Metadata response of version 1 starts with the number of brokers. This one claims `i32::MAX` and has none.
     assert!(lengths::check_response(ApiKey::Metadata as i16, 1, &i32::MAX.to_be_bytes()).is_err());
-    // The same in version 9: four bytes of throttle time, then a varint that claims nearly 2^32 brokers.
+    // A Metadata response of version 9: four bytes of throttle time, then a varint that claims nearly 2^32 brokers.
     assert!(lengths::check_response(ApiKey::Metadata as i16, 9, &[0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f]).is_err());
 }
 

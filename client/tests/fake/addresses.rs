@@ -156,8 +156,9 @@ async fn the_client_waits_for_a_broker_that_is_starting() {
             producer.send(ProducerRecord::to("t").value("v")).await.unwrap().await.unwrap();
         };
         let start = async {
-            // Start the broker only after the client has failed to reach it. The client alternates between its two
-            // bootstrap addresses, so two connections to `second` prove that it tried the broker's address in between.
+            // Start the broker only after the client has failed to reach it. The client alternates between two
+            // bootstrap addresses: the broker's and that of the listener `second`. So two connections to `second` prove
+            // that the client tried the broker's address in between.
             for _ in 0..2 {
                 drop(second.accept().await.unwrap());
             }
@@ -201,8 +202,8 @@ async fn an_advertised_address_of_another_cluster_is_reported_and_gets_no_record
 
 #[tokio::test]
 async fn the_client_follows_a_cluster_that_was_created_again() {
-    // The broker advertises 127.0.0.1. The client checks the cluster id only at addresses that are not bootstrap
-    // addresses, so only the "localhost" run exercises that check.
+    // The client checks the cluster id only at addresses that are not bootstrap addresses. The broker advertises
+    // 127.0.0.1, so the check runs only when the bootstrap host is "localhost".
     for host in ["127.0.0.1", "localhost"] {
         within(async {
             let broker = Broker::start().await;

@@ -63,7 +63,7 @@ pub struct Broker {
     /// If set, the broker stores the records of the next Produce request, but closes the connection instead of
     /// responding.
     pub lose_next_response: AtomicBool,
-    /// While this is true, Produce requests wait.
+    /// While this is true, the broker neither handles nor answers Produce requests. They continue once it is false.
     pub held: watch::Sender<bool>,
 }
 

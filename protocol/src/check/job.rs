@@ -22,8 +22,8 @@ impl CheckJob {
         Self { records, limits, now }
     }
 
-    /// Whether the check has to decompress or compress records. For a batch of a megabyte that takes milliseconds to
-    /// seconds, so it must not run on a thread that serves connections.
+    /// Whether the check has to decompress or compress records. That can take from milliseconds to seconds per
+    /// megabyte, so a slow check must not run on a thread that serves connections.
     #[must_use]
     pub fn is_slow(&self) -> bool {
         let Ok(header) = BatchHeader::parse(&self.records) else { return false };

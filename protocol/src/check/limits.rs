@@ -21,7 +21,8 @@ pub struct BatchLimits {
     pub after_max_ms: i64,
     /// The topic's `compression.type`. `None` means `producer`: batches are stored with the producer's codec.
     pub compression: Option<Codec>,
-    /// Levels at which the broker compresses, if `compression` is not the producer's codec.
+    /// Compression levels for batches that the broker recompresses, because `compression` differs from the producer's
+    /// codec.
     pub levels: Levels,
     /// Whether every record must have a key, as in compacted topics.
     pub require_key: bool,
@@ -40,8 +41,8 @@ impl BatchLimits {
         self.require_key || bounded_below
     }
 
-    /// Whether the greatest timestamp has to be computed from the records, because the header's value is implausible or
-    /// would be refused.
+    /// Whether the batch's greatest timestamp must be computed from its records. This is so if the max timestamp in the
+    /// header is implausible or outside the allowed range.
     pub(super) fn distrust_max_timestamp(&self, header: &BatchHeader, now: Timestamp) -> bool {
         let is_plausible = || header.has_max_timestamp() && self.check_timestamp(header.max_timestamp, now).is_ok();
         self.timestamp_type == TimestampType::CreateTime && !is_plausible()

@@ -53,7 +53,7 @@ pub(super) struct Field {
 #[derive(Debug)]
 pub(super) struct Struct {
     pub(super) name: String,
-    /// The first version with compact lengths and tagged fields.
+    /// The first version with compact lengths and tagged fields, or `i16::MAX` if there is none.
     pub(super) flexible_from: i16,
     pub(super) fields: Vec<Field>,
     pub(super) tagged: BTreeMap<u32, Field>,

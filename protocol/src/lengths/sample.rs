@@ -52,7 +52,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Writes some of the tagged fields that the version has, and perhaps an unknown one.
+    /// Writes a random subset of the tagged fields that this version has, and sometimes a field with an unknown tag.
     fn put_tagged(&mut self, shape: &'static Struct) {
         let known = shape.tagged.iter().filter(|(_, field)| field.versions.contain(self.version) && self.draw(3) == 1);
         let known: Vec<_> = known.collect();

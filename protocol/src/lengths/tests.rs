@@ -55,8 +55,8 @@ proptest! {
         }
     }
 
-    /// Random bytes must not cause a panic or a huge allocation in the length check. If they pass the check, the same
-    /// holds for decoding them.
+    /// Random bytes must not cause a panic or a huge allocation in the length check. If the bytes pass the check,
+    /// decoding them must not do so either.
     #[test]
     fn random_bodies_do_not_panic(api in 0..80i16, version in 0..20i16, body in proptest::collection::vec(any::<u8>(), 0..300)) {
         let Ok(key) = ApiKey::try_from(api) else { return Ok(()) };
@@ -93,7 +93,7 @@ fn hostile_lengths_are_refused() {
     // Metadata version 12: a varint that never ends.
     let error = check_request(3, 12, &[0xff; 16]).expect_err("refused");
     assert!(matches!(error, LengthError::Truncated { .. }), "{error}");
-    // A response of Metadata version 1 starts with the number of brokers.
+    // A Metadata response of version 1 starts with the number of brokers. This one claims 2^31 - 1 and has none.
     let error = check_response(3, 1, &i32::MAX.to_be_bytes()).expect_err("refused");
     assert!(matches!(error, LengthError::Impossible { .. }), "{error}");
     assert_eq!(check_request(7777, 1, &[]), Err(LengthError::UnknownApi { api: 7777 }));

@@ -14,22 +14,22 @@ const MAX_DEPTH: usize = 16;
 /// Limits on a message, besides its size.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    /// Array elements and tagged fields of the whole message.
+    /// Maximum number of array elements and tagged fields in the whole message.
     pub(super) elements: usize,
-    /// Tagged fields of one struct.
+    /// Maximum number of tagged fields in one struct.
     pub(super) tagged_fields: u32,
 }
 
 /// A string of a message that is not valid UTF-8.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InvalidText {
-    /// Position of the string's length in the message.
+    /// Byte position of the string's length prefix in the message.
     pub length_at: usize,
     /// Position of its first byte.
     pub start: usize,
     /// Position after its last byte.
     pub end: usize,
-    /// Whether its length is a compact one (KIP-482).
+    /// Whether the length prefix is a varint, as in a compact string (KIP-482).
     pub is_compact: bool,
 }
 

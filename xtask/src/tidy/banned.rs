@@ -10,13 +10,14 @@ const CORES: &[&str] =
 /// Paths whose code may read the clock: the code that drives the state machines, and the storage threads, which measure
 /// disk latency.
 ///
-/// A path that is also in `CORES` may not read it. All other code gets the time as an argument.
+/// A path that is also in `CORES` may not read the clock. All other code gets the time as an argument.
 const CLOCKS: &[&str] =
     &["broker/src/clock.rs", "storage/src/flusher/", "client/src/", "bench/", "sim/src/main.rs", "xtask/"];
 /// Paths whose code may print to the terminal.
 const TERMINALS: &[&str] =
     &["broker/src/main.rs", "broker/src/life/serve.rs", "broker/src/cli/", "bench/", "sim/src/main.rs", "xtask/"];
-/// Folders whose code may call `thread::sleep`, because it can only wait for other processes by polling.
+/// Folders whose code may call `thread::sleep`. That code waits for other processes, and polling is the only way to do
+/// so.
 const POLLS: &[&str] = &["broker/tests/common/", "bench/", "xtask/"];
 
 /// The files in which a ban applies.

@@ -135,7 +135,7 @@ fn reexports(tokens: &[Token]) -> Vec<(String, String)> {
 }
 
 /// Returns the top-level names that a module refers to, such as `a` in `crate::a::b`. `depth` is the module's nesting
-/// level: a path that starts with that many `super::` also starts at the crate root.
+/// level; a path with that many `super::` counts like one with `crate::`.
 fn names_from_root(tokens: &[Token], depth: usize) -> Vec<Token> {
     let mut found = Vec::new();
     let mut supers = 0;

@@ -55,7 +55,8 @@ fn expand(word: &str) -> Vec<String> {
     inside.split(',').flat_map(|part| expand(&format!("{head}{}{tail}", part.trim()))).collect()
 }
 
-/// Whether `word` in `document` names an existing path, or is not a project path at all.
+/// Whether `word` in `document` is acceptable: it names an existing path, or is not a project path at all. `is_link`
+/// means that it is a link target, and so relative to the document.
 fn exists(tree: &Tree, document: &str, word: &str, is_link: bool) -> bool {
     if is_link {
         return matches(tree, &join(document.rsplit_once('/').map_or("", |(folder, _)| folder), word));

@@ -31,8 +31,8 @@ pub(crate) struct Violation {
     pub(crate) subject: String,
     /// 1-based line number of the violation, or 0 if it concerns the whole file.
     pub(crate) line: usize,
-    /// The measured length, for checks with a limit. An exception in `xtask/waivers.txt` records this length, and the
-    /// item may then only shrink.
+    /// The measured length in lines, for checks that limit a length. A waiver in `xtask/waivers.txt` records this
+    /// length, and the item may then shrink but not grow.
     pub(crate) measure: Option<usize>,
     /// The violation and how to fix it.
     pub(crate) message: String,

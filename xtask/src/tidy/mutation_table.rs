@@ -1,7 +1,7 @@
 //! Checks the mutation table in `docs/internals/rules.md`.
 //!
-//! A mutation is a deliberate bug that a test can switch on. The table must name every `Mutation` variant or the file
-//! that defines it. It must not name a variant that does not exist.
+//! A mutation is a deliberate bug that a test can switch on. For every `Mutation` variant, the table must name either
+//! the variant or the file that defines it. The table must not name a variant that does not exist.
 
 use std::collections::BTreeSet;
 

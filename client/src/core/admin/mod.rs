@@ -21,7 +21,7 @@ use crate::config::{ClientConfig, Isolation};
 use crate::error::Result;
 use crate::model::{OffsetSpec, TopicPartition};
 
-/// The outcome of a request of the application.
+/// The result of a call or lookup that the application has started.
 #[derive(Debug)]
 pub enum AdminEvent {
     /// A call has a response, or has failed.

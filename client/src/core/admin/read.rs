@@ -160,7 +160,7 @@ pub(crate) fn groups(response: ResponseKind) -> Result<Vec<GroupListing>> {
     Ok(response.groups.into_iter().map(row).collect())
 }
 
-/// Returns the description of one group.
+/// Returns the description of one group. `coordinator` is the id of the broker that coordinates it, or -1 if unknown.
 pub(crate) fn group(response: ResponseKind, coordinator: i32) -> Result<GroupDescription> {
     let ResponseKind::DescribeGroups(response) = response else { return unexpected("DescribeGroups") };
     let missing = || ClientError::protocol("DescribeGroups", "the group is missing");

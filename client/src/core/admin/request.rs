@@ -15,7 +15,7 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const GROUP: i8 = 32;
 
-/// A request of the application.
+/// An admin operation that the application has requested. A `bool` field means `validate_only`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum AdminRequest<'a> {
     CreateTopics(&'a [NewTopic], bool),

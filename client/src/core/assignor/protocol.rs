@@ -14,9 +14,9 @@ const VERSION: i16 = 2;
 
 /// Magic bytes that mark this client's own extension of the user data: the initial partition count of each topic.
 ///
-/// Java's cooperative-sticky assignor puts the generation first in the user data, so the extension comes after it. The
-/// extension is in the user data because other clients ignore extra bytes there. Some reject extra bytes at the end of
-/// the message.
+/// The extension is in the user data because other clients ignore extra bytes there. Some clients would reject extra
+/// bytes at the end of the whole message. Within the user data, the extension follows the generation, because Java's
+/// cooperative-sticky assignor expects the generation first.
 const SEEN: [u8; 4] = *b"seen";
 
 /// Number of partitions that each topic had when a member of the group first subscribed to it.
@@ -136,7 +136,7 @@ fn put_user_data(out: &mut BytesMut, generation: Option<i32>, seen: &Seen) {
 }
 
 /// Parses the per-topic partition counts from the user data in `bytes`. Returns an empty map if the counts are
-/// malformed or absent, as with other client libraries.
+/// malformed or absent. Other client libraries do not write them.
 fn get_seen(mut bytes: Bytes) -> Seen {
     if !bytes.get(4..).is_some_and(|rest| rest.starts_with(&SEEN)) {
         return Seen::new();
@@ -241,8 +241,8 @@ mod tests {
         let bytes = write_subscription_and_seen(&subscription(), true, &seen);
         assert_eq!(read_subscription_and_seen(bytes.clone()), Ok((subscription(), seen.clone())));
         assert_eq!(read_subscription(bytes.clone()), Ok(subscription()));
-        // The Go client sarama refuses bytes after the last field, the generation. Check that there are none: removing
-        // the last byte must break decoding.
+        // The Go client sarama refuses a subscription with extra bytes after its last field, the generation. If there
+        // are no extra bytes, removing the last byte truncates the generation, so decoding must fail.
         assert!(read_subscription(bytes.slice(..bytes.len() - 1)).is_err());
         let owned = subscription().owned;
         let bytes = write_assignment_and_seen(&owned, &seen);

@@ -38,10 +38,11 @@ struct Group {
 #[derive(Debug, Default)]
 pub(super) struct Coordinators {
     groups: BTreeMap<Arc<str>, Group>,
-    /// The groups with waiting requests. Checks for timeouts and due lookups visit only these, since the cache may hold
-    /// thousands of groups.
+    /// The groups that have requests waiting for a coordinator. The cache may hold thousands of groups, so only these
+    /// are checked for timeouts and for due lookups.
     waited_for: BTreeSet<Arc<str>>,
-    /// Unhandled responses to internal Metadata and FindCoordinator requests.
+    /// Responses to the Metadata and FindCoordinator requests that `Cluster` has sent for itself, until it handles
+    /// them.
     pub(super) answered: VecDeque<(Own, Result<ResponseKind>)>,
 }
 

@@ -36,8 +36,8 @@ impl Cluster {
     /// Whether `connection` can take a request addressed to any broker.
     ///
     /// The connection must be below its in-flight limit. It must not lead to an unresponsive broker, unless no other
-    /// broker is known. While a broker is unresponsive, connections to bootstrap addresses are a last resort, because
-    /// such an address could belong to that broker.
+    /// broker is known. A bootstrap address could belong to the unresponsive broker too. So while any broker is
+    /// unresponsive, a connection to a bootstrap address is used only as a last resort.
     pub(super) fn may_answer(&self, now: Instant, key: LinkKey, connection: &Connection) -> bool {
         if !connection.has_room(now, self.max_in_flight) {
             return false;
@@ -160,8 +160,8 @@ impl Cluster {
         }
     }
 
-    /// Returns when `look_for_silence` must run next: when a broker starts to count as unresponsive, or when other
-    /// brokers are to be asked about it again.
+    /// Returns when `look_for_silence` must run next. That is when a broker starts to count as unresponsive, or when
+    /// the client must ask other brokers again whether an unresponsive broker has been replaced.
     pub(super) fn doubt_deadline(&self, now: Instant) -> Instant {
         if self.is_only() {
             return Instant::NEVER;

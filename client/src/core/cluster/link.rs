@@ -74,8 +74,8 @@ impl Link {
 
     /// Records why the connection closed.
     ///
-    /// `is_mute` means that the server never responded. Such a failure does not overwrite an earlier `NotKafka` error,
-    /// which is more useful because it names the server's protocol.
+    /// `is_mute` means that the server accepted the connection but never responded. In that case an earlier `NotKafka`
+    /// error is kept: it names the server's protocol, so it is more useful than `reason`.
     pub(super) fn failed(&mut self, reason: &ClientError, is_mute: bool) {
         if matches!(reason, ClientError::OtherCluster { .. }) && self.error.as_ref() != Some(reason) {
             tracing::warn!(%reason, "ignoring a broker of another cluster: check the advertised address");
@@ -164,8 +164,8 @@ impl Cluster {
 
     /// Sends the requests that any broker can answer, each on the ready connection with the fewest requests in flight.
     ///
-    /// Ties are broken at random. Preferring the fastest broker would favour one that is cut off from the cluster and
-    /// responds at once with stale data. Connects to another broker if no connection is ready.
+    /// Ties are broken at random, not by response time: a broker that is cut off from the cluster may respond fastest,
+    /// but with stale data. Connects to another broker if no connection is ready.
     pub(super) fn route_any(&mut self, now: Instant) {
         while !self.any.is_empty() {
             let ready = self.connections.iter().filter(|(_, (key, connection))| self.may_answer(now, *key, connection));

@@ -18,8 +18,8 @@ use crate::wire::text;
 /// Time without use after which a producer removes a topic from the cache (`metadata.max.idle.ms`).
 const INTEREST_MAX_IDLE: Duration = Duration::from_secs(300);
 
-/// While a leader is missing, this many refreshes use a shorter backoff, since an election takes only a few hundred
-/// milliseconds.
+/// Number of metadata refreshes that use a shorter backoff after a partition has lost its leader. An election takes
+/// only a few hundred milliseconds, so the new leader should be known soon.
 const ELECTION_ATTEMPTS: u32 = 10;
 
 /// While a leader or topic is missing, the refresh backoff starts to grow exponentially after this many refreshes
@@ -92,7 +92,8 @@ pub(crate) struct Metadata {
     auto_create: bool,
     needed: bool,
     next_try: Instant,
-    /// Earliest allowed time for the next Metadata request. `invalidate` lowers `next_try` to this time.
+    /// Earliest allowed time for the next Metadata request. The planned time, `next_try`, may be later because of a
+    /// backoff; `invalidate` moves it up to this time.
     soonest: Instant,
     expires: Instant,
     failures: u32,
@@ -245,7 +246,7 @@ impl Metadata {
 
     /// Applies a Metadata response.
     ///
-    /// The next refresh is due after `max_age` at the latest. The earliest refresh is after `pause`, or after a quarter
+    /// The next refresh is due after `max_age` at the latest. It may not start before `pause` has passed, or a quarter
     /// of `pause` if a partition has only recently lost its leader.
     pub(crate) fn apply(&mut self, now: Instant, response: MetadataResponse, pause: Duration, max_age: Duration) {
         self.asking = None;
@@ -364,7 +365,8 @@ impl Metadata {
         received
     }
 
-    /// Applies the leader hint in a broker's response (KIP-951). Returns whether the hint was newer than the cache.
+    /// Applies the current leader that a broker has named in a Produce or Fetch response (KIP-951). Returns whether
+    /// `leader_epoch` was newer than the cached epoch; otherwise nothing changes.
     pub(crate) fn hint(&mut self, topic: &str, partition: i32, leader: i32, leader_epoch: LeaderEpoch) -> bool {
         let Some((name, known)) = self.topics.get_key_value(topic) else { return false };
         let (name, len) = (Arc::clone(name), known.partitions.len());

@@ -19,11 +19,11 @@ use crate::model::TopicPartition;
 /// Maximum number of simultaneous connection attempts to advertised addresses.
 const AT_ONCE: usize = 3;
 
-/// Reconnect delay after the client hangs up on a server that does not respond. During this delay, a separate
-/// connection can test which protocol the server speaks.
+/// Reconnect delay after the client has closed its connection to a server that does not respond. The delay leaves time
+/// to test, on a separate connection, which protocol the server speaks.
 const REST: Duration = Duration::from_secs(1);
 
-/// The brokers that a client must reach before it can work.
+/// The kind of broker connection that a client needs before it can work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Goal {
     /// Any broker at a bootstrap address.
@@ -200,7 +200,8 @@ impl Cluster {
         error.or_else(|| Some(ClientError::timeout("finding the leader", self.trouble())))
     }
 
-    /// Returns an error if the client has tried to connect to a group coordinator, and is connected to none.
+    /// Returns an error if the client has tried to connect to a group coordinator, but has no ready connection to any
+    /// coordinator.
     pub(crate) fn coordinator_error(&self) -> Option<ClientError> {
         let mut keys = self.links.keys().copied().filter(|key| matches!(key, LinkKey::Group(_)));
         if keys.clone().any(|key| self.is_connected(key)) { None } else { keys.find_map(|key| self.link_error(key)) }

@@ -39,7 +39,7 @@ struct Waiter {
 struct PendingCommit {
     offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
     waiters: Vec<Waiter>,
-    /// The generation in which the records up to these offsets were read, -1 outside a group.
+    /// The group generation in which this consumer read the records that `offsets` covers, or -1 outside a group.
     generation: i32,
 }
 
@@ -216,7 +216,7 @@ impl ConsumerCore {
 
     fn commit_ended(&mut self, commit: PendingCommit, result: &Result<()>) {
         for Waiter { id, reason, .. } in commit.waiters {
-            // Partitions may be waiting for this commit before they are revoked. They are revoked even if it failed.
+            // A revocation of partitions may be waiting for this commit. Let it proceed, even if the commit failed.
             self.committed_before_revoking(id);
             match (reason, result) {
                 (Reason::Requested, _) => self.events.push_back(ConsumerEvent::Committed(id, result.clone())),

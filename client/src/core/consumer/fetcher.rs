@@ -21,7 +21,7 @@ use crate::wire::text;
 /// How long the consumer reads from a follower before it asks the leader again for the best replica.
 ///
 /// A follower that has stopped replicating, for example on a full disk, still answers without an error. Without this
-/// limit, the consumer would not notice and would get no new records.
+/// limit, the consumer would keep fetching from that follower and get no new records.
 const FOLLOWER_STAY: Duration = Duration::from_secs(10);
 
 /// A fetch in flight.
@@ -261,7 +261,8 @@ impl ConsumerCore {
         }
     }
 
-    /// Abandons fetches to former leaders, so that the positions are validated with the new leaders.
+    /// For each partition with a new leader epoch, abandons the fetch in flight. The consumer can then check its
+    /// position with the new leader.
     pub(super) fn abandon_moved(&mut self) {
         for moved in std::mem::take(&mut self.cluster.metadata.moved) {
             if let Some(reader) = self.readers.get_mut(&moved) {

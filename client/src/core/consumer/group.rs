@@ -181,8 +181,9 @@ impl ConsumerCore {
         self.group.as_ref()?.fatal.clone()
     }
 
-    /// Confirms that the application has handled a [`Polled::Rebalance`](super::Polled::Rebalance). If the membership
-    /// has ended meanwhile, the next poll reports the partitions as lost.
+    /// Confirms that the application has handled a [`Polled::Rebalance`](super::Polled::Rebalance).
+    ///
+    /// If this consumer has meanwhile been removed from the group, the next poll reports the partitions as lost.
     pub fn rebalanced(&mut self, now: Now, rebalance: &Rebalance) {
         if self.pending_rebalance().as_ref() != Some(rebalance) {
             return;
@@ -306,8 +307,8 @@ impl ConsumerCore {
 
     /// Starts to revoke `partitions`; `then` is the step that follows.
     ///
-    /// The revocation first waits for the automatic commit (if enabled) and for the application's pending commits,
-    /// because the coordinator would refuse them after the next join.
+    /// The revocation first waits for the automatic commit (if enabled) and for the application's pending commits.
+    /// After the next join, it would be too late to commit offsets for the revoked partitions.
     fn revoke(&mut self, now: Instant, partitions: Vec<TopicPartition>, then: AfterRevocation) {
         let call = self.commit_processed(now).or_else(|| self.commits.last());
         let Some(group) = &mut self.group else { return };

@@ -161,9 +161,9 @@ impl ConsumerCore {
             return self.join_failed(now, &error);
         }
         if let Selection::Topics(topics) = &self.selection {
-            // `topics_seen` holds each topic's initial partition count. Keep only the counts of this consumer's own
-            // topics, since the others may come from members that have left. The loop below adds the counts that the
-            // current members have sent.
+            // `topics_seen` holds the partition count of each topic from when the group first subscribed to it. Keep
+            // only the counts of this consumer's own topics, since the others may come from members that have left. The
+            // loop below adds the counts that the current members have sent.
             self.topics_seen.keep(topics);
         }
         let mut members = Vec::with_capacity(response.members.len());

@@ -1,7 +1,7 @@
 //! Leaves the group, if there is one, and gives up all partitions.
 //!
-//! The consumer finishes its pending commits before it leaves. After it has left, the coordinator would refuse them.
-//! The connections may also be closed by then.
+//! The consumer finishes its pending commits before it leaves. Afterwards the coordinator would refuse the commits, and
+//! the connections might already be closed.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -30,8 +30,8 @@ pub struct ConsumerCore {
     pub(super) lookups: Lookups,
     pub(super) selection: Selection,
     pub(super) readers: BTreeMap<TopicPartition, Reader>,
-    /// Partitions for which the application has postponed the lookup of the start position, from `hold` until
-    /// `release`.
+    /// Partitions whose start position is not looked up yet, at the application's request. `hold` adds a partition, and
+    /// `release` removes it.
     pub(super) held: BTreeSet<TopicPartition>,
     /// Start offsets that the application has passed to `release`. Each applies if the group has no committed offset.
     pub(super) fallbacks: BTreeMap<TopicPartition, Offset>,
@@ -47,7 +47,7 @@ pub struct ConsumerCore {
     pub(super) next_commit: Instant,
     /// Set while the consumer is leaving: the time until which it waits for its pending commits.
     pub(super) leaving: Option<Instant>,
-    /// Records that were polled but not returned yet, because the application takes them one by one.
+    /// Records that `poll_one` has buffered and the application has not taken yet.
     pub(super) ahead: VecDeque<ConsumerRecord>,
     /// The partition that the previous poll read last. The next poll starts after it, so that partitions take turns.
     pub(super) turn: Option<TopicPartition>,
@@ -297,7 +297,8 @@ impl ConsumerCore {
         self.end_commits(&ClientError::Closed);
     }
 
-    /// Records the initial partition count of each topic that this consumer reads, to recognise partitions added later.
+    /// Records how many partitions each of this consumer's topics has when the consumer first sees it. That way the
+    /// consumer can recognise partitions that are added later.
     fn count_partitions(&mut self) {
         let metadata = &self.cluster.metadata;
         match &self.selection {

@@ -169,8 +169,8 @@ impl ConsumerCore {
         }
     }
 
-    /// After a leader change, asks the new leader for the end offset of the epoch of the last record read. This detects
-    /// log truncation before the consumer fetches again.
+    /// After a leader change, checks for log truncation before the consumer fetches again. It takes the leader epoch of
+    /// the last record read, and asks the new leader at which offset that epoch ends.
     fn validate(&mut self, now: Instant) {
         let mut asks = BTreeMap::new();
         let version = self.cluster.metadata.version;

@@ -22,8 +22,8 @@ pub(super) enum Stage {
     Committed,
     /// The position must be reset to this `OffsetSpec`. The id is set while the lookup is in flight.
     Reset(OffsetSpec, Option<LookupId>),
-    /// After a leader change, the reader checks for truncation: it asks where the epoch of its last record ends
-    /// (KIP-320).
+    /// After a leader change, the reader checks for truncation: it asks the new leader for the end offset of the leader
+    /// epoch of the last record read (KIP-320).
     Validating(LookupId),
     /// The reader has a valid position and can fetch records.
     Reading,
@@ -36,7 +36,8 @@ pub(super) enum Stage {
 struct Chunk {
     batches: VecDeque<Batch>,
     bytes: usize,
-    /// Aborted transactions that begin after the current batch: first offset and producer.
+    /// Aborted transactions that begin after the batch that is being read, each as its first offset and its producer
+    /// id.
     aborted: VecDeque<(Offset, ProducerId)>,
     /// Producers whose aborted transaction has begun, but whose abort marker has not been read yet.
     open_aborted: BTreeSet<ProducerId>,
@@ -63,7 +64,8 @@ pub(super) struct Reader {
     /// Whether the reader has returned to an earlier topic id. This happens if the topic was recreated, and stale
     /// metadata then reports the old id again.
     pub(super) switched_back: bool,
-    /// True if the reader is new to this partition: no committed offset and no seek has given it a position.
+    /// Whether the partition was never read before: neither a committed offset nor a seek has given the reader a
+    /// position.
     pub(super) unread: bool,
     /// The offset of the next record for the application.
     pub(super) position: Offset,
@@ -212,8 +214,8 @@ impl Reader {
         self.retry_at = now.after(pause);
     }
 
-    /// Pins the reader to the leader for `retry_backoff_max`. Otherwise the leader would send it straight back to the
-    /// follower that has just failed.
+    /// Makes the reader fetch only from the leader for `retry_backoff_max`. Otherwise the leader would at once
+    /// recommend the follower that has just failed.
     pub(super) fn stay_at_leader(&mut self, now: Instant, config: &ClientConfig) {
         self.preferred = None;
         self.at_leader_until = now.after(config.retry_backoff_max);
@@ -298,8 +300,9 @@ impl Reader {
     /// does not cover the base offset.
     ///
     /// A batch counts as corrupt if it starts after the fetch offset and also reaches the high watermark. Accepting it
-    /// would skip all records between the fetch offset and the batch. Without such a gap, a batch may extend beyond the
-    /// high watermark: Kafka determines the high watermark first, and the log can grow before Kafka reads it.
+    /// would skip all records between the fetch offset and the batch. A batch that starts at or before the fetch offset
+    /// may extend beyond the high watermark. Kafka determines the high watermark before it reads the log, and the log
+    /// can grow in between.
     fn in_place(&self, batch: Batch) -> std::result::Result<Batch, RecordError> {
         let last = batch.header.last_offset();
         let follows = batch.header.base_offset <= self.next_fetch;

@@ -1,9 +1,9 @@
 //! Detects partitions that were added after the consumer began to read their topic. Such a partition is read from the
 //! beginning even if `offset_reset` is "latest", because all its records were written after the consumer started.
 //!
-//! To detect them, the consumer remembers each topic's initial partition count. In a group, the count of the earliest
-//! member applies. Members send their counts when they join, and the group's leader sends the lowest counts to all
-//! members with the assignment. So a new member also reads added partitions from the beginning.
+//! To detect added partitions, the consumer remembers how many partitions each topic had at first. In a group, the
+//! count of the earliest member applies. Members send their counts when they join, and the group's leader sends the
+//! lowest counts to all members with the assignment. So a new member also reads added partitions from the beginning.
 
 use std::sync::Arc;
 
@@ -42,8 +42,8 @@ impl TopicsSeen {
             let Some(known) = metadata.topics.get(&topic).filter(|_| !self.0.contains_key(&topic)) else { continue };
             let count = match known.error {
                 ErrorCode::None => known.partitions.len(),
-                // The topic does not exist yet, or is being created. Record 0 partitions, so that all its partitions
-                // count as added later.
+                // The topic does not exist yet, or is being created. Record 0 partitions. Every partition then counts
+                // as newly added, and is read from the beginning.
                 ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable => 0,
                 code if crate::error::code_is_retriable(code) => continue,
                 _ => usize::MAX,

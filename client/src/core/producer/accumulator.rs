@@ -34,7 +34,7 @@ pub struct Appended {
     pub partition: i32,
     /// The record's timestamp in milliseconds.
     pub timestamp: Timestamp,
-    /// Whether the caller has to call `advance`, because the record has started a batch or filled it.
+    /// Whether the caller has to call `advance` on the producer, because the record has started a batch or filled it.
     pub wake: bool,
     /// Whether the record has started the batch.
     pub first: bool,
@@ -68,7 +68,7 @@ pub(super) struct Accumulator {
     topics: Vec<TopicQueues>,
     /// The partitions with records.
     pub(super) active: BTreeSet<Place>,
-    /// Batches that are neither acknowledged nor given up.
+    /// Batches that have neither been acknowledged nor failed.
     pub(super) outstanding: BTreeSet<BatchId>,
     /// Used bytes of the buffer.
     pub(super) used: usize,

@@ -34,8 +34,8 @@ impl Identities {
 
     /// Bumps the producer epoch.
     ///
-    /// `spent` is the producer id and epoch that a partition can no longer use; nothing happens if they are not the
-    /// current ones. If the epochs are exhausted, drops the id so that a new id is requested.
+    /// `spent` is the producer id and epoch that a partition can no longer use. Does nothing if `spent` differs from
+    /// the current id and epoch. If the epoch is at its maximum, drops the id so that a new id is requested.
     pub(super) fn raise(&mut self, spent: Option<Identity>) {
         if spent.is_none() || self.current != spent {
             return;

@@ -28,7 +28,7 @@ pub struct ProducerCore {
     pub(super) identities: Identities,
     /// Broker and partitions of each request in flight.
     pub(super) requests: BTreeMap<RequestId, (i32, Vec<Place>)>,
-    /// The pending flushes, as `(flush id, batch id)`. A flush waits for all batches with a lower id than its batch id.
+    /// The pending flushes, as `(flush id, limit)`. A flush waits for all batches whose id is below its limit.
     pub(super) flushes: Vec<(u64, BatchId)>,
     pub(super) next_flush: u64,
     /// Batches below this id are sent without waiting for more records.
@@ -41,8 +41,8 @@ pub struct ProducerCore {
     pub(super) events: VecDeque<ProducerEvent>,
     /// Batches that were split, until all their records have an outcome.
     pub(super) splits: BTreeMap<BatchId, Split>,
-    /// For each completed batch that had to be split, the results of its parts. An entry lives until `poll_event` has
-    /// returned the batch's event and is called once more.
+    /// For each completed batch that had to be split, the results of its parts. After `poll_event` has returned the
+    /// batch's event, the next call of `poll_event` removes the entry.
     pub(super) finished_splits: BTreeMap<BatchId, Vec<Part>>,
     last_split: Option<BatchId>,
 }

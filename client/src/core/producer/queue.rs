@@ -7,10 +7,10 @@
 //!   accepts any sequence number from an unknown producer, so it could accept the second batch without the first.
 //! - A retried batch is the only one in flight. Later batches, which the leader refuses with
 //!   OUT_OF_ORDER_SEQUENCE_NUMBER, queue behind it and are resent one at a time.
-//! - When a stamped batch is given up, the leader may or may not have consumed its sequence numbers. The partition
-//!   waits until nothing is in flight, then restarts at sequence 0 with a new producer epoch (KIP-360). A batch that
-//!   may have been written keeps its stamp until a response shows whether the leader has it. With a new stamp, the
-//!   leader could write it twice.
+//! - When the producer gives up on a stamped batch, it cannot tell which sequence number the leader expects next. So
+//!   the partition waits until nothing is in flight, then restarts at sequence 0 with a new producer epoch (KIP-360).
+//! - A batch that may have been written keeps its stamp until a response shows whether the leader has it. With a new
+//!   stamp, the leader would not recognise a retry as a duplicate, and could write the batch twice.
 
 use std::collections::VecDeque;
 
@@ -44,7 +44,8 @@ enum Contents {
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) id: BatchId,
-    /// Index of the first record within the original batch `id`. Greater than 0 for a part that was split off.
+    /// Index of this batch's first record in the original batch. The parts of a split batch share the original's `id`;
+    /// an unsplit batch has index 0.
     pub(super) first: i32,
     contents: Contents,
     pub(super) count: i32,
@@ -54,7 +55,7 @@ pub(super) struct Batch {
     /// Number of times that the batch was sent.
     pub(super) attempts: u32,
     stamp: Option<(Identity, i32)>,
-    /// Whether a broker may have written the batch without an acknowledgement.
+    /// Whether a broker may have written the batch, although the producer has received no acknowledgement.
     pub(super) possibly_written: bool,
     pub(super) last_error: Option<ClientError>,
 }
@@ -160,7 +161,8 @@ impl Batch {
 
 #[derive(Debug)]
 struct InFlight {
-    /// `None` if the batch was given up. Its entry remains until the response arrives.
+    /// `None` if the producer gave up on the batch while it was in flight. The entry remains until the response
+    /// arrives.
     batch: Option<Batch>,
     request: RequestId,
     leader_epoch: LeaderEpoch,
@@ -188,8 +190,8 @@ pub(super) struct PartitionQueue {
     pub(super) known_to_leader: bool,
     /// Whether the sequence numbers must restart before anything is sent.
     pub(super) needs_reset: bool,
-    /// Set if the topic was deleted and recreated: the newest batch that was sent but still unanswered at that time.
-    /// This batch and earlier ones may be in the old log or in the new one.
+    /// The newest batch that was sent but still unanswered when the topic was deleted and recreated, if any. This batch
+    /// and earlier ones may have been written to either the old topic or the new one.
     last_unsettled: Option<BatchId>,
 }
 
@@ -271,8 +273,8 @@ impl PartitionQueue {
 
     /// Updates the sequence state after `batch` has failed permanently.
     ///
-    /// The next batch reuses its sequence numbers if no later batch has sequence numbers yet and `batch` was certainly
-    /// not written. Otherwise the partition's sequence must restart.
+    /// The next batch reuses the failed batch's sequence numbers if two conditions hold: `batch` was certainly not
+    /// written, and no later batch has sequence numbers yet. Otherwise the partition's sequence must restart.
     pub(super) fn gave_up(&mut self, batch: &Batch) {
         let Some((identity, sequence)) = batch.stamp else { return };
         if self.identity != Some(identity) {
@@ -330,8 +332,8 @@ impl PartitionQueue {
     /// Requeues all in-flight batches after the topic was deleted and recreated; the new leader does not know this
     /// producer.
     ///
-    /// A request that gave the topic by name, not by id, may have reached the new log. So the batches keep their
-    /// sequence numbers, which lets the leader detect duplicates.
+    /// A request that identified the topic by name, not by id, may have been written to the new topic. So the batches
+    /// keep their sequence numbers, which lets the leader detect duplicates.
     pub(super) fn topic_recreated(&mut self) {
         let in_flight = self.in_flight.iter().filter_map(|sent| sent.batch.as_ref());
         let unsettled = in_flight.chain(self.waiting.iter().filter(|batch| batch.possibly_written));

@@ -176,8 +176,8 @@ impl ProducerCore {
         for place in places {
             let topic = self.accumulator.topic(place);
             let row = rows.remove(&(topic.to_string(), place.1));
-            // Skip this partition if its batch is no longer in flight, for example because a leader change has requeued
-            // it.
+            // Skip this partition if its batch is no longer in flight. For example, the batch was requeued after a
+            // leader change.
             let Some(landed) = self.accumulator.queue(place).and_then(|queue| queue.landed(id)) else { continue };
             let Some(batch) = landed else { continue };
             match row {
@@ -257,8 +257,8 @@ impl ProducerCore {
                 self.retry(now, place, batch, error);
             }
             _ if error.is_retriable() => {
-                // After the errors listed here, the batch may still be in the log. For example, a leader can append it
-                // and then resign, and the next leader can keep it.
+                // After the errors listed here, the batch may have been written despite the error. For example, a
+                // leader can append the batch and then resign, and the next leader can keep the batch.
                 batch.possibly_written |= matches!(
                     code,
                     ErrorCode::NotLeaderOrFollower
@@ -384,8 +384,8 @@ impl ProducerCore {
         let times = self.accumulator.active.iter().filter_map(|place| self.accumulator.peek(*place)).map(|queue| {
             let expiry = queue.oldest().map_or(Instant::NEVER, |oldest| oldest.after(self.config.delivery_timeout));
             let linger = queue.waiting.front().map_or(Instant::NEVER, |head| head.created.after(self.config.linger));
-            // Ignore times in the past: such a batch is waiting for a connection, a response or metadata, each of which
-            // triggers `advance` anyway.
+            // Ignore times in the past. Such a batch is waiting for a connection, a response or metadata, and `advance`
+            // runs anyway when any of these arrives.
             [queue.retry_at, linger].into_iter().filter(|at| *at > now).fold(expiry, Instant::min)
         });
         times.min().unwrap_or(Instant::NEVER)

@@ -53,7 +53,7 @@ impl ProducerCore {
         let ranges = split_ranges(&sizes, &named);
         let (mut charge, each) = (batch.charge, batch.charge / ranges.len().max(1));
         for range in ranges {
-            // The last part also gets the bytes left over from dividing the batch's memory charge.
+            // The batch's buffer memory is divided evenly among the parts. The last part also gets the remainder.
             let share = if range.end == records.len() { charge } else { each };
             charge -= share;
             let from = i32::try_from(range.start).unwrap_or(i32::MAX);

@@ -156,8 +156,10 @@ fn flush_does_not_wait_for_linger() {
     assert!(std::iter::from_fn(|| core.poll_event()).any(|event| event == ProducerEvent::Flushed(flush)));
 }
 
-/// Returns a producer with three single-record batches in flight, and their requests. A new producer sends only one
-/// batch until it is acknowledged; setting `known_to_leader` skips that wait.
+/// Returns a producer with three single-record batches in flight, and their requests.
+///
+/// A new producer normally sends nothing more until its first batch is acknowledged. This helper sets
+/// `known_to_leader` to skip that wait.
 fn three_in_flight(net: &mut Net) -> (ProducerCore, Vec<Sent>) {
     let mut config = config();
     config.linger = Duration::ZERO;

@@ -90,7 +90,8 @@ fn a_commit_without_response_delays_leaving_only_for_a_limited_time() {
     commit(&mut core, &mut net, 100);
     core.leave(net.now);
     net.stopped = vec![9001, 9002];
-    // 64 s cover both timeouts: the commit fails after `api_timeout` (60 s), and LeaveGroup after 3 s more.
+    // No broker responds, so the consumer must give up and leave within 64 s. The commit times out after `api_timeout`
+    // (60 s), and LeaveGroup after 3 s more.
     net.pass(&mut core, Duration::from_secs(64));
     assert!(has_left(&mut core));
 }

@@ -46,8 +46,9 @@ fn a_topic_that_is_created_later_is_read_from_its_beginning() {
     assert_eq!(asked(&mut net), [(0, -2)]);
 }
 
-/// Joins a group that began to read the topic when the topic had `seen` partitions; `leader` makes this consumer the
-/// group's leader. Returns the ListOffsets timestamps that the consumer then requests for partition 1.
+/// Joins a group that began to read the topic when it had `seen` partitions. With `leader`, the consumer leads it.
+///
+/// Returns the `(partition, timestamp)` pairs of the ListOffsets request that the consumer then sends.
 fn join_one_that_saw(seen: usize, leader: bool) -> Vec<(i32, i64)> {
     let mut net = Net::new(&[("t", &[(1, 1), (1, 1)])]);
     let mut config = group(Assignor::Range);
@@ -72,8 +73,8 @@ fn join_one_that_saw(seen: usize, leader: bool) -> Vec<(i32, i64)> {
     let sent = net.next_of(ApiKey::SyncGroup).expect("a sync");
     let mut assignment = protocol::write_assignment_and_seen(&[partition(1)], &seen);
     if leader {
-        // As the group's leader, the consumer must send the partition counts to every member. The SyncGroup response
-        // then omits the counts, to check that the leader has learned them from JoinGroup.
+        // As the group's leader, the consumer must send the initial partition counts to every member. The test then
+        // leaves the counts out of the SyncGroup response. So the consumer can know them only from JoinGroup.
         let RequestKind::SyncGroup(sync) = &sent.request else { panic!("{sent:?}") };
         let rows = sync.assignments.iter().map(|row| protocol::read_assignment_and_seen(row.assignment.clone()));
         assert!(rows.into_iter().all(|row| row.expect("readable").1 == seen), "all members get the same counts");

@@ -49,7 +49,8 @@ fn batches_before_the_position_are_an_error_and_fetched_again_with_a_backoff() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut core = reading(config(), &mut net);
     // Each fetch at offset 10 gets a batch with the corrupt base offset 3; the checksum does not cover that field. The
-    // consumer must back off for 100, 200 and 400 ms, plus up to 20 % jitter. Each `pause` is slightly longer.
+    // consumer must back off for 100, 200 and 400 ms, plus up to 20 % jitter. Each `pause` (in ms) is slightly longer
+    // than that backoff.
     for pause in [130, 250, 490] {
         let sent = net.next();
         assert_eq!(fetch_offsets(&sent), [(0, 10)]);

@@ -86,8 +86,8 @@ fn back_at_the_old_topic(epoch: i32) -> (Net, ConsumerCore) {
     let sent = net.next();
     net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::None, batch(10, &["a", "b"])));
     assert_eq!(values(poll(&mut core, &mut net).expect("records")).len(), 2);
-    // Switch the metadata to the recreated topic, then back to the old one. `id` is the topic id before the switch.
-    // `next` is the new value of `net.recreated`, which forms the upper 64 bits of the topic id.
+    // Two rounds: the metadata first shows the recreated topic, then the old one again. `id` is the topic id before the
+    // round. `next` is the new value of `net.recreated`, which forms the upper 64 bits of the topic id.
     for (id, next, epoch) in [(1, 1, 5), ((1 << 64) + 1, 0, epoch)] {
         (net.topics, net.recreated) = (vec![("t", vec![(1, epoch)])], next);
         let sent = std::iter::from_fn(|| net.next_of(ApiKey::Fetch)).last().expect("a fetch of the current topic");

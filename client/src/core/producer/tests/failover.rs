@@ -154,9 +154,9 @@ fn batches_that_may_be_in_the_recreated_topic_are_not_duplicated() {
     net.stopped = vec![9001];
     (net.topics, net.recreated) = (vec![("t", vec![(2, 0)])], 1);
     let (first, _) = sent_to_the_new_leader(&mut core, &mut net);
-    // The new leader refuses the first batch as out of order. The second or third batch was in flight when the topic
-    // was recreated, so the cause may be that one of them is already in the new log. The producer must fail all three
-    // as possibly written, and must not resend them.
+    // The new leader refuses the first batch as out of order. All three batches were in flight when the topic was
+    // recreated, so a possible cause is that the second or third is already in the new topic. The producer must fail
+    // all three as possibly written, and must not resend them.
     net.answer(&mut core, &first, reply(&first, ErrorCode::OutOfOrderSequenceNumber, -1));
     net.run(&mut core);
     let outcomes = outcomes(&mut core);

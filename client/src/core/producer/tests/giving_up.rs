@@ -6,7 +6,7 @@ use super::*;
 /// A leader that checks sequence numbers like Kafka.
 #[derive(Default)]
 struct Leader {
-    /// The expected epoch and sequence number of the next batch.
+    /// The producer epoch and sequence number that the leader expects in the next batch.
     next: Option<(i16, i32)>,
     log: Vec<String>,
 }

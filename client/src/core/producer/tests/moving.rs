@@ -57,7 +57,7 @@ fn answer(brokers: &mut Brokers, random: &mut Random, core: &mut ProducerCore, n
     net.answer(core, sent, ResponseKind::Produce(response));
 }
 
-/// Handles the first pending Produce request to a running broker.
+/// Handles the first pending Produce request to a broker that does not hang. Returns whether there was such a request.
 fn serve(brokers: &mut Brokers, random: &mut Random, core: &mut ProducerCore, net: &mut Net) -> bool {
     let is_first =
         |at: usize, sent: &Sent| net.sent.iter().position(|other| other.connection == sent.connection) == Some(at);
