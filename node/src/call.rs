@@ -34,8 +34,8 @@ pub enum Answer {
     Group(GroupResponse),
     /// The answer from the metadata store.
     Metadata(CommandResult),
-    /// The outcome of an election. For `Call::Elect`, success means that the requested broker now leads. For a request
-    /// that only waited for an election, it means that the partition has a leader.
+    /// The outcome of an election. After `Call::Elect`, `ErrorCode::None` means that the requested broker now leads.
+    /// After a mere wait for an election, it means that the partition has a leader.
     Elected(ErrorCode),
     /// The callee is not hosted here, has stopped, or has a full queue; the code states which.
     Gone(ErrorCode),

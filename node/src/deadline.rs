@@ -12,8 +12,8 @@ pub(crate) fn after_ms(now: Now, ms: i32) -> Instant {
 /// Returns the effective timeout, in milliseconds, of a request that changes metadata: 15 s if the client sent 0 or
 /// less, otherwise at least 1 s.
 ///
-/// Clients send 0 to avoid waiting, but the broker waits anyway. A change takes only milliseconds, and a timeout would
-/// not cancel it. So the real result is more useful to the client than a timeout error.
+/// A client sends 0 to avoid waiting, but the broker waits anyway. A change takes only milliseconds, and it would still
+/// take effect after a timeout. So the real result is more useful to the client than a timeout error.
 pub(crate) const fn of_change(timeout_ms: i32) -> i32 {
     const UNSET: i32 = 15_000;
     const AT_LEAST: i32 = 1_000;

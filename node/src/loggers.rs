@@ -1,7 +1,7 @@
 //! The broker's log levels, which Kafka's tools can view and change at runtime (KIP-412).
 //!
-//! This module only stores the levels. The process that embeds this crate filters the log lines, and is called back on
-//! every change.
+//! This module only stores the levels. The program that uses this crate does the actual filtering of log lines. It
+//! registers a callback, which is called on every change of a level.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -109,7 +109,8 @@ impl Loggers {
         let mut state = self.0.lock();
         let (levels, apply) = &mut *state;
         for (name, level) in changes {
-            // A submodule of a known logger has an entry only while it has a level of its own.
+            // Resetting the level of a submodule removes its entry, because a submodule is listed only while it has a
+            // level of its own. A top-level logger keeps its entry.
             if level.is_none() && above(&name).any(|name| levels.contains_key(name)) {
                 levels.remove(&name);
             } else {

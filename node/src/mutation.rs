@@ -12,8 +12,8 @@ pub enum Mutation {
     /// A replica is told to retire as soon as a reassignment away from its broker starts, instead of when the
     /// reassignment completes.
     RetireBeforeDone,
-    /// A replica is told only once to retire. If it cannot reach the leader then to confirm its removal, it may stay
-    /// forever.
+    /// A replica is told only once to retire. To retire, it needs the leader to confirm its removal. If it cannot reach
+    /// the leader at that moment, it may stay forever.
     RetireOnce,
     /// A metadata command is answered, and its image published, before its entry is durable.
     AnswerMetadataBeforeDurable,

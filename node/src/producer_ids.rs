@@ -1,5 +1,6 @@
-//! Generates producer ids without allocating blocks through the metadata log. An id consists of the broker id, the
-//! number of times that broker has started (its start number), and a counter.
+//! Generates producer ids. Unlike Kafka, the broker reserves no blocks of ids in the metadata log.
+//!
+//! An id consists of the broker id, the number of times that broker has started (its start number), and a counter.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 
 use crate::wire::{Frame, WireError};
 
-/// The maximum total size of the cached responses, in bytes. The newest response is cached whatever its size, as other
-/// requests may wait for it.
+/// The maximum total size of the cached responses, in bytes. The newest response is cached even if it exceeds this
+/// size, because other requests may be waiting for it.
 const KEPT_BYTES: usize = 32 << 20;
 
 /// The maximum number of responses that are cached.
@@ -41,7 +41,8 @@ pub(crate) struct Question {
     pub(crate) request: Bytes,
 }
 
-/// When a request arrived: the cache's logical time, and the `Directory`'s change counter (its generation).
+/// The moment at which a request arrived, by two measures. `moment` is the cache's logical clock, and `generation` is
+/// the change counter of the `Directory`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Asked {
     moment: u64,
@@ -84,7 +85,8 @@ pub(crate) struct Responses {
 }
 
 impl Responses {
-    /// Stamps an arriving request with the current logical time and the directory's `generation`.
+    /// Stamps an arriving request with the current logical time. `generation` is the current change counter of the
+    /// `Directory`.
     pub(crate) fn ask(&self, generation: u64) -> Asked {
         Asked { moment: self.next_moment(), generation }
     }
@@ -182,8 +184,8 @@ mod tests {
         assert!(responses.find(&question(1), responses.ask(5)).is_some());
         assert!(responses.find(&question(1), responses.ask(6)).is_none());
         let early = responses.ask(6);
-        // The request arrived at generation 6, but its response is built at generation 7, so it also serves requests of
-        // generation 7.
+        // The request arrives when the `Directory` is at generation 6, but the response is built at generation 7. So
+        // the response must also serve a request that arrives at generation 7.
         assert!(builds(&responses, &question(1), early, Some(7)));
         assert!(responses.find(&question(1), responses.ask(7)).is_some());
     }

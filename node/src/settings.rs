@@ -22,8 +22,8 @@ pub struct Settings {
     pub auto_create_topics: bool,
     /// The maximum size of a request in bytes (`socket.request.max.bytes`).
     pub socket_request_max_bytes: usize,
-    /// The maximum total bytes of all large requests that are being received or have no response yet
-    /// (`queued.max.request.bytes`).
+    /// The maximum total size, in bytes, of the large requests in progress (`queued.max.request.bytes`). A request
+    /// counts while it is being received, and until it has a response.
     pub queued_max_request_bytes: usize,
     /// The maximum number of requests of one connection without a response (`connection.max.in.flight.requests`).
     pub max_in_flight_requests: usize,

@@ -65,8 +65,8 @@ impl Standing {
 /// Returns how many replicas must be in sync for acks=all: `min.insync.replicas`, capped at the partition's replica
 /// count. Kafka 3.7 and later apply the same cap, so that a high setting does not block topics with few replicas.
 pub(crate) fn min_in_sync(topic: &Topic, number: i32) -> usize {
-    // During a reassignment the replica count is changing, and only the local replica knows its exact value. Use a
-    // lower bound: the smaller of the counts before and after the reassignment.
+    // During a reassignment the number of replicas changes, and only the partition's replica knows the current number.
+    // So use a lower bound: the smaller of the numbers before and after the reassignment.
     let least = |one: &Assignment| one.replicas.len().min(one.target_replicas().len());
     let replicas = topic.assignment(number).map_or(0, least);
     usize::try_from(topic.settings.min_insync_replicas).unwrap_or(usize::MAX).min(replicas)

@@ -22,8 +22,8 @@ pub(super) const API: Api = Api { key: ApiKey::AlterReplicaLogDirs, min: 1, adve
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AlterReplicaLogDirsRequest = wire::decode(body, cx.version)?;
     let image = cx.directory.image();
-    // A replica that is named more than once gets one result, as in Kafka. The last directory that names the replica
-    // decides the result.
+    // If the request lists a replica under several directories, the replica still gets only one result, as in Kafka.
+    // The result is that of the last directory in the request.
     let mut results: BTreeMap<TopicName, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
     for dir in request.dirs {
         let known = dir.path.as_str() == cx.settings.log_dir;

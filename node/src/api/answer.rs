@@ -19,11 +19,12 @@ pub(super) const LARGE: usize = 1_000;
 /// The broker state that a response depends on, which determines how long the response can be reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    /// The response depends only on the `Directory` (metadata image and partition views), and is valid until that
-    /// changes.
+    /// The response depends only on the `Directory`, which holds the cluster metadata and the state of the partitions.
+    /// The response is valid until the `Directory` changes.
     Directory,
-    /// The response also depends on state such as log sizes, which can change without the response cache noticing. So
-    /// the response is valid only for requests that arrived before its build started.
+    /// The response also depends on state that can change without the response cache noticing, such as log sizes.
+    ///
+    /// So the response is reused only for requests that arrived before the broker began to build it.
     Moment,
 }
 
@@ -55,7 +56,8 @@ impl From<Answered> for Resume {
 pub struct BuildJob(Box<dyn FnOnce() -> Result<Frame, WireError> + Send>);
 
 impl BuildJob {
-    /// Builds the response body, or reuses an identical response that was meanwhile built for another connection.
+    /// Builds the response body. If the same response has meanwhile been built for another connection, returns that
+    /// response instead.
     ///
     /// # Errors
     /// When a field is set that the request's version does not have.
@@ -74,8 +76,8 @@ impl Context<'_> {
     /// Builds a response with `make`. `size` is its estimated number of items. Below [`LARGE`] items, the response is
     /// built at once; otherwise the result is a job for a worker thread.
     ///
-    /// Large responses are cached. The cache key is the API, the version, the listener and the bytes that `request`
-    /// returns.
+    /// Large responses are cached, and `source` determines how long a cached response stays valid. The cache key is the
+    /// API, the version, the listener and the bytes that `request` returns.
     pub(super) fn answer<R: Encodable>(
         &self,
         (api, size, source): (ApiKey, usize, Source),

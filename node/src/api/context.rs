@@ -62,8 +62,11 @@ impl Context<'_> {
         token
     }
 
-    /// Starts waiting for a leader to be elected in one of the partitions in `asked`. Returns the answer's token and
-    /// the deadline of the wait, or `None` if there is no election to wait for. No answer arrives after the deadline.
+    /// Starts waiting for a leader to be elected in one of the partitions in `asked`. Returns `None` if there is no
+    /// election to wait for.
+    ///
+    /// Otherwise returns a token and a deadline. The end of the election is reported as an answer with that token. No
+    /// answer arrives after the deadline.
     pub(crate) fn await_leader(&mut self, asked: &LeaderQuery) -> Option<(u64, Instant)> {
         let token = self.out.token();
         let from = ReplyTo { caller: Caller::Connection(self.connection.id), token };

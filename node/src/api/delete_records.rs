@@ -71,7 +71,8 @@ fn result(partition: i32, error: ErrorCode) -> DeleteRecordsPartitionResult {
 /// A request that waits for the answers of its partitions.
 struct Deleting {
     response: DeleteRecordsResponse,
-    /// Where each answer goes in `response`: entry `n` is the (topic, partition) position for token `first + n`.
+    /// Where each answer goes in `response`. Entry `n` is the topic index and partition index for the call with the
+    /// token `first + n`.
     slots: Vec<(usize, usize)>,
     first: u64,
     left: usize,

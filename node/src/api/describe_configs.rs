@@ -36,8 +36,8 @@ struct Wanted {
 
 /// The approximate number of config keys per resource, used to estimate the size of a response.
 ///
-/// The size from which a worker thread builds a response is measured in partitions. One key takes about as much space
-/// as one partition, so each key counts as one.
+/// A worker thread builds the response if it has at least `LARGE` items. One config key takes about as much space as
+/// one partition, so each key counts as one item.
 const KEYS: usize = 32;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {

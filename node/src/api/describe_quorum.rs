@@ -4,8 +4,8 @@
 //! metadata log to Kafka's terms:
 //!
 //! - The voters are the acceptors: the brokers that vote on metadata entries. All other brokers are observers.
-//! - The leader is the broker that answers, since every broker serves admin requests. Kafka's tools look the leader up
-//!   among the voters, so an observer names an acceptor instead.
+//! - The leader is the broker that answers, since every broker serves admin requests. Kafka's tools expect the leader
+//!   to be a voter. So if the answering broker is an observer, it names one of the voters as the leader instead.
 //! - The offsets are metadata epochs, since each entry of the metadata log raises the epoch by one.
 
 use bytes::Bytes;

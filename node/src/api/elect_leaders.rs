@@ -1,7 +1,7 @@
 //! `ElectLeaders` (key 43): requests preferred or unclean leader elections (KIP-460).
 //!
-//! The preferred leader is the first replica of the assignment. [`millrace_cluster::leaders`] asks the current leader,
-//! on any broker, to hand over its leadership. So every broker can serve the request.
+//! The preferred leader is the first replica of the assignment. Every broker can serve the request, because
+//! [`millrace_cluster::leaders`] can ask a leader on any broker to hand over its leadership.
 //!
 //! Unclean elections are never carried out on a client's request. While a majority of the replicas is available, they
 //! elect a leader on their own without losing records. If the majority is lost, only the operator can force a recovery.

@@ -12,8 +12,8 @@ use super::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
 use crate::wire::WireError;
 
-/// The longest time that a request keeps waiting for an election while it blocks the finished response of a later
-/// request on its connection. This is twice the usual duration of an election.
+/// Responses are sent in request order, so a request that waits for an election holds up later responses. Once a later
+/// response is ready, the wait ends within this time: twice a usual election.
 const HELD_UP: Duration = Duration::from_millis(50);
 
 /// Whether the frame is a request that looks up partition leaders. Such a request should be answered from the newest

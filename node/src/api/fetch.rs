@@ -4,8 +4,8 @@
 //! slices of the memory-mapped segments. If it finds too few records, it sets watches and waits. A watch asks a replica
 //! to report when its high watermark moves.
 //!
-//! In a session, a partition with no new records stays watched, and fetches skip it until its high watermark moves.
-//! Idle partitions in a session therefore add nothing to the cost of a fetch.
+//! In a fetch session, the watch of a partition without new records stays set. Later fetches skip that partition until
+//! its high watermark moves, so idle partitions add nothing to the cost of a fetch.
 
 mod open;
 mod read;

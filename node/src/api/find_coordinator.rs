@@ -98,8 +98,8 @@ fn find(cx: &Context<'_>, image: &Image, group: &str) -> Found {
     let leader = cx.directory.leader(&TopicPartition::new(topic.id, partition));
     let leader = match (leader, topic.assignment(partition).map(|assignment| assignment.target_replicas())) {
         (Some(leader), _) => leader.broker,
-        // No leader is known yet, but the partition's only replica is certain to be elected, so name its broker. That
-        // broker answers group requests with errors until it is ready.
+        // No leader is known yet. But the partition has only one replica, which is certain to be elected, so name that
+        // replica's broker. The broker answers group requests with errors until its coordinator is ready.
         (None, Some([only])) if cx.directory.is_reachable(*only) => *only,
         (None, _) => return Err(unavailable("the group's partition has no reachable leader")),
     };

@@ -51,9 +51,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version)?;
     let partitions = || request.topics.iter().flat_map(|topic| &topic.partitions);
     let size = partitions().count();
-    // A large request for only earliest and latest offsets reads no records, so a worker thread can build its response.
-    // The response cache cannot detect that a log has grown. So `Source::Moment` reuses the response only for requests
-    // that arrived before its build started.
+    // A request for only earliest and latest offsets reads no records. So if it is large, a worker thread can build its
+    // response. The response cache cannot detect that a log has grown. With `Source::Moment`, a cached response is
+    // therefore reused only for requests that arrived before the broker began to build it.
     if size >= LARGE && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL)) {
         let answered = cx.answer(
             (API.key, size, Source::Moment),
@@ -72,8 +72,8 @@ type Place = (usize, usize);
 
 /// A request in progress.
 ///
-/// Invariants: `response` lists the same partitions as `request`, in the same order. Partitions are queued in `cold`
-/// only while `warming` has reads in progress.
+/// Invariants: `response` lists the same partitions as `request`, in the same order. If `warming` is empty, `cold` is
+/// empty too.
 struct Listing {
     request: ListOffsetsRequest,
     response: ListOffsetsResponse,

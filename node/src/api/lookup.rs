@@ -65,8 +65,8 @@ pub(super) fn in_sync(
     last.into_iter().filter(|id| directory.is_reachable(*id)).collect()
 }
 
-/// Returns the unreachable brokers that responses should omit. A broker that became unreachable only just now is still
-/// listed in responses.
+/// Returns the unreachable brokers that responses should omit. A broker that has only just become unreachable is not in
+/// the result, so responses still list it.
 ///
 /// Unreachable brokers are omitted because clients send some requests, such as `ListGroups`, to every broker they know.
 /// Such a request fails if any of those brokers is down.

@@ -39,8 +39,8 @@ fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
         None => image.topic_by_id(TopicId(topic.topic_id)),
     };
     let found: Vec<TopicId> = topics.iter().filter_map(|topic| find(topic).map(|found| found.id)).collect();
-    // A request for a missing topic may auto-create that topic, so the request is read-only only if all its topics
-    // exist.
+    // If the request names a missing topic, it may auto-create that topic. So the request is read-only only when all of
+    // its topics exist.
     let changes_nothing = found.len() == topics.len();
     Ok(Question { asked: LeaderQuery::Topics(found), changes_nothing })
 }
@@ -61,8 +61,8 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let early = cx.version < BY_ID;
     let nameless = |topic: &MetadataRequestTopic| topic.name.is_none() && (early || topic.topic_id.is_nil());
     if (early && by_id) || topics.iter().any(nameless) {
-        // A topic has neither name nor id, or uses an id before version 12. As in Kafka, all topics of the request then
-        // get an error.
+        // The request is invalid: one of its topics has neither name nor id, or has an id before version 12. As in
+        // Kafka, all topics of the request get an error.
         let refused = topics.into_iter().map(|topic| refuse(cx.version, topic)).collect();
         return response::answer(cx, Some(refused), options).map(Step::from);
     }

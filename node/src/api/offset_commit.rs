@@ -52,7 +52,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 /// A response that is being built.
 struct Pending {
     response: OffsetCommitResponse,
-    /// For each topic sent to the coordinator: its index in the response, and the indexes of its partitions.
+    /// One entry for each topic that was sent to the coordinator: the topic's index in `response`, and the indexes
+    /// within that topic of the partitions that were sent.
     slots: Vec<(usize, Vec<usize>)>,
 }
 

@@ -12,7 +12,8 @@ use crate::call::Call;
 pub(crate) struct Outbox {
     /// Calls to other cores with their tokens.
     pub(crate) calls: Vec<(u64, Call)>,
-    /// Tokens of waits for a leader election. These waits are not calls, but the connection must accept their answers.
+    /// The tokens of new waits for a leader election. No call is sent for such a wait, but an answer will arrive with
+    /// its token, and the connection must accept that answer.
     pub(crate) expected: Vec<u64>,
     /// Tokens of answers that are no longer awaited.
     pub(crate) given_up: Vec<u64>,

@@ -41,7 +41,7 @@ pub struct ReplicaReport {
     pub epoch: LeaderEpoch,
     /// The leader of that epoch, if the replica knows it.
     pub leader: Option<BrokerId>,
-    /// The number of records that a leader's slowest follower lacks, as far as the followers have reported.
+    /// On a leader: the number of records that its slowest follower lacks, according to the followers' last reports.
     pub max_lag: u64,
     /// The faults of the replica's disk.
     pub faults: BTreeSet<DiskFault>,

@@ -66,8 +66,9 @@ pub trait Waiting: Send {
         false
     }
 
-    /// Whether later requests on the connection may start while this request waits. This is safe if the request has no
-    /// changes left to make, and its response does not depend on what the later requests change.
+    /// Whether later requests on the connection may start while this request waits.
+    ///
+    /// That is safe if this request will change nothing more, and if the later requests cannot affect its response.
     fn lets_others_begin(&self) -> bool {
         false
     }

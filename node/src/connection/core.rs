@@ -6,8 +6,8 @@
 //!
 //! - Produce requests overlap. Each partition handles its appends in the order they were sent. Without overlap, each
 //!   connection could write only one batch per flush.
-//! - A request that only waits for an election changes nothing. The requests behind it begin, and their responses leave
-//!   after its own.
+//! - A request that only waits for an election changes nothing. So later requests may begin while it waits. Their
+//!   responses are still sent after its response.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -25,8 +25,8 @@ use crate::connection_state::{ConnectionState, Origin};
 use crate::front_state::FrontState;
 use crate::wire::{self, Frame, RequestHeader, WireError};
 
-/// The connection accepts no further frame while the requests in flight have this many bytes. A single frame may be
-/// larger; its bound is `socket.request.max.bytes`.
+/// The connection accepts no further frame while its requests in flight total at least this many bytes. A single frame
+/// may exceed this size; frames are limited by `socket.request.max.bytes`.
 const MAX_BYTES_IN_FLIGHT: usize = 32 << 20;
 
 /// The core of one client connection.
@@ -96,8 +96,8 @@ impl Connection {
         self.requests.is_empty()
     }
 
-    /// Whether all requests in flight are Produce requests, and some of their records have not reached a replica yet
-    /// because a worker thread is still validating a batch.
+    /// Whether the connection has only Produce requests in flight, and still holds some of their records. Records are
+    /// held back from the replicas while a worker thread validates a batch.
     #[must_use]
     pub fn holds_records(&self) -> bool {
         self.requests.iter().all(Request::is_produce) && !self.requests.iter().all(Request::lets_produce_follow)

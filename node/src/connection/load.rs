@@ -4,8 +4,8 @@ use kafka_protocol::messages::ApiKey;
 
 use super::request::{Request, State};
 
-/// Counts of in-flight requests. They feed metrics only: limits are enforced by [`super::Connection::wants_frames`] and
-/// by each replica's list of waiting requests.
+/// Counts of in-flight requests, used only for metrics. The limits on requests are enforced elsewhere: by
+/// [`super::Connection::wants_frames`], and by each replica for the requests that wait there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnectionLoad {
     /// The number of requests.
@@ -39,7 +39,8 @@ impl ConnectionLoad {
         load
     }
 
-    /// Returns `self - before + after`, to update a sum over many connections when one connection's load changes.
+    /// Updates a sum over many connections: `self` is the sum, and one connection's load has changed from `before` to
+    /// `after`. Returns `self - before + after`.
     #[must_use]
     pub fn exchanged(self, before: Self, after: Self) -> Self {
         let figure = |total: usize, before: usize, after: usize| (total + after).saturating_sub(before);

@@ -56,8 +56,8 @@ impl Request {
         self.api.key == ApiKey::Fetch && matches!(self.state, State::Waiting(_))
     }
 
-    /// Whether a later Produce may begin before this request is done. It may once this request has sent all its records
-    /// to their partitions.
+    /// Whether this is a Produce request that a later Produce may overlap with. That is allowed once this request has
+    /// sent all its records to their replicas.
     pub(super) fn lets_produce_follow(&self) -> bool {
         self.is_produce() && !matches!(&self.state, State::Waiting(waiting) if waiting.holds_records())
     }

@@ -80,8 +80,8 @@ impl Watches {
         Some(token)
     }
 
-    /// Returns the partitions whose watches have fired since the last call, in order. Refused watches may then be
-    /// registered again.
+    /// Removes and returns the partitions whose watches have fired since the last call. Also forgets which watches were
+    /// refused, so that those can be tried again.
     pub(crate) fn take_fired(&mut self) -> BTreeSet<TopicPartition> {
         self.refused.clear();
         std::mem::take(&mut self.fired)

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use super::{FetchSession, NO_SESSION};
 
-/// The eviction threshold of KIP-227. Any new session can evict a session that has been unused for this long. A session
-/// still in use can be evicted only by a larger session, and only once it is this old.
+/// The eviction threshold of KIP-227. A session that has been unused for this long can be evicted by any new session. A
+/// session that was created this long ago can be evicted by a larger new session.
 const EVICTION: Duration = Duration::from_secs(120);
 
 /// The maximum number of partitions of a session; a fetch of more partitions is served without a session.
@@ -24,8 +24,9 @@ pub(crate) type SharedSession = Arc<Mutex<FetchSession>>;
 
 /// The cache of all incremental fetch sessions of a broker.
 ///
-/// Bounds: `slots` sessions (`max.incremental.fetch.session.cache.slots`) of at most 100,000 partitions each, and a
-/// million partitions in total. A client without a session is served by full fetches, as KIP-227 provides.
+/// The cache holds at most `slots` sessions (`max.incremental.fetch.session.cache.slots`). Each has at most 100,000
+/// partitions, and all together at most a million. A client that gets no session is served by full fetches, as KIP-227
+/// provides.
 #[derive(Debug)]
 pub struct FetchSessions {
     slots: usize,
@@ -52,8 +53,8 @@ struct Entry {
 impl FetchSessions {
     /// Creates a cache with room for `slots` sessions.
     ///
-    /// Session ids are pseudo-random, generated from `seed`. A client may still use an id from before a broker restart,
-    /// and that id should not match another client's new session.
+    /// Session ids are pseudo-random, generated from `seed`. After a broker restart, a client may still send its old
+    /// session id. With a different seed, that id is unlikely to match another client's new session.
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
         Self { slots, cache: Mutex::new(Cache { entries: BTreeMap::new(), partitions: 0, seed }) }

@@ -42,8 +42,8 @@ pub(crate) struct Sent {
     pub(crate) log_start: Offset,
 }
 
-/// Identifies a slot: the entry of one partition in a fetch session. It is unrelated to the partition's index in its
-/// topic.
+/// Identifies a slot, which is the entry of one partition in a fetch session. The id is unrelated to the partition
+/// number.
 pub(crate) type SlotId = u64;
 
 #[derive(Debug)]
@@ -53,7 +53,8 @@ struct Slot {
     sent: Option<Sent>,
     /// The slot's position in the read order: its key in `FetchSession::pending`. `None` unless the slot is pending.
     turn: Option<u64>,
-    /// The partition that `key` resolved to when the slot was last read.
+    /// The topic id and partition that `key` referred to when the slot was last read. `key` itself may hold only a
+    /// topic name.
     resolved: Option<TopicPartition>,
 }
 

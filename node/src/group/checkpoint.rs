@@ -1,10 +1,11 @@
 //! Checkpoints keep the coordinator's log short: the live state is appended again, and older records are then deleted.
 //!
 //! A checkpoint is due when the log exceeds both `MIN_LOG_BYTES` and twice the size of the live state. The checkpoint
-//! is appended in pieces, one per batch, between the records that client requests cause. The log from the checkpoint's
-//! first record on holds the whole state (proof in `coordinator/src/shard/checkpoint.rs`). Older records are deleted
-//! only after the whole checkpoint is committed. So a crash leaves either the full log, possibly with a partial
-//! checkpoint, or the log from a complete checkpoint on. Replaying either log gives the same state. A failed append
+//! is appended in pieces, one per batch, between the records that client requests cause. Once it is complete, a replay
+//! that starts at its first record restores the whole state (proof in `coordinator/src/shard/checkpoint.rs`).
+//!
+//! Older records are deleted only after the whole checkpoint is committed. So after a crash, the log either still has
+//! the older records, or has a complete checkpoint. A replay gives the same state in both cases. A failed append
 //! abandons the checkpoint, and the next checkpoint starts from scratch.
 
 use std::ops::Range;
@@ -23,8 +24,8 @@ const PIECE_BYTES: usize = 256 << 10;
 pub(super) struct Checkpoint {
     /// Bytes of log since the start of the last checkpoint.
     log_bytes: u64,
-    /// The number of records committed since the coordinator loaded the log. `next_offset` is the log offset of the
-    /// next record.
+    /// `committed` is the number of records committed since the coordinator loaded the log. `next_offset` is the log
+    /// offset that follows the last of them.
     committed: u64,
     next_offset: Offset,
     run: Option<Run>,
@@ -97,8 +98,10 @@ impl Checkpoint {
         self.next_offset = offset_of(records.end);
     }
 
-    /// Returns the offset below which the caller should delete the log, and remembers `token` as the token of that
-    /// call. Returns `None` if no checkpoint is fully committed, or if the deletion has already begun.
+    /// Starts the last step of a checkpoint: returns the offset below which the caller should delete the log.
+    ///
+    /// `token` is the token that the caller will use for the deletion. Returns `None` if no checkpoint is fully
+    /// committed, or if the deletion has already begun.
     pub(super) fn begin_deletion(&mut self, token: u64) -> Option<Offset> {
         let run = self.run.as_mut()?;
         let is_complete = run.cursor.is_none() && run.end <= self.committed && run.deletion.is_none();
@@ -107,8 +110,9 @@ impl Checkpoint {
         Some(before)
     }
 
-    /// Ends the checkpoint and returns true if `token` identifies the call that deleted the records before it. A failed
-    /// deletion needs no retry, because the next checkpoint deletes the same records.
+    /// If `token` is the token of the deletion that completes the checkpoint, ends the checkpoint and returns true.
+    ///
+    /// A failed deletion needs no retry, because the next checkpoint deletes the same records.
     pub(super) fn end_deletion(&mut self, token: u64) -> bool {
         let Some(run) = self.run.take_if(|run| run.deletion == Some(token)) else { return false };
         self.log_bytes = self.log_bytes.saturating_sub(run.log_bytes_before);

@@ -134,8 +134,8 @@ impl GroupCoordinator {
 
     /// Reacts to leadership changes. Starts loading when this broker becomes the leader.
     ///
-    /// When the epoch in which this broker loaded the groups ends, drops the groups: the next leader may append to the
-    /// log, which would make them stale. Waiting requests then get `NOT_COORDINATOR`.
+    /// When the leader epoch in which this broker loaded the groups ends, the coordinator drops the groups. They would
+    /// become stale as soon as the next leader appends to the log. Waiting requests get `NOT_COORDINATOR`.
     fn follow_leadership(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
         let leads = self.view.leader_epoch();
         match &self.phase {
@@ -180,8 +180,8 @@ impl GroupCoordinator {
         out.push(GroupEffect::Answer { to: from, response: GroupResponse::Failed(error) });
     }
 
-    /// Handles the requests that were queued during the load. They are served once the log is loaded, and refused if
-    /// their wait has expired or the coordinator has moved or is stopping.
+    /// Handles the requests that were queued during the load. Serves them once the log is loaded. Refuses them if they
+    /// have waited too long, or if the coordinator has moved to another broker or is stopping.
     fn settle_early(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
         let refuse = |from, error| GroupEffect::Answer { to: from, response: GroupResponse::Failed(error) };
         let late = self.early.expire(now.instant).into_iter();

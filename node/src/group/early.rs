@@ -13,8 +13,8 @@ const MAX_REQUESTS: usize = 10_000;
 /// The requests that arrived while the log was loading, in arrival order.
 ///
 /// Members contact a new coordinator right away, and most loads take milliseconds. Queueing a request is therefore
-/// faster than making the client back off and retry. In case the load is slow or stuck, the queued requests share one
-/// deadline.
+/// faster than making the client back off and retry. A load can also be slow or stuck, so the wait is limited: all
+/// queued requests are refused at one common deadline.
 #[derive(Debug, Default)]
 pub(super) struct Early {
     requests: VecDeque<(ReplyTo, GroupRequest)>,

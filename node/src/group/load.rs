@@ -1,8 +1,8 @@
 //! Loads the groups by replaying the log, one slice per call. The replay stops at the offset that was the log end when
 //! the load began.
 //!
-//! That offset may be above the high watermark. The coordinator does not serve requests until all records below it are
-//! committed. Otherwise a response could reflect a record that a later leader lacks (consensus rules, section 9).
+//! That offset may be above the high watermark. The coordinator serves no requests until all records below that offset
+//! are committed. Otherwise a response could reflect a record that a later leader lacks (consensus rules, section 9).
 
 use std::cmp::min;
 use std::collections::BTreeSet;
@@ -23,7 +23,8 @@ use crate::call::Call;
 /// How many bytes of log one call replays. The limit keeps a long load from blocking the thread's other actors.
 const SLICE_BYTES: usize = 1 << 20;
 
-/// How long to wait before checking again whether the start of the epoch is committed.
+/// A new leader's load can finish only once the start of its leader epoch is committed. This is the interval at which
+/// the load checks for that.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long to wait before a read that failed is tried again.
@@ -99,7 +100,8 @@ impl Load {
         serve
     }
 
-    /// Unblocks the load if it is waiting for the read or watch identified by `token`. Returns whether it was.
+    /// Unblocks the load if it waits for the page-cache read or high watermark watch with this `token`. Returns true if
+    /// the load was waiting for it.
     pub(super) fn resume(&mut self, token: u64) -> bool {
         self.awaited.take_if(|awaited| *awaited == token).is_some()
     }
@@ -109,7 +111,8 @@ impl Load {
         self.retry_at = Some(now.instant.after(RETRY));
     }
 
-    /// Replays the next part of the log. `token` identifies the page-cache read or watch, if this step requests one.
+    /// Replays the next part of the log. If the step has to request a page-cache read or a high watermark watch, it
+    /// uses `token` for that request.
     pub(super) fn step(&mut self, now: Now, view: &PartitionView, token: u64, out: &mut Vec<GroupEffect>) -> Progress {
         if self.awaited.is_some() || self.retry_at.is_some_and(|at| at > now.instant) {
             return Progress::Wait;
@@ -149,8 +152,8 @@ impl Load {
                 }
                 None => self.fail_step(now, view, "a read below the high watermark returned no batch"),
             },
-            // A deletion that was requested before this load has moved the log start offset past `next`. Continue from
-            // the new start.
+            // Records were deleted at a request from before this load, and the log now starts after `next`. Continue
+            // from the new log start offset.
             Err(ReadError::OutOfRange { start, .. }) if start > self.next => {
                 self.next = start;
                 Progress::Yield

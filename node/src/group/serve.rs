@@ -19,8 +19,8 @@ use millrace_types::{ErrorCode, Now, Offset};
 use super::checkpoint::Checkpoint;
 use super::event::GroupEffect;
 
-/// Records are combined into one batch up to this size in bytes. The limit stays below the default fetch size of
-/// Kafka's tools.
+/// Records are combined into one batch up to this size in bytes. The size is chosen so that Kafka's tools can read a
+/// batch with their default fetch size.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// An upper bound on the bytes that the batch header and record framing add to a record's key and value.
@@ -47,11 +47,12 @@ pub(super) struct Serve {
     /// Requests that `shard` has not answered yet, by their token.
     waiting: BTreeMap<u64, ReplyTo>,
     next_token: u64,
-    /// Replies that wait for records to commit. Each is sent once `committed` reaches the number stored with it.
+    /// Replies that wait for their records to commit. The `u64` is the value that `committed` must reach before the
+    /// reply is sent.
     held: VecDeque<(u64, ReplyTo, GroupResponse)>,
     queue: VecDeque<Record>,
-    /// Deleted topics whose offset tombstones are not committed yet. An entry is dropped once `committed` reaches the
-    /// number stored with it.
+    /// Deleted topics whose committed offsets have been removed with tombstones that are not committed yet. An entry is
+    /// dropped once `committed` reaches the entry's `u64`.
     forgotten: VecDeque<(u64, Arc<BTreeSet<Arc<str>>>)>,
     queued_bytes: usize,
     yielded: u64,
@@ -241,8 +242,8 @@ pub(super) enum AppendFault {
 }
 
 fn finish(batch: BatchBuilder, now: Now) -> Result<ValidBatches, AppendFault> {
-    // Use `MAX_BATCH` instead of the topic's `max.message.bytes`. `GroupShard` has already accepted the records under
-    // that setting. If it has been lowered since, checking it again would fail the append.
+    // Limit the batch to `MAX_BATCH`, not to the topic's `max.message.bytes`. `GroupShard` checked that setting when it
+    // accepted the records. If the setting has been lowered since, a second check would fail the append.
     let limits = BatchLimits { max_message_bytes: MAX_BATCH, require_key: true, ..BatchLimits::default() };
     Ok(ValidBatches::check(batch.build()?, &limits, now.wall)?)
 }

@@ -224,8 +224,8 @@ fn commits_and_the_fetches_that_see_them_wait_for_the_flush() {
     assert!(matches!(host.responses[&fetched], GroupResponse::Fetch(_)));
 }
 
-/// Commits an offset while the flush is held back. Returns false if the commit is acknowledged and a power loss then
-/// loses it.
+/// Commits an offset while the flush is held back, then simulates a power loss. Returns false if the commit was
+/// acknowledged but did not survive.
 fn answered_commits_are_durable() -> bool {
     let mut host = Host::new();
     host.world.hold = true;

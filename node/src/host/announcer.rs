@@ -22,8 +22,8 @@ pub(super) enum Announcement {
     /// The leader or the in-sync replicas have changed. The host wakes the requests that waited for a leader
     /// ([`Directory::settle`]).
     ///
-    /// In a cluster, the sessions with other brokers also get [`SessionsEvent::Leader`], and the table of partition
-    /// leaders gets [`LeadersEvent::View`].
+    /// In a cluster, two more cores are notified. The core that manages the sessions with other brokers gets
+    /// [`SessionsEvent::Leader`], and the table of partition leaders gets [`LeadersEvent::View`].
     Leader,
     /// The partition has its first leader: the metadata store receives [`MetadataEvent::ReplicaLed`].
     FirstLeader,
@@ -76,12 +76,12 @@ impl Announcer {
             return Vec::new();
         }
         let mut news = vec![Announcement::Leader];
-        // The first leader may be on any broker: once it is known, this broker can direct clients to it.
+        // Announce the first leader even if it is on another broker, because this broker can now direct clients to it.
         if self.view.leader().is_some() && !std::mem::replace(&mut self.led, true) {
             news.push(Announcement::FirstLeader);
         }
-        // Start the coordinator only the first time this broker leads. While another broker leads, the coordinator
-        // keeps running and answers `NOT_COORDINATOR`, since the leadership may return.
+        // Start the coordinator only the first time this broker leads. If the leadership then moves away, the
+        // coordinator keeps running, because the leadership may return. Meanwhile it answers `NOT_COORDINATOR`.
         if self.keeps_groups && self.view.leader_epoch().is_some() && !std::mem::replace(&mut self.coordinates, true) {
             news.push(Announcement::StartCoordinator);
         }

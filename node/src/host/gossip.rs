@@ -33,8 +33,8 @@ pub enum GossipInput {
 #[derive(Debug, Default)]
 pub(super) struct HostedGossip {
     running: Option<Box<Running>>,
-    /// The brokers with which this broker has a session. Sessions can begin before gossip starts, so gossip is told
-    /// about these when it does.
+    /// The brokers with which this broker has a session. A session can begin before gossip starts, so gossip is given
+    /// this set when it starts.
     sessions: BTreeSet<BrokerId>,
 }
 
@@ -64,8 +64,9 @@ impl HostedGossip {
         };
         let mut events = vec![GossipEvent::Registered(me.start)];
         if self.running.is_none() {
-            // A process that runs on a copied or restored disk is not registered, and no broker accepts a session with
-            // it. It must not gossip, or the others would take the broker for alive.
+            // A process that runs on a copied or restored disk is not registered in the metadata, and no broker accepts
+            // a session with it. Such a process must not gossip, or the other brokers would believe that the real
+            // broker is alive.
             let is_registered = image.broker(me.broker).is_some_and(|broker| broker.incarnation == me.incarnation);
             if !is_registered && self.sessions.is_empty() {
                 return;
@@ -78,7 +79,8 @@ impl HostedGossip {
         self.run(now, events, host);
     }
 
-    /// Tells gossip that the session with `broker` has begun or ended (membership G2).
+    /// Tells gossip that the session with `broker` has begun (`is_up`) or ended. Gossip uses this as evidence of
+    /// whether that broker is alive (membership G2).
     pub(super) fn session_changed(&mut self, now: Instant, broker: BrokerId, is_up: bool, host: &mut impl Host) {
         if is_up {
             self.sessions.insert(broker);
@@ -145,8 +147,9 @@ impl Running {
 
 /// Returns the identity of this process in gossip, or `None` if it must not gossip.
 ///
-/// Gossip requires that this data directory and at least one other broker are registered. The cluster's upgrade must
-/// also be finalized, since the previous release does not gossip (membership U5).
+/// Two conditions must hold. The metadata must list this broker, with this data directory, and at least one other
+/// broker. And the cluster's upgrade must be finalized, because brokers of the previous release do not gossip
+/// (membership U5).
 fn process(image: &Image, me: ReplicaInstance) -> Option<Process> {
     let broker = image.broker(me.key.broker).filter(|broker| broker.directory == me.key.directory)?;
     let process = Process { broker: broker.id, start: image.start_of(broker.id)?, incarnation: me.incarnation };

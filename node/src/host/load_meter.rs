@@ -11,15 +11,17 @@ const WINDOW: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct LoadMeter {
     sizes: BTreeMap<TopicPartition, u64>,
-    /// The last `WINDOW` measurements. Each has its time, and the bytes by which all logs had grown up to that time.
+    /// The last `WINDOW` measurements. Each holds its time, and the cumulative growth of all logs up to that time, in
+    /// bytes.
     grown: VecDeque<(Instant, u64)>,
 }
 
 impl LoadMeter {
     /// Takes the current size of each log. Returns their total, and their growth in bytes per second.
     ///
-    /// Growth is counted per log. If retention shrinks one log, only that log's appends since the last call are missed.
-    /// A log that is measured for the first time counts as not having grown.
+    /// Growth is counted per log. If a log has shrunk through retention, it counts as not having grown since the last
+    /// call, and the other logs are unaffected. A log that is measured for the first time also counts as not having
+    /// grown.
     pub(super) fn measure(&mut self, now: Instant, sizes: BTreeMap<TopicPartition, u64>) -> (u64, u64) {
         let growth = sizes.iter().filter_map(|(partition, size)| size.checked_sub(*self.sizes.get(partition)?));
         let total = growth.fold(self.grown.back().map_or(0, |(_, total)| *total), u64::saturating_add);

@@ -17,8 +17,8 @@ pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<R
     Some(ReplicaEvent::Target(target(topic, partition.partition, &image)))
 }
 
-/// If `retire` is true, builds the events that tell a replica or witness to retire: to stop for removal once it is no
-/// longer a Raft member. Otherwise builds the event that cancels that request.
+/// Builds the events that tell a replica or witness to retire, which means to stop and be removed once it has left the
+/// Raft group. If `retire` is false, the event cancels that request instead.
 ///
 /// A retiring replica must confirm its removal with the leader, so it is also told who the leader is, if known.
 #[must_use]
@@ -30,8 +30,8 @@ pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool)
 
 /// If a reassignment is adding this broker's replica, builds the event that tells the new replica who the leader is.
 ///
-/// The leader's own announcement often arrives before the replica exists, and is repeated only after about half a
-/// second.
+/// The leader announces itself too, but that message often arrives before the replica exists. The leader repeats it
+/// only after about half a second.
 #[must_use]
 pub(super) fn introduce(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
     let image = node.directory.image();
@@ -46,8 +46,10 @@ fn hint(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
     Some(ReplicaEvent::Hint { leader: key, epoch: leader.epoch })
 }
 
-/// Checks a replica or witness that has just started; `is` says which of the two it is. Returns the events that retire
-/// it, or no events if the metadata still gives this broker that role in `partition`.
+/// Returns the events that retire a replica or witness that has just started. Returns no events if the metadata still
+/// gives this broker that role in `partition`.
+///
+/// `is` is the role in which it has started: replica or witness.
 #[must_use]
 pub(super) fn retire_unless(node: &FrontState, partition: TopicPartition, is: Part) -> Vec<ReplicaEvent> {
     if part(&node.directory.image(), partition, node.settings.broker_id) == Some(is) {

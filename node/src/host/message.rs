@@ -129,7 +129,8 @@ impl Message {
             (Undeliverable::NoOffsetsTopic, _) => ErrorCode::CoordinatorNotAvailable,
             (Undeliverable::Gone, Address::Replica(_)) => ErrorCode::NotLeaderOrFollower,
             (Undeliverable::Gone, Address::Group(_)) => ErrorCode::NotCoordinator,
-            // A standalone broker runs no leader table, and has no other broker to move the leadership to.
+            // A standalone broker does not run the table of leaders, which handles elections. It also has no other
+            // broker to move the leadership to.
             (Undeliverable::Gone, Address::Leaders) => ErrorCode::PreferredLeaderNotAvailable,
             (Undeliverable::Gone, _) => ErrorCode::BrokerNotAvailable,
         };

@@ -1,7 +1,8 @@
 //! Carries out the effects of the metadata store, which include creating replicas and witnesses (voters without a log).
 //!
-//! A replica's settings and intended voters are read from the metadata image only here, on a single thread. That holds
-//! for the replica's start and for every later change, so a replica never receives metadata updates out of order.
+//! Only this module reads a replica's settings and intended voters from the metadata, both when the replica starts and
+//! on every later change. The module runs on a single thread, so a replica never receives metadata updates out of
+//! order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,8 +43,8 @@ pub struct HostedMetadata {
     /// The logs requested since the last `end_turn`. The next `end_turn` opens them together.
     to_open: Vec<LogToOpen>,
     opening: BTreeSet<TopicPartition>,
-    /// The partitions in `opening` that were deleted while their logs were being opened. Their removal must wait,
-    /// because recovery still writes to the same files.
+    /// The partitions in `opening` that were deleted while their logs were being opened. Their files cannot be removed
+    /// until the log is open, because log recovery may still write to them.
     deleted: BTreeSet<TopicPartition>,
     /// Journal writes that wait until the previous batch of writes is durable; at most one for each command in
     /// progress.

@@ -56,8 +56,8 @@ impl OpenedLog {
     /// Collects everything needed to build the replica; `None` if the topic has been deleted.
     ///
     /// Reads the topic's settings again, since they may have changed while the log was being opened. `me` identifies
-    /// this broker process. `timing` holds the Raft timeouts; its session timeout is overridden by the broker's
-    /// setting.
+    /// this broker process. `timing` holds the Raft timeouts; its session timeout is replaced by the broker's setting.
+    /// `room` tracks the bytes that are queued for other brokers.
     #[must_use]
     pub(super) fn into_parts(
         self,

@@ -19,7 +19,7 @@ use crate::metadata_store::MetadataEvent;
 pub(super) struct HostedOperations {
     /// The executor. `None` until the first event, because creating it needs the host's context.
     core: Option<Operations>,
-    /// The time at which the table of leaders needs the shared timer.
+    /// The deadline of the table of partition leaders, which shares its timer with the executor.
     leaders_due: Instant,
 }
 
@@ -63,8 +63,10 @@ impl HostedOperations {
         self.set_timer(host);
     }
 
-    /// Handles the shared timer for the executor. This clears the deadline of the table of leaders, so the caller must
-    /// pass the timer event to the table next. The table then sets its deadline again.
+    /// Called when the timer that the executor shares with the table of leaders fires. Runs the executor if it is due.
+    ///
+    /// This also clears the table's deadline. So the caller must next pass the timer event to the table, which then
+    /// sets its deadline again.
     pub(super) fn timer_fired(&mut self, now: Now, host: &mut impl Host) {
         self.leaders_due = Instant::NEVER;
         match self.deadline() {

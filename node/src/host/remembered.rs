@@ -13,8 +13,8 @@ pub struct Remembered {
 }
 
 impl Default for Remembered {
-    /// The state of a replica with no entry in the write-ahead log. It counts as clean, because it has never
-    /// acknowledged a record that it could have lost.
+    /// The state of a replica with no entry in the write-ahead log. Such a replica has never acknowledged a record, so
+    /// it cannot have lost one, and `clean` is true.
     fn default() -> Self {
         Self { known: Known { clean: true, ..Known::default() }, hard_state: HardState::default() }
     }

@@ -78,8 +78,9 @@ impl HostedSessions {
             self.carry_out(now, effect, host);
         }
         self.effects = effects;
-        // A new replica can follow a leader only once it knows which brokers are reachable. The effects above have just
-        // told it, so this is the earliest moment to name its leader.
+        // A partition has just started on this broker. Its replica can follow a leader only once it knows which brokers
+        // are reachable, and the effects above have just sent it that information. So this is the earliest moment to
+        // tell the replica who the leader is.
         if let Some(partition) = hosted
             && let Some(hint) = membership::introduce(&host.context().front, partition)
         {

@@ -43,7 +43,8 @@ pub enum Stage {
     Serving,
     /// Leaders hand over to other brokers, and continue as followers.
     HandOver,
-    /// Group coordinators stop. They stop before the replicas, which must still complete the coordinators' appends.
+    /// Group coordinators stop. They stop before the replicas, because a stopping coordinator needs its replica to
+    /// finish the append in progress.
     StopGroups,
     /// Replicas flush and stop, and so do witnesses.
     StopReplicas,
@@ -53,15 +54,15 @@ pub enum Stage {
 #[derive(Debug)]
 struct Coordinator {
     partition: TopicPartition,
-    /// Set if a new replica of the partition needs a coordinator while the old replica's coordinator still runs. Holds
-    /// the new replica's view. The new coordinator starts once the old one has stopped.
+    /// The view of a new replica that needs a coordinator while this coordinator, which belongs to the partition's
+    /// previous replica, still runs. The new coordinator starts once this one has stopped.
     next: Option<Arc<PartitionView>>,
 }
 
 /// Manages the partitions and group coordinators of one thread.
 ///
-/// A message to the thread's own supervisor is handled inside `send`. The supervisor itself never sends such a message,
-/// so its methods are never re-entered.
+/// When code on this thread sends a message to this supervisor, `send` calls the supervisor directly. The supervisor
+/// never sends a message to itself, so its methods are never re-entered.
 #[derive(Debug, Default)]
 pub struct Supervisor {
     stage: Stage,
@@ -142,8 +143,8 @@ impl Supervisor {
         }
     }
 
-    /// Sets whether some thread of the process hangs. While a thread hangs, local replicas leave leadership to other
-    /// brokers where possible.
+    /// Sets whether some thread of this process hangs. While one does, this broker's replicas avoid leading, provided
+    /// that another broker can lead.
     pub fn set_process_hangs(&mut self, hangs: bool, host: &mut impl Host) {
         if std::mem::replace(&mut self.process_hangs, hangs) != hangs {
             self.send_to_all(|| ReplicaEvent::ProcessHangs(hangs), host);
@@ -160,8 +161,8 @@ impl Supervisor {
             return host.started_twice(partition);
         }
         if self.stage >= Stage::StopGroups {
-            // The broker is shutting down, so do not start the partition. A replica's recovered records may exist only
-            // in the page cache, so report its log as unflushed.
+            // The broker is shutting down, so do not start the partition. If it is a replica, its log has already been
+            // recovered, and those records may exist only in the page cache. So report the log as unflushed.
             if view.is_some() {
                 host.log_left_unflushed();
                 host.replica_start_ended();

@@ -142,15 +142,15 @@ pub trait Observer {
     /// A log was closed with records that may not be durable, so the process must not mark its stop as clean.
     fn log_left_unflushed(&mut self);
 
-    /// A replica opened by [`DiskIo::open_logs`] has learned its first leader, or has ended without one. Called once
-    /// per replica.
+    /// The startup of a replica from [`DiskIo::open_logs`] is over: the replica has learned of its first leader, or has
+    /// failed or stopped before that. Called once per replica.
     fn replica_start_ended(&mut self) {}
 
     /// A partition was started while it was running already, which is a bug of the metadata store.
     fn started_twice(&mut self, partition: TopicPartition);
 
-    /// The removal of a partition from this broker begins. `retired` says whether a replica or a witness was moved
-    /// away; it is `None` if the topic was deleted.
+    /// The removal of a partition from this broker begins. If the partition was moved away, `retired` is the role that
+    /// this broker had: replica or witness. It is `None` if the topic was deleted.
     fn removing(&mut self, _partition: TopicPartition, _retired: Option<Part>) {}
 
     /// The session with `broker` has started or ended. `process` identifies the peer's process, or is `None` if the

@@ -12,7 +12,8 @@ use millrace_types::{BrokerId, TopicPartition};
 use super::{Host, Message, SupervisorEvent};
 use crate::metadata_store::MetadataEvent;
 
-/// The delay before retrying a failed write that records a peer's process start.
+/// The broker records each peer's incarnation in the write-ahead log. If that write fails, it is retried after this
+/// delay.
 const SEEN_START_PAUSE: Duration = Duration::from_secs(1);
 
 /// The delay before retrying the write that records a partition's removal, after the disk was full.
@@ -51,7 +52,8 @@ impl WalWrite {
         Self { records: vec![Record::Reported(reported)], purpose: Purpose::ReportedStart }
     }
 
-    /// Creates a write that drops a partition's hard state, except for the part that a `retired` replica must keep.
+    /// Creates a write that drops a partition's hard state. If the replica was moved away rather than deleted,
+    /// `retired` holds the part of the hard state that must be kept, such as the vote.
     ///
     /// The partition's files are removed only after this write. A crash in between leaves files without hard state,
     /// which the next start removes. The opposite order could leave hard state without files, which would look like
@@ -103,8 +105,8 @@ impl WalWrite {
 
 /// Removes a partition's files on a storage thread.
 ///
-/// `retired` is set if the replica was moved away rather than deleted. In that case the metadata store is notified
-/// afterwards, so that it can start a new replica of the partition.
+/// `retired` is set if the replica was moved away rather than deleted. In that case the metadata store is notified once
+/// the files are gone. The store may be waiting for this to start a new replica of the same partition.
 fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, host: &mut impl Host) {
     let mut removal = PartitionRemoval::new(Arc::clone(&host.context().disk), partition);
     let complete = host.completer();

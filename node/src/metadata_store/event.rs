@@ -51,14 +51,14 @@ pub enum MetadataEvent {
     /// A local replica has learned of a leader, on any broker, for the first time. Sent once per `CreateReplica`
     /// effect.
     ///
-    /// The answer to the command that created the partition is held until this event, with a timeout of
+    /// The store delays its answer to the command that created the partition until this event arrives, but for at most
     /// [`super::LEADER_WAIT`].
     ReplicaLed {
         /// The partition.
         partition: TopicPartition,
     },
-    /// A local leader reports that its partition now has the voters that the metadata assigns to it (its target); see
-    /// [`millrace_replica::ReplicaEffect::TargetReached`].
+    /// A leader on this broker reports that its partition has reached its target, which is the set of voters that the
+    /// metadata assigns to it; see [`millrace_replica::ReplicaEffect::TargetReached`].
     TargetReached {
         /// The partition.
         partition: TopicPartition,
@@ -116,8 +116,8 @@ pub enum MetadataEffect {
     /// Publish a newer metadata image in the `Directory` that connections read, and update the dynamic settings with
     /// [`crate::Settings::refresh`].
     Publish(Arc<Image>),
-    /// This process is registered in the metadata and has been assigned a start number, which
-    /// [`crate::ProducerIds::begin`] needs.
+    /// This process is now registered in the metadata, which has assigned it a start number. The host passes that
+    /// number to [`crate::ProducerIds::begin`], so that producer ids are unique across restarts.
     Registered {
         /// The sequence number of this process start among all starts of the broker.
         start: u64,
@@ -142,8 +142,8 @@ pub enum MetadataEffect {
     /// Tell a partition's running replica or witness to retire ([`ReplicaEvent::Retire`]): to stop and be removed,
     /// because the metadata no longer assigns it to this broker.
     ///
-    /// If it is assigned here again, `retire: false` cancels the request. With each request to retire, the host also
-    /// names the current leader, if known ([`ReplicaEvent::Hint`]).
+    /// If the metadata assigns the partition to this broker again, `retire: false` cancels the request. With each
+    /// request to retire, the host also tells the replica who the leader is, if known ([`ReplicaEvent::Hint`]).
     ///
     /// The replica retires only once it is no longer a Raft member. The host then trims its state in the write-ahead
     /// log to the hard state that must be kept, removes its data, and sends [`MetadataEvent::ReplicaRetired`]. A
@@ -163,8 +163,8 @@ pub enum MetadataEffect {
     },
     /// Tell every local group coordinator that these topics were deleted ([`GroupEvent::Forget`]).
     ///
-    /// The response to the client waits until all reachable brokers have applied the deletion. So each of them emits
-    /// this effect before the client gets its response.
+    /// The response to the client's deletion waits until all reachable brokers have applied the deletion. So every
+    /// reachable broker emits this effect before the client gets its response.
     ForgetTopics(Arc<BTreeSet<Arc<str>>>),
     /// The settings of a replica's log changed.
     ConfigureReplica {

@@ -17,10 +17,10 @@ use super::event::MetadataEffect;
 /// Invariant: `answers[n].missing` equals the number of entries in `partitions` whose value is `n`.
 #[derive(Debug, Default)]
 pub(super) struct Awaited {
-    /// Maps each leaderless partition to the number of the answer that waits for it.
+    /// Maps each partition without a leader to the key in `answers` of the answer that waits for it.
     partitions: BTreeMap<TopicPartition, u64>,
     answers: BTreeMap<u64, Waiting>,
-    /// The deadline and number of each waiting answer. They are ordered by number, and therefore also by deadline.
+    /// The deadline of each waiting answer, with its key in `answers`. Both increase from front to back.
     deadlines: VecDeque<(Instant, u64)>,
     next: u64,
 }

@@ -23,11 +23,11 @@ pub struct Orphans {
     remembered: Vec<TopicPartition>,
     /// Partitions that belong to deleted topics and still have a directory.
     directories: Vec<TopicPartition>,
-    /// Partitions whose local replica or witness is no longer assigned to this broker and no longer a Raft member, each
-    /// with the hard state to keep.
+    /// Partitions whose local replica or witness has retired: it is neither assigned to this broker nor a Raft member
+    /// any more. Each comes with the hard state that must be kept.
     retired: Vec<(TopicPartition, HardState)>,
-    /// Partitions for which this broker is now a witness (a voter without a log), but still has an earlier replica's
-    /// log directory. That happens if the directory's removal did not reach the disk.
+    /// Partitions for which this broker is now a witness (a voter without a log), but still has the log directory of an
+    /// earlier replica. That happens if a crash undid the directory's removal.
     former: Vec<TopicPartition>,
     /// Partitions whose local replica or witness is no longer assigned to this broker, but may still be a Raft member.
     left: Vec<(TopicPartition, Part)>,

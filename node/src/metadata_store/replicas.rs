@@ -99,10 +99,10 @@ pub(super) fn deleted(before: &Image, after: &Image, entries: Option<&[Entry]>) 
     ids.filter_map(|id| before.topic_by_id(id)).map(name).collect()
 }
 
-/// Tells each local replica its intended voters again, if its partition involves a broker in `moved`.
+/// Sends the intended voters again to each local replica whose partition involves a broker in `moved`.
 ///
-/// `moved` holds the brokers that have registered a new data directory. A voter is identified by its broker and its
-/// data directory, so these brokers are now different voters.
+/// `moved` holds the brokers that have registered a new data directory. A voter is identified by its broker id together
+/// with its data directory. So each of these brokers now counts as a new voter.
 #[mutation(RetargetNobody)]
 fn retarget(image: &Image, moved: &BTreeSet<BrokerId>, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
     if moved.is_empty() {
@@ -185,9 +185,12 @@ fn create(
 
 /// Returns a partition's initial voters: its replicas and its witness.
 ///
-/// Each is identified by the data directory that its broker had when the partition was created or last reassigned. A
-/// single-replica partition uses the broker's current directory instead, since no other copy exists. Returns an empty
-/// list if this broker is not among the voters; its replica then learns the voters when it joins the Raft group.
+/// A voter is identified by its broker, and by the data directory that the broker had when the partition was created or
+/// last reassigned. A partition with a single replica uses the broker's current directory instead, since no other copy
+/// of the data exists.
+///
+/// Returns an empty list if this broker is not an initial voter. Its replica then learns the voters when it joins the
+/// Raft group.
 fn voters(topic: &Topic, partition: i32, image: &Image) -> Vec<Voter> {
     let Some(assignment) = topic.assignment(partition) else { return Vec::new() };
     if image.local().broker.is_some_and(|here| assignment.hosts().all(|host| host != here)) {

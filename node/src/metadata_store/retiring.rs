@@ -2,8 +2,8 @@
 //! they have retired, that is, stopped and had their data removed.
 //!
 //! A replica can retire only once it has left the Raft group, which may be long after the metadata changed. Until then
-//! this broker starts no new replica or witness of the partition, because the newcomer would not know how its
-//! predecessor voted.
+//! this broker starts no new replica or witness of the same partition, because the new one would not know how the old
+//! one has voted.
 //!
 //! A replica that was removed from the Raft group receives no more messages, so it has to ask the leader about its
 //! membership. Each request to retire therefore names the current leader. Since the leader may be unknown, unreachable
@@ -43,8 +43,8 @@ impl Retiring {
         Self { parts: left.into_iter().collect(), ..Self::default() }
     }
 
-    /// Periodically repeats the request to retire, because a replica may not have reached the leader to confirm its
-    /// removal. Skips replicas and witnesses that `image` assigns to `broker` again.
+    /// Periodically repeats the request to retire. A replica needs the leader to confirm its removal, and may have
+    /// failed to reach the leader. Skips those that `image` assigns to `broker` again.
     #[mutation(RetireOnce)]
     pub(super) fn remind(&mut self, now: Instant, image: &Image, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
         if self.parts.is_empty() {
@@ -78,10 +78,12 @@ impl Retiring {
         }
     }
 
-    /// Copies `changes` to `out`, except for the creation of a replica or witness whose predecessor is still retiring.
+    /// Copies `changes` to `out`, but leaves out the creation of a replica or witness while an old one of the same
+    /// partition is still retiring on this broker.
     ///
-    /// If the predecessor has the same role, its retirement is cancelled and it is reused. Otherwise the creation is
-    /// left until the predecessor has retired. `before` is the image before the changes.
+    /// If the old one has the same role as the new one (replica or witness), its retirement is cancelled and it is
+    /// reused. Otherwise the new one is created only after the old one has retired. `before` is the metadata before the
+    /// changes.
     pub(super) fn filter(
         &mut self,
         before: &Image,

@@ -24,8 +24,10 @@ impl Spread {
         self.waiting.push_back((now.instant.after(SPREAD_WAIT), epoch, to, result));
     }
 
-    /// Removes and returns the answers that have timed out or whose epoch is at most `everywhere`, the latest metadata
-    /// epoch that all reachable brokers have applied.
+    /// Removes and returns the answers that are ready or have timed out.
+    ///
+    /// `everywhere` is the latest metadata epoch that all reachable brokers have applied. An answer is ready if its
+    /// epoch is at most `everywhere`.
     pub(super) fn release(&mut self, now: Now, everywhere: u64) -> Vec<(ReplyTo, CommandResult)> {
         let (due, later): (VecDeque<_>, _) = std::mem::take(&mut self.waiting)
             .into_iter()

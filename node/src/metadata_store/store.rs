@@ -63,8 +63,8 @@ pub struct MetadataStore {
     serving: bool,
     spread: Spread,
     awaited: Awaited,
-    /// Newly created local replicas that have no leader yet. A partition moves from here to `awaited` when the store
-    /// starts to hold back the answer to the command that created it.
+    /// Newly created local replicas that have no leader yet. When the store holds back the answer to the command that
+    /// created a partition, it moves the partition from here to `awaited`.
     fresh: BTreeSet<TopicPartition>,
     /// Replicas and witnesses that the metadata no longer assign to this broker.
     retiring: Retiring,
@@ -174,9 +174,10 @@ impl MetadataStore {
 
     /// Starts the metadata log.
     ///
-    /// Every process start is registered in the metadata. In a cluster that needs a majority, so a broker whose data
-    /// directory is already registered starts its replicas without waiting. A standalone broker waits for the
-    /// registration, which takes only one local write.
+    /// Every start of a broker process is registered in the metadata. In a cluster, that needs a majority, which may be
+    /// unavailable. So if the metadata already lists this broker's data directory, the broker starts its replicas
+    /// without waiting for the registration. A standalone broker does wait, because its registration takes only one
+    /// local write.
     fn start(&mut self, now: Now, out: &mut Vec<MetadataEffect>) {
         let known = !self.alone && !self.image.cluster_id().is_empty() && self.is_known_directory();
         if self.log.is_member() || known {
@@ -321,8 +322,8 @@ impl MetadataStore {
     fn persisted(&mut self, now: Now, token: u64, result: Result<(), DiskError>, out: &mut Vec<MetadataEffect>) {
         let Err(error) = result else { return self.run(now, Event::Persisted { token }, out) };
         // A full disk rejects the records before any is written, so the metadata log can continue. After any other
-        // failure the journal's content is unknown, so the log stops until the process restarts. The failed entry may
-        // have reached the disk although it was never published, and later entries must not be appended after it.
+        // failure, the entry may or may not be on the disk, although it was never published. Later entries must not be
+        // appended after it, so the log stops until the process restarts.
         tracing::error!(%error, full = error.is_full(), "metadata entries could not be made durable");
         let event = if error.is_full() { Event::Refused { token } } else { Event::Poisoned };
         self.run(now, event, out);

@@ -33,8 +33,8 @@ impl World {
         self.shared.directory.hints().set_reachable(BrokerId(id), is_reachable);
     }
 
-    /// Creates a topic whose partitions are on these brokers. Replicas on this broker start as if each were its
-    /// partition's only replica.
+    /// Creates a topic. `partitions` lists the broker ids of each partition's replicas. A replica on this broker starts
+    /// as if it were its partition's only replica.
     pub(crate) fn placed(&mut self, name: &str, partitions: &[&[i32]]) -> TopicId {
         let brokers = |replicas: &&[i32]| replicas.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let mut topic = NewTopic::with_defaults(name);
@@ -82,7 +82,8 @@ impl World {
         self.run();
     }
 
-    /// Wakes the requests that wait to learn whether broker `id` is still reachable, by answering them with `Elected`.
+    /// After a connection to broker `id` has closed, requests wait to learn whether that broker is still reachable.
+    /// This ends their wait, by answering them with `Elected`.
     pub(crate) fn resolve(&mut self, id: i32) {
         for to in self.shared.directory.leaderless().resolve(BrokerId(id)) {
             self.answer(to, Answer::Elected(ErrorCode::None));

@@ -1,8 +1,8 @@
 //! Decodes strings that are not valid UTF-8: each invalid byte becomes U+FFFD, as in Java.
 //!
-//! Some clients send configured strings unchanged, for example in Latin-1. Apache Kafka accepts such strings, and
-//! Millrace must arrive at the same group ids, client ids and offset metadata. The codec rejects invalid UTF-8, so the
-//! request is rewritten with valid strings and decoded again.
+//! Some clients send strings from their configuration unchanged, for example in Latin-1. Apache Kafka accepts such
+//! strings, and Millrace must decode them to the same group ids, client ids and offset metadata as Kafka does. The
+//! codec rejects invalid UTF-8, so the request is rewritten with valid strings and decoded again.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use millrace_protocol::lengths::{InvalidText, invalid_texts};

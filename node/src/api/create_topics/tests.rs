@@ -43,8 +43,8 @@ fn every_version_returns_its_fields() {
     }
 }
 
-/// A timeout of 1 ms, 0 or less is raised to a usable value, so the client gets the result of the creation instead of
-/// an immediate timeout error.
+/// The broker raises a request timeout of 1 ms or less to a usable value. So the client gets the result of the creation
+/// instead of an immediate timeout error.
 #[test]
 fn the_shortest_time_out_is_long_enough_to_create_a_topic() {
     for timeout_ms in [0, -1, i32::MIN, 1] {

@@ -90,8 +90,8 @@ impl<'a> Page<'a> {
         let is_offline = |id: &&millrace_types::BrokerId| !reachable(**id) || !self.cx.directory.is_reachable(**id);
         let offline = replicas.iter().filter(is_offline).map(|id| BrokerId(id.0));
         // Unlike in Metadata, a partition without a leader is not an error here. Millrace has no eligible leader
-        // replicas (KIP-966). The two lists of such replicas are empty rather than null, because clients up to Kafka
-        // 3.9 cannot decode null.
+        // replicas (ELR, KIP-966). The two ELR lists are empty rather than null, because clients up to Kafka 3.9 cannot
+        // decode null there.
         DescribeTopicPartitionsResponsePartition::default()
             .with_partition_index(number)
             .with_leader_id(BrokerId(leader.as_ref().map_or(-1, |leader| leader.broker.0)))

@@ -162,8 +162,8 @@ fn pending(session: &crate::fetch_session::FetchSession) -> Vec<Target> {
     session.pending().into_iter().map(target).collect()
 }
 
-/// Assigns the connection's high watermark watches to the fetch session with the id `session`. Cancels any watches left
-/// over from a different session.
+/// Records that the connection's high watermark watches now belong to the fetch session with the id `session`. If they
+/// belonged to a different session, cancels them.
 fn belong_to(cx: &mut Context<'_>, session: i32) {
     if cx.connection.watches.session() != session {
         let cancelled = cx.connection.watches.assign(session);

@@ -24,12 +24,12 @@ pub(super) struct Outcome {
     pub(super) high_watermark: Offset,
     pub(super) last_stable: Offset,
     pub(super) log_start: Offset,
-    /// The high watermark at the time of the read. A waiting fetch watches for the high watermark to pass this value.
-    /// It is a separate field because `high_watermark` is -1 after an error.
+    /// The high watermark at the time of the read. A waiting fetch wakes when the high watermark passes this value. The
+    /// field `high_watermark` cannot serve that purpose, because it is -1 after an error.
     pub(super) seen: Offset,
     pub(super) records: Bytes,
-    /// Whether the fetch offset is at the readable end of the log. Empty `records` does not imply this, because the
-    /// fetch may have reached its size limit.
+    /// Whether the fetch offset is at the readable end of the log. `records` can also be empty for another reason: the
+    /// fetch has reached its size limit.
     pub(super) caught_up: bool,
     /// Whether the consumer is behind: the log has more records after `records`, or `records` did not come from the
     /// newest segment.
@@ -61,7 +61,8 @@ pub(super) struct Consumer {
 pub(super) struct Budget {
     /// The bytes remaining under the request's size limit.
     pub(super) left: usize,
-    /// Whether the next batch is returned even if it exceeds the limit, because it is the first one (KIP-74).
+    /// Whether the response has no batch yet. If so, the next batch is returned even if it exceeds the size limit, so
+    /// that the consumer always makes progress (KIP-74).
     pub(super) at_least_one: bool,
     /// The number of ranges found so far that are not in the page cache.
     pub(super) cold: usize,

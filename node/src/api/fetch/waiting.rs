@@ -41,10 +41,12 @@ pub(super) struct Fetching {
     min_bytes: usize,
     consumer: Consumer,
     deadline: Instant,
-    /// Pending page-cache reads, from token to target index. The response waits for all of them.
+    /// The jobs that are loading records into the page cache. Maps each job's token to an index in `opened.targets`.
+    /// The response waits for all of these jobs.
     warming: BTreeMap<u64, usize>,
     warm_rounds: u32,
-    /// Set while a fetch without records waits to learn the leaders of partitions that this broker does not lead.
+    /// Set while the fetch waits for an election, so that its response can redirect the consumer to the new leader.
+    /// Only a fetch that has found no records waits for this.
     election: Option<Wait>,
 }
 
@@ -274,8 +276,8 @@ impl Waiting for Fetching {
         self.election.as_ref().map_or(self.deadline, |wait| wait.deadline().min(self.deadline))
     }
 
-    /// Handles the timeout of the wait for records or for an election. No page-cache read is pending here, because
-    /// `finish` clears the deadline before it starts one.
+    /// Called when the wait for records, or for an election, times out. No page-cache read can be in progress here,
+    /// because `finish` clears the deadline before it starts such a read.
     fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.election.is_some() && cx.now.instant < self.deadline {
             return self.elected(cx);

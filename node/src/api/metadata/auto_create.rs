@@ -25,8 +25,8 @@ const WAIT_MS: i32 = 5_000;
 pub(super) struct Creating {
     names: Vec<StrBytes>,
     options: Options,
-    /// The pending creation calls, by token. The value is the name of an internal topic, or `None` for the one call
-    /// that creates all other topics.
+    /// The pending calls that create topics, by token. Each internal topic has its own call, and the value is the
+    /// topic's name. All other topics share one call, whose value is `None`.
     calls: BTreeMap<u64, Option<String>>,
     refused: BTreeMap<String, ErrorCode>,
     deadline: Instant,

@@ -108,8 +108,8 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
     cx.answer((ApiKey::Metadata, size, Source::Directory), || request, move |cx| of(cx, items, options))
 }
 
-/// Encodes the requested topics and options for the response cache key. The cache itself accounts for the API version,
-/// the listener and changes of the metadata.
+/// Encodes the requested topics and options, as a part of the key in the response cache. The API version and the
+/// listener are added to the key elsewhere.
 fn question(items: Option<&[Item]>, options: Options) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.extend([options.topic_operations, options.cluster_operations, items.is_some()].map(u8::from));
@@ -167,7 +167,8 @@ fn response(cx: &Context<'_>, told: &Told, topics: Vec<MetadataResponseTopic>, o
     };
     let operations = if options.cluster_operations { authorized::CLUSTER } else { authorized::UNKNOWN };
     let named = told.image.brokers().values().filter(|broker| !told.silent.contains(&broker.id));
-    // There is no controller. Clients send admin requests to the broker in this field, and any broker can serve them.
+    // Millrace has no controller. Clients send admin requests to the broker in `controller_id`. Any broker can serve
+    // those requests, so this broker names itself.
     MetadataResponse::default()
         .with_brokers(named.filter_map(broker).collect())
         .with_cluster_id(Some(StrBytes::from_string(told.image.cluster_id().to_owned())))

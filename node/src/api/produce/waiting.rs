@@ -43,8 +43,8 @@ pub(super) struct Producing {
     response: ProduceResponse,
     /// The partitions that this broker does not lead.
     led_elsewhere: Vec<(TopicPartition, Place)>,
-    /// Set while an otherwise finished request waits for the partitions in `led_elsewhere` to elect leaders. Naming the
-    /// new leader in the response saves the client further requests and retry backoffs.
+    /// Set while the request waits only for the partitions in `led_elsewhere` to elect leaders. The response can then
+    /// name the new leaders, which saves the client further requests and retry backoffs.
     wait: Option<Wait>,
     /// Whether the client gets no response (acks 0).
     silent: bool,
@@ -148,8 +148,8 @@ impl Producing {
         })
     }
 
-    /// Called once every partition has a result. Responds, unless acks is 0. If a partition in `led_elsewhere` is
-    /// electing a leader, waits for the election first.
+    /// Called once every partition has a result. Responds, unless acks is 0. If a partition that this broker does not
+    /// lead is electing a leader, first waits for that election, so as to name the new leader.
     fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.silent {
             return Ok(if self.failed { Resume::Close(CLOSING) } else { Resume::Silent });

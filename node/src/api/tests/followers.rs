@@ -12,8 +12,8 @@ use crate::testing::{World, batch, fetch, produce, topic_name};
 
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// Sets up a partition with ten records on broker 1 (rack a, under test) and replicas on brokers 2 (rack b) and 3 (rack
-/// c). `selector` enables the rack-aware replica selector.
+/// Sets up a partition with ten records and three replicas: broker 1 (under test) in rack a, broker 2 in rack b, and
+/// broker 3 in rack c. `selector` enables the rack-aware replica selector.
 fn scene(selector: bool) -> (World, ConnectionId, TopicPartition) {
     let config = [("replica.selector.class", RACK_AWARE)];
     let mut world = World::with_config(1, if selector { &config } else { &[] });

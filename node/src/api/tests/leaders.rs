@@ -49,8 +49,8 @@ fn metadata(world: &mut World, connection: ConnectionId) -> Vec<MetadataResponse
     partitions
 }
 
-/// Returns the ids of the brokers that both Metadata and DescribeCluster list, and the ids that DescribeCluster reports
-/// as fenced.
+/// Returns two lists of broker ids: the brokers that Metadata lists, and those that DescribeCluster reports as fenced.
+/// Asserts that the unfenced brokers of DescribeCluster equal the first list.
 fn brokers(world: &mut World, connection: ConnectionId) -> (Vec<i32>, Vec<i32>) {
     let named = world.request(connection, 12, &MetadataRequest::default().with_topics(Some(Vec::new())));
     let named: Vec<i32> = named.brokers.iter().map(|broker| broker.node_id.0).collect();

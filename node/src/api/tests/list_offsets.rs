@@ -181,8 +181,9 @@ fn the_offset_of_a_corrupt_record_is_never_returned_as_the_log_end() {
     let (mut world, _) = scene();
     let topic = world.shared.directory.image().topic("t").expect("the topic").id;
     let file = partition_dir(TopicPartition::new(topic, 0)).join(format!("{:020}.log", 0));
-    // Creating another topic causes a write to the write-ahead log. That write also records the flushed offset of `t`,
-    // so the next start treats the flipped bit as corruption rather than as a torn write.
+    // Creating another topic causes a write to the write-ahead log, which also records the flushed offset of `t`. The
+    // bit that is flipped below is then in flushed records, so the next start treats it as corruption rather than as a
+    // torn write.
     world.topic("other", 1, &[]);
     // The batches have equal lengths. The flipped bit is in the length field of the second batch.
     let second = batch_size();
@@ -215,8 +216,8 @@ fn batch_size() -> u64 {
     batch.build().expect("a batch").len() as u64
 }
 
-/// Like [`scene`], with several segments that are not in the page cache. Unless `keeps` is set, pages are evicted again
-/// right after they are loaded.
+/// Like [`scene`], but with several segments that are not in the page cache. If `keeps` is false, pages are evicted
+/// again right after they are loaded.
 fn cold_scene(keeps: bool) -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 20, &[("segment.bytes", "1048576")]);

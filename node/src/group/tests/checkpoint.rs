@@ -2,10 +2,11 @@
 
 use super::*;
 
-/// Partitions whose offsets are committed only once, at the start. Those records are deleted later, so the offsets
-/// survive only through a checkpoint.
+/// Partitions whose offsets are committed only once, at the start of a test. The records of that commit are later
+/// deleted from the log, so the offsets survive only if a checkpoint includes them.
 ///
-/// The partitions sort first and last, to cover both ends of the checkpoint.
+/// One partition sorts before all others and one after, so the test covers the first and the last part of the
+/// checkpoint.
 const EARLY: [i32; 2] = [0, 9_999];
 
 #[test]

@@ -11,8 +11,8 @@ fn requests_wait_at_a_start_until_the_whole_log_is_committed() {
     assert!(is_committed(&host.answer(commit(&[(0, 5)], ""))));
     host.world.hold = true;
     host.ask(commit(&[(0, 6)], ""));
-    // A new coordinator starts while the last batch is in the log but not yet flushed. It must not answer until that
-    // batch is committed, and must then return the batch's offset, 6.
+    // A new coordinator starts while the commit of offset 6 is in the log but not yet flushed. The coordinator must not
+    // answer until that record is committed, and must then return offset 6.
     let Host { world, partition, .. } = host;
     let mut host = Host::over(world, partition);
     assert!(host.core.stats().loading);

@@ -22,8 +22,8 @@ fn decide(world: &World, change: MembershipChange) {
     world.shared.directory.publish_image(Arc::new(image));
 }
 
-/// Returns the first gossip datagram that broker 2 sends to this broker. In it, broker 2 claims this incarnation, data
-/// directory and peer port.
+/// Returns the first gossip datagram that broker 2 sends to this broker. The arguments are the incarnation, data
+/// directory and peer port that broker 2 states in the datagram.
 fn greeting(incarnation: u64, directory: DirectoryId, port: u16) -> GossipInput {
     let (mut gossip, mut effects) = (Gossip::new(Process { broker: OTHER, start: 1, incarnation }, 0), Vec::new());
     let location = Location { directory, address: PeerAddress { host: "moved".to_owned(), port } };

@@ -38,8 +38,8 @@ struct Cluster {
     mail: VecDeque<(i32, MetadataEvent)>,
     /// Brokers whose messages are lost, in both directions.
     silent: BTreeSet<i32>,
-    /// The replicas and witnesses that the next broker to start finds on disk, although its metadata journal does not
-    /// assign them to it.
+    /// Input for the next broker that the test starts: the replicas and witnesses that it finds on disk although its
+    /// metadata does not assign them to it.
     left: Vec<(TopicPartition, millrace_replica::Part)>,
     /// The broker that hosts only witnesses, if there is one.
     witness: Option<i32>,

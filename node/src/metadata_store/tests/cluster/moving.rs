@@ -125,8 +125,8 @@ fn a_new_replica_waits_until_the_old_one_has_retired() {
     // retirement.
     move_to(&mut cluster, Some(&[1, 2, 3]));
     assert_eq!(cluster.nodes[&1].retiring, [(partition, true), (partition, false)]);
-    // The cancellation comes too late: the replica on broker 1 reports that it has retired, so the store starts a new
-    // one.
+    // The replica on broker 1 had already retired when the cancellation arrived. It now reports that, so the store
+    // starts a new replica.
     remove_retired(&mut cluster, 1, partition);
     assert!(cluster.nodes[&1].replicas.contains_key(&partition));
     let led = MetadataEvent::ReplicaLed { partition };
