@@ -1,6 +1,6 @@
 //! The only place that reads the machine's clocks.
 //!
-//! Cores receive the time as an argument; all other parts of the broker use a [`Clock`].
+//! The state machines (cores) receive the time as an argument; all other parts of the broker use a [`Clock`].
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -10,9 +10,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The maximum number of file descriptors reserved for uses other than client connections and segment files.
 const RESERVE_MAX: u64 = 512;
-/// An eighth of the descriptor limit, but at most this many, is reserved for segment files and denied to clients.
+/// Segment files always keep an eighth of the descriptor limit, which clients cannot use. This constant caps that
+/// share.
 const FILES_MAX: u64 = 1_024;
-/// The maximum number of accepted connections that wait for their arbiter.
+/// The maximum number of accepted connections that wait for an arbiter thread to take them over.
 const WAITING_MAX: u64 = 1_024;
 
 /// How the process's file descriptors are divided between connections and files.

@@ -101,6 +101,7 @@ impl Replication {
     }
 
     /// Compares a replica's consensus counters `before` and `after`, and reports the changes as metrics and log lines.
+    /// `of` is the topic name and the partition.
     pub(crate) fn tell(
         &self,
         now: Instant,

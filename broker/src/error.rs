@@ -84,7 +84,7 @@ pub enum StartError {
         /// The id in the configuration.
         configured: BrokerId,
     },
-    /// The broker has a cluster of its own with topics, and a seed (a broker named in `--join`) belongs to another
+    /// The broker has its own cluster, which holds topics, but a seed (a broker named in `--join`) belongs to another
     /// cluster.
     #[error(
         "data directory {}: it holds the topics of cluster {own}, but the seed {seed} belongs to cluster {other}. Two \

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 use clap::Parser;
 use millrace_broker::cli::{self, Cli};
 
-/// Use mimalloc: the system allocator maps new memory for each 1 MB request frame, which doubles the frame's CPU cost.
+/// Use mimalloc. The system allocator maps new memory for each 1 MB request, which doubles the CPU cost of such a
+/// request.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

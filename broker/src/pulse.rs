@@ -30,8 +30,8 @@ pub(crate) const BEAT: Duration = Duration::from_millis(100);
 /// counter.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// The maximum blocked time that one check can add. A longer gap between checks means that the whole process or machine
-/// was suspended.
+/// The maximum blocked time that one check can add to an arbiter's total. If the gap between two checks is longer, the
+/// whole process or machine was suspended, and that must not count as a hang.
 const LOOK_MAX: Duration = Duration::from_millis(200);
 
 /// The health of the process, which any thread may read.
@@ -201,8 +201,8 @@ fn watch_arbiters(pulse: &Pulse, clock: Clock, after_check: impl Fn()) {
             Some(Some(seconds)) => tracing::info!(seconds, "the arbiters have resumed"),
             None => {}
         }
-        // Report a hung disk only if two consecutive checks see it: an arbiter that resumes after a hang may briefly
-        // report finished flushes as overdue.
+        // Report a hung disk only if two consecutive checks see it. One check could be a false alarm: an arbiter that
+        // resumes after a hang may briefly report flushes as overdue although they have finished.
         let waits = pulse.hung() > 0;
         match hung.note(now, std::mem::replace(&mut waited, waits) && waits) {
             Some(None) => {

@@ -30,7 +30,7 @@ const SINGLE: [&str; 3] = ["connection", "partition", "peer"];
 /// Log targets that are never suppressed: those with their own rate limit, and this module's summary lines.
 const EXEMPT: [&str; 2] = ["millrace_broker::election_log", module_path!()];
 
-/// Identifies a repeated log line by its call site and a hash of its reasons.
+/// Identifies a repeated log line by its call site, and by a hash of its message and its `REASONS` fields.
 type Cause = (&'static str, u64);
 
 static REPEATED: Mutex<BTreeMap<Cause, Repeated>> = Mutex::new(BTreeMap::new());

@@ -44,7 +44,7 @@ pub(crate) struct ServerState {
     pub(crate) clock: Clock,
     /// The assignment of actors to arbiters.
     pub(crate) placement: Placement,
-    /// The state that all client connections share: directory, settings, fetch sessions.
+    /// The state that all client connections share: cluster metadata, partition views, settings and fetch sessions.
     pub(crate) node: Arc<millrace_node::FrontState>,
     /// The storage threads.
     pub(crate) storage: StorageHandle,
@@ -58,7 +58,7 @@ pub(crate) struct ServerState {
     pub(crate) upkeep: Upkeep,
     /// The number of client connections, and its limits.
     pub(crate) limits: Arc<Limits>,
-    /// The division of file descriptors, which also limits the connections.
+    /// How the process's file descriptors are divided between connections and files. This also limits the connections.
     pub(crate) descriptors: Shares,
     /// Lets another thread close the client connections when their arbiters hang.
     pub(crate) hang_ups: Arc<HangUps>,
@@ -327,8 +327,10 @@ impl ServerState {
         self.refused_as_duplicate.load(Ordering::Acquire)
     }
 
-    /// Finds brokers whose connections have ended, although the sessions still treat them as reachable. Client requests
-    /// for partition leaders then wait until the sessions actor has handled the disconnect.
+    /// Finds brokers whose connections have ended, although the sessions actor still treats them as reachable.
+    ///
+    /// Client requests for partition leaders then wait until that actor has handled the disconnect, so that they are
+    /// not told of a dead leader.
     pub(crate) fn look_for_lost_brokers(&self) {
         if self.has_other_brokers() {
             let lost = self.peer_ends.take_closed().into_iter();

@@ -1,7 +1,8 @@
 //! The state shared by the actors of one arbiter (a thread that runs actors), and the delivery of their messages.
 //!
-//! A message to a core of the same arbiter goes straight into its [`Mail`], and wakes no other thread. Messages to
-//! other arbiters are collected during an actor's turn, and leave as one batch per arbiter.
+//! Each actor runs one core: a deterministic state machine, such as a replica or a client connection. A message to a
+//! core of the same arbiter goes straight into that core's event queue ([`Mail`]), and wakes no other thread. Messages
+//! to other arbiters are collected during an actor's turn, and leave as one batch per arbiter.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -54,9 +55,10 @@ pub(super) struct Local {
     pub(super) sessions: OnceCell<Rc<SessionsHandle>>,
     pub(super) forcing: Forcing,
     supervisor: RefCell<Supervisor>,
-    /// Dropped to signal that the supervisor has finished the current shutdown stage.
+    /// The shutdown waits for this countdown. It is dropped when the supervisor has finished the current shutdown
+    /// stage.
     stage_countdown: RefCell<Option<Countdown>>,
-    /// Outgoing parcels collected during the current actor's turn, indexed by destination arbiter.
+    /// The messages for other arbiters, collected during the current actor's turn and indexed by destination arbiter.
     outbox: Vec<RefCell<Vec<Parcel>>>,
 }
 
@@ -119,8 +121,8 @@ impl Local {
         })
     }
 
-    /// Delivers a message to a core of this arbiter. If the core's queue is full, calls are refused, but other messages
-    /// are still accepted.
+    /// Delivers a message to a core of this arbiter. If the core's queue is full, calls (requests that expect an
+    /// answer) are refused, but other messages are still accepted.
     ///
     /// Those other messages cannot pile up: their number is bounded by the jobs, calls and fetches in progress.
     pub(super) fn deliver(self: &Rc<Self>, message: Message) {
@@ -164,8 +166,8 @@ impl Local {
         message.refuse(why, &mut ArbiterHost(self));
     }
 
-    /// Sends the parcels collected during this turn to their arbiters. If the destination's inbox is full, calls are
-    /// answered with `ThreadBusy`.
+    /// Sends the messages that this turn has collected for other arbiters. If a destination's inbox is full, the calls
+    /// (requests that expect an answer) among them are refused with `ThreadBusy`.
     pub(super) fn send_outbox(self: &Rc<Self>) {
         for (arbiter, batch) in self.outbox.iter().enumerate().filter(|(_, batch)| !batch.borrow().is_empty()) {
             let refused = self.shared.inbox(arbiter).send_batch(&mut batch.borrow_mut());
@@ -173,8 +175,10 @@ impl Local {
         }
     }
 
-    /// Runs `act` on this arbiter's supervisor. If the supervisor has then finished the current shutdown stage, reports
-    /// this by dropping `stage_countdown`.
+    /// Runs `act` on the supervisor, which starts and stops this arbiter's partitions and coordinators.
+    ///
+    /// If the supervisor has then finished the current shutdown stage, drops `stage_countdown` so that the shutdown
+    /// continues.
     pub(super) fn supervise(self: &Rc<Self>, act: impl FnOnce(&mut Supervisor, &mut ArbiterHost<'_>)) {
         let mut supervisor = self.supervisor.borrow_mut();
         act(&mut supervisor, &mut ArbiterHost(self));

@@ -1,4 +1,5 @@
-//! The actor of a client connection: it reads frames from the socket for the core, and writes the responses.
+//! The actor of a client connection. It passes request frames from the socket to the connection's state machine (its
+//! core), and writes the responses to the socket.
 
 use std::rc::Rc;
 use std::sync::Arc;

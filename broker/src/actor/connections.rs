@@ -105,7 +105,8 @@ impl Connections {
         self.load.get()
     }
 
-    /// Updates the arbiter's total of requests in flight when one connection's load changes from `before` to `after`.
+    /// Updates this arbiter's total of requests in flight: one connection's part of it changes from `before` to
+    /// `after`.
     pub(crate) fn exchange_load(&self, before: ConnectionLoad, after: ConnectionLoad) {
         self.load.set(self.load.get().exchanged(before, after));
     }

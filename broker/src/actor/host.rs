@@ -1,5 +1,5 @@
-//! Implements the traits of `millrace_node::host` for an arbiter: the effects of the cores are carried out with real
-//! threads, disk, sockets and timers.
+//! Implements the traits of `millrace_node::host` for an arbiter thread. The state machines (cores) do no I/O
+//! themselves; this module does it for them, with real threads, disk, sockets and timers.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -135,7 +135,8 @@ impl Threads for ArbiterHost<'_> {
 
 impl Observer for ArbiterHost<'_> {
     fn image_published(&mut self) {
-        // The first published metadata image already contains this broker's registration.
+        // An image is a snapshot of the cluster metadata. Even the first one that is published contains this broker's
+        // registration, so the broker counts as registered from now on.
         self.0.shared.starting.set_registered();
     }
 

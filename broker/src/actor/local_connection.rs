@@ -62,8 +62,8 @@ impl Behaviour for LocalActor {
     const IS_PACED: bool = true;
 
     fn pull(&mut self, local: &Local) -> Option<ConnectionEvent> {
-        // Once the response is sent or the caller has given up, tell the core that the connection has closed. The core
-        // then stops waiting for replicas to advance their high watermarks.
+        // Once the response is sent or the caller has given up, tell the connection's state machine that the connection
+        // has closed. It then cancels any wait for a partition's high watermark to advance.
         let is_over =
             self.caller.reply.as_ref().is_none_or(oneshot::Sender::is_closed) || local.connections.is_killed();
         (is_over && !std::mem::replace(&mut self.caller.ended, true)).then_some(ConnectionEvent::Closed)

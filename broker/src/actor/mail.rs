@@ -1,7 +1,8 @@
 //! The queue of events for one actor.
 //!
-//! The actix mailbox carries only [`Wake`], because its capacity limit is unsuitable for events. The limit grows with
-//! every clone of the actor's address, and it could refuse a storage completion, which must never happen.
+//! Events do not go through the actix mailbox, which carries only [`Wake`]. The mailbox's capacity limit is unsuitable
+//! for events: it grows with every clone of the actor's address. A full mailbox could also refuse the message that a
+//! storage job has finished, and that message must never be lost.
 //!
 //! Instead, the arbiter refuses calls (requests from other cores) when this queue is long. Other events are always
 //! accepted. They cannot pile up, since a core gets at most one completion per job and one answer per call.

@@ -1,4 +1,4 @@
-//! The actors, which run the cores on the threads called arbiters.
+//! The actors. Each runs one core (a deterministic state machine without I/O) on one of the threads called arbiters.
 //!
 //! ```text
 //! arbiter (thread)      router <- inbox <- other arbiters, storage threads, listeners
@@ -9,8 +9,8 @@
 //!                         `-> sessions with other brokers (the last arbiter) <-> peer thread
 //! ```
 //!
-//! `turn.rs` is the loop of every actor. `millrace_node::host` carries out the effects of the cores, with the threads,
-//! disk and sockets that `host.rs` provides.
+//! `turn.rs` is the loop of every actor. A core asks for I/O by returning effects. `millrace_node::host` carries them
+//! out, using the threads, disk and sockets that `host.rs` provides.
 
 pub(crate) mod arbiter;
 mod connection;

@@ -1,7 +1,7 @@
 //! The actor that waits for the result of one metadata command that the broker itself has issued.
 //!
-//! The metadata store can address its answer only to a core, such as a client connection. So this actor registers under
-//! a connection id, and receives the answer as a connection would.
+//! The metadata store can send its answer only to an address that it knows how to reach, such as a client connection.
+//! So this actor registers under a connection id, and receives the answer as a connection would.
 
 use std::rc::Rc;
 

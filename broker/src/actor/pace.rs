@@ -1,8 +1,8 @@
 //! Keeps connections with expensive requests from starving the timers, sockets and replicas of their arbiter.
 //!
-//! The runtime polls timers and sockets only after a fixed number of actor turns, however long those take. With
-//! requests for thousands of partitions, sixty turns take seconds, during which no heartbeat is sent and no producer is
-//! answered.
+//! The async runtime polls timers and sockets only after a fixed number of actor turns, about sixty, however long they
+//! take. With requests for thousands of partitions, that many turns take seconds. Meanwhile no heartbeat is sent and no
+//! producer is answered.
 //!
 //! So once connections have run for a total of [`SHARE`], they all wait until the runtime has polled. Connections whose
 //! last turn was long are queued, and only one of them runs between two polls.
@@ -27,7 +27,8 @@ type Wake = Box<dyn FnOnce()>;
 pub(crate) struct Pace {
     /// Time that long turns have taken since the runtime last polled timers and sockets.
     spent: Cell<Duration>,
-    /// Whether the [`rest`] task is running. Invariant: it runs while `spent` is above 0 or a turn is postponed.
+    /// Whether the [`rest`] task, which resets `spent` and wakes postponed connections, is running. Invariant: it runs
+    /// while `spent` is above 0 or a turn is postponed.
     resting: Cell<bool>,
     short: RefCell<Vec<Wake>>,
     long: RefCell<VecDeque<Wake>>,
@@ -45,8 +46,8 @@ impl Pace {
         if long { !self.resting.get() } else { self.spent.get() < SHARE }
     }
 
-    /// Postpones a connection's turn, and calls `wake` later. Once woken, a connection whose last turn was `long` may
-    /// run right away. Any other connection must check `admits` again.
+    /// Postpones a connection's turn, and calls `wake` later. `long` says that its last turn was long: such a
+    /// connection may run as soon as it is woken. Any other connection must check `admits` again.
     pub(crate) fn postpone(&self, long: bool, wake: Wake) {
         debug_assert!(self.resting.get(), "a turn is postponed only while others have taken the time");
         if long {
@@ -128,7 +129,8 @@ mod tests {
                 connection.await.expect("it ends");
             }
             clock.abort();
-            // Without pacing, the 1 ms timer would fire only twice during the 80 turns (2 for each of 40 connections).
+            // The 40 connections take 2 long turns each. Without pacing, the 1 ms timer would fire only twice in that
+            // time.
             assert!(ticks.get() >= 30, "{} times", ticks.get());
             while pace.resting.get() {
                 tokio::task::yield_now().await;

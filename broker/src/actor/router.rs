@@ -112,7 +112,8 @@ async fn sweep(local: Rc<Local>) {
     }
 }
 
-/// Reports that this arbiter makes progress, and notifies its replicas when another arbiter hangs; never returns.
+/// Periodically reports this arbiter's progress to the thread that detects hung arbiters. Also tells this arbiter's
+/// replicas when another arbiter hangs. Never returns.
 async fn beat(local: Rc<Local>) {
     loop {
         let pulse = &local.shared.pulse;

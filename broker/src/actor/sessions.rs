@@ -54,15 +54,16 @@ pub(super) struct SessionsHandle {
     for_leaders: RefCell<Vec<LeadersEvent>>,
     /// Socket effects collected during this turn. They are sent to the peer socket thread as one batch.
     for_sockets: RefCell<Vec<SocketEffect>>,
-    /// Pending drain requests. Each countdown is dropped once the actor has handled all queued events.
+    /// Requests to signal when the actor is idle. Each countdown is dropped once the actor has handled all queued
+    /// events.
     draining: RefCell<Vec<Countdown>>,
     next_report: Cell<Instant>,
     /// The last logged refusal of a session, keyed by the peer and by whether the peer (true) or this broker refused.
     refusals: RefCell<BTreeMap<(BrokerId, bool), Logged>>,
 }
 
-/// The timer of the gossip protocol. When it has fired, the actor handles it at the end of a turn, after first handling
-/// all received datagrams.
+/// The timer of the gossip protocol. When it has fired, the actor handles it at the end of a turn. The actor first
+/// handles all gossip datagrams that it has received.
 struct GossipTimer {
     slot: TimerSlot,
     has_fired: Cell<bool>,
@@ -129,8 +130,8 @@ impl SessionsHandle {
         Rc::<Self>::clone(self)
     }
 
-    /// Sets the deadline for the table of partition leaders. The table needs no exact timer: the periodic `measure_lag`
-    /// task wakes the actor soon enough after `at`.
+    /// Sets the time at which the table of partition leaders gets its next timer event. No exact timer is needed: the
+    /// periodic `measure_lag` task wakes the actor soon enough after `at`.
     pub(super) fn wake_leaders_at(&self, at: Instant) {
         self.leaders_due.set(at);
     }
@@ -179,7 +180,8 @@ impl Fire for SessionsHandle {
 /// Starts the actor on the calling thread's arbiter.
 pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
     let SessionsParts { hosted, sockets, arrivals, lag_interval } = parts;
-    // `Mail::new` requires a timer event, but this one is a placeholder: the timer fires through `SessionsHandle`.
+    // `Mail::new` requires a function that builds a timer event, but this one is never called. The actor's timer fires
+    // through `SessionsHandle::fire` instead.
     let mail = Rc::new(Mail::new(local.timers.slot(), || SessionsEvent::Timer(Instant::ZERO).into()));
     let handle = Rc::new(SessionsHandle {
         mail: Rc::clone(&mail),
@@ -226,7 +228,8 @@ impl Behaviour for SessionsActor {
             self.hosted.step_leaders(now, LeadersEvent::Timer, &mut ArbiterHost(local));
         }
         self.hosted.step(now, arrival.event, &mut ArbiterHost(local));
-        // The frame counts against its peer connection's memory budget. Release it, so that reading can continue.
+        // Until now, the handled frame has counted against the memory budget of its peer connection. Release that
+        // charge, so that the socket thread can read more frames.
         drop(arrival.charge);
     }
 

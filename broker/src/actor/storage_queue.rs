@@ -1,7 +1,7 @@
 //! Submits the work of one arbiter to the storage threads. Completions come back through the arbiter's inbox.
 //!
 //! The queues of the storage threads are bounded, and refuse work when they are full. Refused work is parked here, in
-//! order, and offered again. Each core has only a few jobs in progress, which bounds the parked work.
+//! order, and offered again. Parked work cannot pile up, since each replica has only a few jobs in progress.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

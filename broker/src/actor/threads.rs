@@ -1,4 +1,4 @@
-//! The arbiters: one thread each, with a router and the actors placed on it.
+//! The arbiters: the threads that run actors. Each also runs a router, which passes on messages from other threads.
 
 use std::io;
 use std::sync::Arc;

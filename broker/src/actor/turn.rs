@@ -29,7 +29,8 @@ pub(super) enum After {
     Stop,
 }
 
-/// The part of an actor that depends on its core.
+/// The part of an actor that differs by the kind of state machine (core) that it runs, such as a replica or a
+/// connection.
 pub(super) trait Behaviour: Unpin + 'static {
     type Event: 'static;
 
@@ -66,7 +67,8 @@ struct CoreActor<B: Behaviour> {
     local: Rc<Local>,
     /// Whether the actor's last turn ran long enough for its next one to be throttled.
     long: bool,
-    /// Set when `Pace` wakes this actor after postponing it for a long turn. The next turn then runs unchecked.
+    /// Set when `Pace` wakes this actor after postponing it because its last turn was long. The next turn then runs
+    /// without asking `Pace` again.
     granted: Rc<Cell<bool>>,
 }
 

@@ -136,7 +136,7 @@ impl CliError {
         Self { code: signal.exit_code(), message: String::new() }
     }
 
-    /// Wraps a client error, prefixing its message with `what`, such as the name of the topic that failed.
+    /// Wraps a client error. The message is prefixed with `what`, which names the item that failed, such as a topic.
     #[must_use]
     pub(super) fn about(what: &str, error: &ClientError) -> Self {
         let (code, hint) = advice(error);
@@ -282,7 +282,7 @@ impl Failures {
     }
 }
 
-/// Prints `done` (such as "created") and the name for each topic or group whose outcome is a success.
+/// Prints a line such as "created orders" for each topic or group whose outcome is a success. `done` is the verb.
 ///
 /// # Errors
 /// The first item that failed.

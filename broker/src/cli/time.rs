@@ -84,8 +84,8 @@ fn number(text: &str) -> Option<Result<Timestamp, String>> {
     Some(Timestamp::from_nanosecond(nanoseconds).map_err(|_| too_large()))
 }
 
-/// Parses `YYYYMMDDhhmm` or `YYYYMMDDhhmmss` in the years 1970 to 2099. Such a number is hardly meant as milliseconds
-/// since 1970, which would be a time in 1976 or centuries ahead.
+/// Parses `YYYYMMDDhhmm` or `YYYYMMDDhhmmss` in the years 1970 to 2099. The user hardly means such a number as
+/// milliseconds since 1970: read that way, it would be a time in 1976 or centuries ahead.
 fn compact_date(text: &str) -> Option<DateTime> {
     let (day, time) =
         text.split_at_checked(8).filter(|(_, time)| matches!(time.len(), 4 | 6) && !time.contains('.'))?;

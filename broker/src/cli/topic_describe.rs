@@ -29,7 +29,8 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
     let mut configs = configs(admin, &topics).await?;
     let led = offsets::led(&topics);
     let ends = offsets::find(connect, admin, &led, OffsetSpec::Latest).await?;
-    // Leave out the partitions that have just failed, so as not to wait for them twice.
+    // Look up start offsets only for the partitions whose end offset was found. The others have just failed, and the
+    // command would wait for them a second time.
     let answered: Vec<TopicPartition> = ends.offsets.keys().cloned().collect();
     let starts = offsets::find(connect, admin, &answered, OffsetSpec::Earliest).await?;
     for topic in &topics {

@@ -93,8 +93,8 @@ impl ClusterFile {
         Ok(())
     }
 
-    /// Returns the cluster membership as broker `me` sees it. `bind` and `rack` are its own settings, which must agree
-    /// with the file.
+    /// Returns the cluster membership as broker `me` sees it. `bind` and `rack` are that broker's `peer.listener` and
+    /// `broker.rack` settings, which must agree with the file.
     pub(super) fn members(
         self,
         me: BrokerId,

@@ -7,8 +7,10 @@ use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 
 /// Handles Kafka-only keys after all sources have been read: removes the controller listeners, and warns about keys
-/// that have no effect. A key is an error if ignoring it would drop requested security, or start the broker standalone
-/// instead of in a cluster.
+/// that have no effect.
+///
+/// A key is an error if ignoring it would disable security that the user asked for, or would start the broker
+/// standalone instead of in a cluster.
 pub(super) fn settle(values: &mut Values) {
     let all = values.known.get("listeners").map(|setting| setting.value.clone());
     leave_out_controller(values);
@@ -64,8 +66,8 @@ pub(super) fn settle(values: &mut Values) {
 /// Returns an error text if `controllers` lists several Kafka controllers but neither `cluster.file` nor `cluster.join`
 /// is set.
 ///
-/// Such a file was written for a cluster. Yet each broker would start standalone, and clients would spread their
-/// records over unconnected brokers.
+/// A configuration file with several controllers was written for a cluster. Without one of those two keys each broker
+/// would start standalone, and clients would spread their records over unconnected brokers.
 fn others(values: &Values, controllers: &str) -> Option<String> {
     let controllers: Vec<&str> = controllers.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
     if controllers.len() < 2 || ["cluster.file", "cluster.join"].iter().any(|key| values.known.contains_key(*key)) {

@@ -1,4 +1,5 @@
-//! Loads `cluster.key.file`, and rereads it periodically so that keys can be rotated without a restart (membership G4).
+//! Loads the secret keys that brokers share from `cluster.key.file`. Rereads the file periodically, so that keys can be
+//! rotated without a restart (membership G4).
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
@@ -11,8 +12,8 @@ use millrace_metadata::config::BrokerConfig;
 
 use crate::error::StartError;
 
-/// How often the file is read again. Changes are detected by comparing contents, because a mounted secret is updated by
-/// swapping a symbolic link.
+/// How often the file is read again. Changes are detected by comparing contents. Watching the file would miss the
+/// update of a mounted Kubernetes secret, which swaps a symbolic link.
 const REREAD: Duration = Duration::from_millis(500);
 
 /// The cluster keys of this process. All clones share one `KeyRing`, the set of keys in the file.

@@ -91,8 +91,8 @@ impl Advertised {
         Ok(Self(advertised))
     }
 
-    /// Returns the endpoint to advertise for each listener in `bound`. A listener that binds a wildcard address and has
-    /// no advertised address is advertised as `host_name`.
+    /// Returns the endpoint to advertise for each listener in `bound`, the addresses actually bound. `host_name` is
+    /// advertised for a listener that binds a wildcard address and has no advertised address.
     #[must_use]
     pub fn endpoints(&self, bound: &[ListenerAddress], host_name: &str) -> Vec<Endpoint> {
         let mut endpoints: Vec<Endpoint> = Vec::new();

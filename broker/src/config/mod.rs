@@ -37,8 +37,8 @@ pub use path::expand;
 pub use peering::{DEFAULT_PEER_PORT, PeerListener, Peering};
 pub use report::{InForce, Report};
 
-/// The default number of arbiters. With more than two CPU cores, some are left for the storage threads, the admin
-/// interface and the kernel's network work.
+/// The default number of arbiters (threads that serve connections and partitions). With more than two CPU cores, some
+/// are left for storage threads, the admin interface and the kernel's network work.
 const fn default_arbiters(cores: usize) -> usize {
     match cores {
         0..=2 => cores,
@@ -74,7 +74,7 @@ pub struct Config {
     pub arbiters: usize,
     /// The brokers of the cluster file; `None` without one.
     pub members: Option<Members>,
-    /// The broker's peer address, seeds and role.
+    /// The broker's address for other brokers, the addresses in `cluster.join`, and its role.
     pub peering: Peering,
     /// The keys of `cluster.key.file`.
     pub keys: Keys,

@@ -17,7 +17,7 @@ const ADVERTISED: &str = "advertised.peer.listener";
 /// The value of `peer.listener` that opens no port.
 const OFF: &str = "off";
 
-/// The longest host name, in bytes. Other brokers refuse a join request (knock) with a longer one.
+/// The longest host name, in bytes. Other brokers refuse a join request that contains a longer host name.
 const MAX_HOST: usize = 255;
 
 /// Where a broker listens for other brokers.

@@ -74,8 +74,9 @@ pub(crate) async fn cancel(state: Data<State>, number: Path<u64>) -> Result<Json
         (status = "default", body = ErrorBody)))]
 #[post("/cluster/finalize")]
 pub(crate) async fn finalize(state: Data<State>, request: HttpRequest) -> Result<Json<Finalized>, ApiError> {
-    // Protect against cross-site requests. A browser lets any web page send a POST without a CORS preflight, unless the
-    // content type is one such as JSON. So require JSON from browsers, which send `Origin`.
+    // Protect against cross-site requests. A browser lets any web page send a POST to another site, but with a JSON
+    // content type it first asks that site for permission (a CORS preflight). So require JSON if the request comes from
+    // a browser, which the `Origin` header shows.
     if request.headers().contains_key(ORIGIN) && request.content_type() != "application/json" {
         return Err(ApiError::bad(&"a request from a web page needs the content type application/json"));
     }

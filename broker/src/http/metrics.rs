@@ -32,7 +32,8 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_millis(500);
 #[utoipa::path(tag = "health", responses((status = 200, content_type = "text/plain", body = String)))]
 #[get("/metrics")]
 pub(crate) async fn render(state: Data<State>) -> HttpResponse {
-    // For an arbiter that does not answer in time, the values of the previous scrape are shown.
+    // Ask each arbiter thread to publish its queue lengths. If one does not answer in time, its values from the
+    // previous scrape are shown.
     let (pending, done) = countdown();
     for arbiter in 0..state.shared.placement.arbiters() {
         state.shared.inbox(arbiter).send(Parcel::Sample(pending.clone()));
@@ -177,8 +178,8 @@ fn topic_sizes(shared: &ServerState, text: &mut String) {
         let partitions = 0..topic.partition_count();
         let sizes = partitions.filter_map(|number| directory.partition(&TopicPartition::new(topic.id, number)));
         let size: u64 = sizes.map(|view| view.log.size_bytes()).sum();
-        // The name of a topic needs no escaping: it has only letters, digits, '.', '_' and '-'. Writing to a string
-        // does not fail.
+        // The name of a topic needs no escaping: it has only letters, digits, '.', '_' and '-'. The result of
+        // `writeln!` is ignored, since writing to a string does not fail.
         let _ = writeln!(lines, "{}{{topic=\"{}\"}} {size}", names::TOPIC_LOG_BYTES, topic.name);
     }
     if lines.is_empty() {

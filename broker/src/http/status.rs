@@ -91,7 +91,7 @@ pub(crate) struct BrokerLoad {
     pub(crate) bytes_per_second: u64,
 }
 
-/// The partitions of one broker.
+/// How many replicas, witnesses (voters without records) and leaderships one broker has.
 #[derive(Debug, Clone, Copy, Default)]
 struct Counts {
     replicas: u64,

@@ -1,5 +1,7 @@
-//! Tests of the routes, their OpenAPI document, and the `Host` check. These tests run no broker, so an existing route
-//! may answer 500 instead of 200. Only a missing route answers 404.
+//! Tests of the routes, their OpenAPI document, and the `Host` check.
+//!
+//! These tests run no broker, so an existing route may answer 500 instead of 200. To see whether a route exists, they
+//! only check that it does not answer 404.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
 //! The queues from other threads to one arbiter.
 //!
-//! *Parcels* come from other arbiters in batches, which costs one lock and at most one wake-up per turn of the sender.
-//! Calls (requests from one core to another) are refused when too many are queued. Other parcels are always accepted,
-//! since they result from work already admitted.
+//! *Parcels* are messages and orders from other threads. An arbiter sends them in batches, so one turn of a sending
+//! actor costs one lock and at most one wake-up. A parcel that is a call (a request that expects an answer) is refused
+//! when too many calls are queued. Other parcels are always accepted, since they result from work already admitted.
 //!
 //! *Completions* come from the storage threads over a bounded channel. A storage thread blocks while the channel is
 //! full, but an arbiter never blocks, so the two cannot deadlock.
@@ -24,14 +24,15 @@ use parking_lot::Mutex;
 
 use self::parcel::{Completion, Parcel};
 
-/// The inbox refuses further calls once this many are queued. Other parcels are not limited.
+/// The inbox refuses further calls (requests that expect an answer) once this many are queued. Other messages are not
+/// limited.
 pub(crate) const PARCEL_BOUND: usize = 65_536;
 
 /// The capacity of the completion queue. Storage threads block while it is full.
 pub(crate) const COMPLETION_BOUND: usize = 16_384;
 
-/// The capacity to which an emptied parcel buffer shrinks. This frees the memory of a burst, as when the loss of a
-/// broker creates a parcel for each of thousands of partitions.
+/// The capacity to which an emptied message buffer shrinks, to free the memory that a burst has used. For example, the
+/// loss of a broker creates a message for each of thousands of partitions.
 const KEPT_CAPACITY: usize = 2_048;
 
 #[derive(Debug, Default)]
@@ -115,7 +116,7 @@ impl Inbox {
         (self.parcels.lock().calls.min(PARCEL_BOUND), self.completions.len())
     }
 
-    /// Wakes the arbiter's router.
+    /// Wakes the arbiter's router, the actor that empties this inbox.
     pub(crate) fn wake(&self) {
         if !self.woken.swap(true, Ordering::AcqRel) {
             self.waker.wake();

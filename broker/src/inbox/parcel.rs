@@ -1,4 +1,5 @@
-//! The contents of an inbox: parcels from other arbiters and tasks, and completions from storage threads.
+//! The contents of an arbiter's inbox: parcels (messages and orders from other threads), and the results of storage
+//! jobs.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -62,7 +63,7 @@ pub(crate) struct Accepted {
 pub(crate) struct LocalRequest {
     /// The encoded request header and body.
     pub(crate) frame: Bytes,
-    /// The channel for the response. Dropped when the core closes the connection instead of answering.
+    /// The channel for the response. It is dropped if the broker refuses the request instead of answering it.
     pub(crate) reply: oneshot::Sender<Bytes>,
 }
 

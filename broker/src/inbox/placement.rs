@@ -41,8 +41,8 @@ impl Placement {
         0
     }
 
-    /// Returns the arbiter of the sessions with other brokers. It is the last arbiter, to keep the sessions off the
-    /// thread of the metadata store, which runs on the first.
+    /// Returns the arbiter that runs the sessions with other brokers. This is the last arbiter, so that the sessions do
+    /// not share a thread with the metadata store, which runs on the first arbiter.
     pub(crate) const fn sessions(self) -> usize {
         self.arbiters - 1
     }

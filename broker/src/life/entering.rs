@@ -45,7 +45,8 @@ pub(super) fn lock(config: &Config) -> Result<LockedDir, StartError> {
     LockedDir::lock(&config.data_dir).map_err(|source| unusable(config, source))
 }
 
-/// Binds the peer port, and waits until the directory belongs to a cluster. Sets `node.id` to the directory's id.
+/// Binds the peer port, and waits until the data directory belongs to a cluster. Sets `node.id` to the broker id stored
+/// in that directory. `bound` holds the addresses of the client listeners.
 pub(super) async fn enter(
     config: &mut Config,
     locked: LockedDir,
@@ -90,8 +91,8 @@ fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
     let (_, records, _) = Journal::open(&overlay, Path::new(METADATA_DIR), "metadata", options).ok()?;
     let mut replay = Replay::new(Local::default());
     records.iter().try_for_each(|record| replay.feed(record)).ok()?;
-    // An empty journal next to partition logs means that the journal was lost. Do not mistake that for an empty
-    // cluster.
+    // An empty metadata journal although partition logs exist means that the journal was lost. Return `None` in that
+    // case, so that the directory is not mistaken for that of an empty cluster.
     Some(replay.restore().ok()?.image).filter(|image| image.epoch() > 0 || !has_logs)
 }
 
@@ -99,10 +100,11 @@ fn registration(image: &Image, directory: DirectoryId) -> Option<&Broker> {
     image.brokers().values().find(|broker| broker.directory == directory)
 }
 
-/// Abandons this directory's cluster if the broker founded it alone, it has no topics, and the seeds belong to another
-/// cluster or have the original of which this directory is a copy (membership J9).
+/// Abandons this directory's cluster if the broker founded it alone and it has no topics (membership J9).
 ///
-/// Returns the directory's new, clusterless state in that case, and `None` if the broker keeps its cluster.
+/// It does so only if the seeds (the brokers in `--join`) belong to another cluster, or if this directory is a copy of
+/// one in their cluster. Returns the directory's new state, without a cluster, or `None` if the broker keeps its
+/// cluster.
 async fn give_up_false_start(
     config: &Config,
     disk: &dyn Disk,
@@ -178,8 +180,8 @@ fn settle_id(config: &mut Config, identity: &Identity, registered: Option<&Broke
         Some(stored) if joined.is_some() => {
             Err(StartError::WrongBroker { path: config.absolute_data_dir(), stored, configured })
         }
-        // Either the ids agree, or the configured id differs from the one registered in the metadata journal. The
-        // journal's replay reports that mismatch later.
+        // Either the stored and configured ids agree, or only the metadata journal has a different id. That mismatch is
+        // reported later, when the journal is replayed.
         _ => Ok(()),
     }
 }

@@ -1,7 +1,8 @@
-//! Runs the state machines that contact the seeds (the addresses in `--join`) before the broker starts. They send
-//! knocks: single request-response exchanges between brokers that have no session.
+//! Runs the state machines that contact the seeds (the addresses in `--join`) before the broker starts.
 //!
-//! They run inside the startup task, so a signal can cancel them at any moment.
+//! They send knocks. A knock is a single request with its response, between brokers that have no session.
+//!
+//! The state machines run inside the startup task, so a signal can cancel them at any moment.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -48,7 +49,8 @@ pub(super) async fn join(
             let mut effects = Vec::new();
             joiner.borrow_mut().step(clock.now(), event, &mut effects);
             // `JoinEffect::Name` stores which broker this one has chosen as the cluster's founder. That choice must be
-            // durable before another broker learns of it. This loop never yields, so no request is answered in between.
+            // durable before another broker learns of it. The `for` loop below never yields, so no other broker's
+            // request is answered until the choice is stored.
             for effect in effects {
                 match effect {
                     JoinEffect::Knock { token, to, knock } => knocks.push(async move {
@@ -93,8 +95,10 @@ pub(super) async fn ask_seeds(config: &Config, port: &PeerPort, loner: &Loner) -
     answering(config, port, |_| Some(loner.answer()), ask).await
 }
 
-/// Runs `work`, and meanwhile answers other brokers' knocks (join requests) with `answer`. Connections that arrive
-/// afterwards wait in the socket's backlog until the started broker accepts them.
+/// Runs `work`, and meanwhile uses `answer` to answer other brokers' knocks (join requests).
+///
+/// Connections that arrive after `work` has ended wait in the socket's backlog until the broker has started and accepts
+/// them.
 async fn answering<T>(
     config: &Config,
     port: &PeerPort,

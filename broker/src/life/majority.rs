@@ -52,8 +52,8 @@ async fn watch(shared: Arc<ServerState>) {
 /// Waits until this broker has registered and its cluster is open, that is, a majority of the founding brokers has
 /// joined.
 ///
-/// Clients would otherwise see an empty cluster, or one that may still be abandoned in favor of another cluster founded
-/// at the same time (membership J8).
+/// If clients were served earlier, they could see an empty cluster. They could also write to a cluster that is then
+/// abandoned in favor of another one founded at the same time (membership J8).
 pub(super) async fn until_open(shared: &ServerState) {
     let mut reminder = Reminder::new(shared.clock.instant());
     loop {

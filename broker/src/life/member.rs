@@ -26,7 +26,8 @@ use crate::server_state::{Expulsion, ServerState};
 /// How often the broker checks for missing sessions and for its removal.
 const TICK: Duration = Duration::from_millis(100);
 
-/// The state shared by the task that answers knocks (`serve`) and the task that sends them (`greet`).
+/// The state shared by the task that answers join requests and address announcements (`serve`) and the task that sends
+/// announcements (`greet`).
 struct Door {
     shared: Arc<ServerState>,
     keys: Keys,

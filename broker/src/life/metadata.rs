@@ -29,8 +29,8 @@ pub(super) fn open(
 ) -> Result<(MetadataStore, Journal), StartError> {
     let data_dir = &entered.data_dir;
     let disk: &Arc<dyn Disk> = data_dir.disk();
-    // A missing journal may also be created if the write-ahead log has no partitions yet: the very first start may have
-    // been interrupted before it created the journal.
+    // Create a missing journal in a fresh data directory, and also if the write-ahead log has no partitions yet. In the
+    // second case, the very first start may have been interrupted before it created the journal.
     let create = data_dir.is_fresh() || wal.partitions().next().is_none();
     let options = JournalOptions { create, ..JournalOptions::default() };
     disk.create_dir(Path::new(METADATA_DIR))?;
@@ -94,7 +94,8 @@ fn check_reach(config: &Config, entered: &Entered, image: &Image) -> Result<(), 
 /// Returns the acceptors (the voters of the metadata log) if this broker needs a cluster file to reach them, and `None`
 /// otherwise.
 ///
-/// Once the upgrade is finalized, the journal holds all addresses and no file is needed (membership J13).
+/// Once the upgrade to this release is finalized, the metadata journal holds all brokers' addresses. No cluster file is
+/// needed from then on (membership J13).
 fn deciders_without_address(image: &Image, me: BrokerId) -> Option<Vec<BrokerId>> {
     let mut deciders: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
     deciders.sort_unstable();

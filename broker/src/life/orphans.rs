@@ -39,10 +39,11 @@ pub(crate) fn find(disk: &dyn Disk, image: &Image, wal: &Wal, me: ReplicaKey) ->
     Ok(Orphans::find(image, &remembered, &found, me))
 }
 
-/// Durably drops the orphans from the write-ahead log.
+/// Durably drops the orphans (partitions left over from an interrupted deletion or reassignment) from the write-ahead
+/// log.
 ///
-/// Also removes the data of retired replicas (those reassigned away from this broker). That cannot be left to the
-/// background, since their partitions may be assigned to this broker again once it is serving.
+/// Also removes the data of retired replicas (those reassigned away from this broker). This removal cannot run in the
+/// background: once the broker is serving, the same partitions may be assigned to it again.
 ///
 /// # Errors
 /// Fails if the write-ahead log cannot be written; the caller must then remove no directory. Also fails if the data of

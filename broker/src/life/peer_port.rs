@@ -19,8 +19,8 @@ pub(crate) struct PeerPort {
     pub(crate) address: PeerAddress,
 }
 
-/// Binds the peer port; `None` if it is turned off. `bound` are the client listeners, and `registered` is the port of
-/// the broker's last registration.
+/// Binds the peer port; `None` if it is turned off. `bound` holds the addresses of the client listeners. `registered`
+/// is the peer port that the broker last registered, which is tried first by default.
 ///
 /// # Errors
 /// A configured address cannot be bound. It is no error if the default port is in use: any free port is bound instead,
@@ -74,7 +74,8 @@ fn first_free(own: &ListenerAddress, ports: &[u16]) -> io::Result<(TcpListener, 
 
 /// Binds the first of `addresses` that exists on this machine, and fails if that address is in use.
 ///
-/// Trying the next one would let two brokers share a name and port, such as `localhost:9792` over IPv4 and IPv6.
+/// If it went on to the next address, two brokers could share one name and port. For example, one could have
+/// `localhost:9792` over IPv4 and the other over IPv6.
 fn bind_any(addresses: &[SocketAddr]) -> io::Result<TcpListener> {
     let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host has no address");
     for address in addresses {

@@ -30,8 +30,9 @@ const GENERATION: u32 = 0;
 /// The number of keepalives per session timeout.
 const KEEPALIVES: u32 = 4;
 
-/// The recorded process starts (incarnation and nonce) of this broker and its peers. They are copied out of the
-/// write-ahead log before the storage threads take ownership of that log.
+/// The recorded process starts of this broker and its peers, each as a start counter (incarnation) and a random nonce.
+///
+/// They are copied out of the write-ahead log before the storage threads take ownership of that log.
 pub(crate) struct Identity {
     cluster_id: String,
     directory: DirectoryId,

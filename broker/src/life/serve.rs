@@ -1,7 +1,7 @@
 //! Starts a broker in a safe order, serves, and stops it.
 //!
 //! ```text
-//! lock the data directory -> bind listeners -> join a cluster (a blank directory with seeds)
+//! lock the data directory -> bind listeners -> join a cluster (if `--join` is set and the directory has none)
 //! -> write-ahead log (this start's Boot record is durable) -> replay the metadata -> storage threads -> arbiters
 //! -> sessions with other brokers -> register, open the logs, elect -> accept connections
 //! ```
@@ -183,7 +183,8 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     Ok((Running { shared, accepting, http, arbiters, storage, peers, data_dir }, banner))
 }
 
-/// Creates the state of the client connections. `replayed` and `contacts` supply the addresses of the other brokers.
+/// Creates the state that all client connections share. The other brokers' addresses come from `replayed`, the stored
+/// metadata, and from `contacts`, which were learned while joining.
 fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: Vec<Contact>) -> FrontState {
     let log_dir = config.absolute_data_dir().display().to_string();
     let settings = Arc::new(Settings::new(&config.broker, incarnation, log_dir));

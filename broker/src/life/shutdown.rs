@@ -5,8 +5,8 @@
 //! -> close the sockets to other brokers -> stop replicas (flush) -> stop storage threads -> clean-shutdown marker -> stop arbiters
 //! ```
 //!
-//! Clients learn the new leaders before their connections are closed. Followers keep fetching until the peer sockets
-//! are closed. If they stopped earlier, their leaders on other brokers would keep waiting for them.
+//! Clients learn the new leaders before their connections are closed. This broker's followers keep fetching until the
+//! peer sockets are closed. If they stopped earlier, the leaders on other brokers would keep waiting for them.
 //!
 //! Another Ctrl-C ends the process at once; the next start then recovers as after a crash.
 
@@ -33,8 +33,10 @@ const DRAIN: Duration = Duration::from_secs(2);
 const HAND_OVER: Duration = Duration::from_secs(5);
 
 /// How long a stopping broker keeps answering clients after handing over its leaderships, to redirect them to the new
-/// leaders. Common clients pause for 0.1 to 5 seconds after a closed connection, but follow a redirect at once. Active
-/// producers and consumers send a request within this time.
+/// leaders.
+///
+/// Common clients pause for 0.1 to 5 seconds after a closed connection, but follow a redirect at once. This time is
+/// long enough for active producers and consumers to send a request and be redirected.
 const REDIRECT: Duration = Duration::from_secs(1);
 
 /// How often to check whether clients are still connected.
@@ -113,7 +115,8 @@ async fn without_clients(shared: &ServerState) {
 
 /// Sends the last messages of the replicas, such as leader resignations, then closes the peer sockets.
 async fn close_peers(shared: &ServerState, peers: PeerThread) {
-    // `Sample` serves as a barrier: an arbiter that has handled it has already sent its replicas' messages.
+    // `Parcel::Sample` normally asks for metrics, but here it only serves as a barrier. Once an arbiter has handled it,
+    // that arbiter has already passed on its replicas' messages.
     let sent = everywhere(shared, DRAIN_PEERS, Parcel::Sample).await;
     let drained = everywhere(shared, DRAIN_PEERS, Parcel::DrainSessions).await;
     let closed = actix_rt::task::spawn_blocking(move || peers.stop()).await.is_ok();
@@ -132,7 +135,8 @@ fn marked(data_dir: &DataDir) -> bool {
     }
 }
 
-/// Sends a parcel to every arbiter and waits until all have handled it. Returns `false` if `limit` expires first.
+/// Sends the message that `parcel` builds to every arbiter, and waits until all have handled it. Returns `false` if
+/// `limit` expires first.
 async fn everywhere(shared: &ServerState, limit: Duration, parcel: impl Fn(Countdown) -> Parcel) -> bool {
     let (pending, done) = countdown();
     send_to_all(shared, || parcel(pending.clone()));

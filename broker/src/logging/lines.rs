@@ -37,8 +37,10 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Starts the writer thread. `out` writes one line, and adds the number of bytes written to its second argument.
-    /// `report` is called with the number of lost lines once writing works again.
+    /// Starts the writer thread.
+    ///
+    /// `out` writes one line, and adds the number of bytes written to its second argument. After lines were lost,
+    /// `report` is called with their number as soon as writing works again.
     ///
     /// # Errors
     /// The thread cannot be spawned.

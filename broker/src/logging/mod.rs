@@ -90,8 +90,8 @@ const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 /// error for each invalid request. `log.level` can override them.
 const HTTP_SERVER: &str = "actix_server=warn,actix_http::h1::dispatcher=off";
 
-/// These crates inherit the log level of `millrace_node` unless the filter names them. That keeps filters written for
-/// release 0.1 working, where their code was part of `millrace_node`.
+/// These crates inherit the log level of `millrace_node` unless the filter names them. In release 0.1 their code was
+/// part of `millrace_node`, and filters written for that release must keep working.
 const ONCE_IN_NODE: [&str; 2] = ["millrace_cluster", "millrace_replica"];
 
 /// Returns the filter for `log.level`.
@@ -116,8 +116,10 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     EnvFilter::try_new(text).map_err(|error| error.to_string())
 }
 
-/// Installs a hook that logs a panic on any thread and then aborts the process. A core that panicked may have broken
-/// its invariants, and other actors would wait forever for its answers.
+/// Installs a hook that logs a panic on any thread and then aborts the process.
+///
+/// The process cannot go on: an actor that panicked may have broken its invariants, and other actors would wait forever
+/// for its answers.
 pub(crate) fn abort_on_panic() {
     panic::set_hook(Box::new(|info| {
         tracing::error!(panic = %info, "a thread has panicked; the process ends");

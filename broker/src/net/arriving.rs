@@ -81,7 +81,8 @@ impl Arriving {
         self.bound
     }
 
-    /// Updates the total when one connection's complete but unanswered requests change from `before` to `after` bytes.
+    /// Updates the broker's total of complete but unanswered request bytes. One connection's part of that total changes
+    /// from `before` to `after`.
     pub(crate) fn exchange_in_flight(&self, before: usize, after: usize) {
         let counted = |bytes: usize| if bytes < SMALL { 0 } else { bytes };
         let (before, after) = (counted(before), counted(after));
@@ -96,7 +97,7 @@ impl Arriving {
         self.bytes().saturating_add(self.in_flight.load(Ordering::Relaxed)) >= self.bound
     }
 
-    /// Updates the received bytes of a connection's request.
+    /// Records that a connection has received `arrived` bytes of its request, and still lacks `missing` bytes.
     fn note(&self, connection: u64, arrived: usize, missing: usize, now: Instant) {
         let mut requests = self.requests.lock();
         let begun = requests.begun.entry(connection).or_insert(Begun { arrived: 0, missing, moved: (now, 0) });
@@ -162,8 +163,8 @@ impl Arrival {
         Self { all, connection, arrived: 0 }
     }
 
-    /// Shares the socket with `HangUps`, so that other threads can close the connection. This replaces the duplicate
-    /// descriptor that `HangUps` has held since the accept.
+    /// Shares the socket with `HangUps`, the table through which other threads can close the connection. The table then
+    /// drops the duplicate descriptor that it has held since the connection was accepted.
     pub(super) fn share_socket(&self, stream: Arc<tokio::net::TcpStream>) {
         self.all.hang_ups.share(self.connection, stream);
     }

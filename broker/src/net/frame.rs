@@ -2,8 +2,10 @@
 //!
 //! Each connection has one buffer, initially of [`FIRST_ROOM`] bytes. Frames are slices of this buffer, and their
 //! memory is reused once they are dropped. The buffer grows as bytes arrive, so a hostile client cannot force a large
-//! allocation just by announcing a large length. As an exception, once a client has sent [`READ_ROOM`] bytes of a
-//! single frame, up to [`TRUSTED_LENGTH`] bytes are allocated in advance.
+//! allocation just by announcing a large length.
+//!
+//! There is one exception. Once a client has sent [`READ_ROOM`] bytes of a single frame, memory for its frames is
+//! allocated in advance, up to [`TRUSTED_LENGTH`] bytes.
 
 use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
@@ -76,8 +78,9 @@ impl FrameReader {
     }
 
     /// From now on, allocates each frame's whole buffer as soon as its length is known, up to the maximum frame size.
-    /// The pages use no physical memory until bytes arrive. Growing the buffer instead would block the reading thread
-    /// while it copies long frames.
+    ///
+    /// This is cheap, since the pages use no physical memory until bytes arrive. Growing the buffer step by step would
+    /// copy long frames, and block the reading thread meanwhile.
     pub(crate) fn trust(&mut self) {
         self.trusts = true;
     }

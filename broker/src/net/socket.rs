@@ -185,7 +185,7 @@ impl Socket {
         }
     }
 
-    /// Requests that the actor calls [`Socket::take_sweep`] in its next turn.
+    /// Marks an idle check (sweep) as due. The actor performs it in its next turn, by calling [`Socket::take_sweep`].
     pub(crate) fn sweep_requested(&self) {
         self.sweep.set(true);
     }

@@ -1,4 +1,4 @@
-//! Lets the broker send requests to its own cores, without a socket.
+//! Lets the broker send Kafka requests to itself, without a socket.
 //!
 //! The HTTP interface is built on Kafka requests, so that each operation has only one implementation. Each request is
 //! encoded as a frame and sent to an arbiter, which serves it like a request on a new client connection.
@@ -29,7 +29,7 @@ pub(crate) enum LocalError {
     /// The request cannot be encoded, or the response not decoded.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The core closed the connection instead of answering.
+    /// The broker refused the request: it closed the in-process connection instead of answering.
     #[error("the broker refused the request")]
     Refused,
     /// The broker is too busy, or stopping.

@@ -10,8 +10,8 @@ use tokio::sync::oneshot;
 use crate::inbox::parcel::{OwnCommand, Parcel};
 use crate::server_state::ServerState;
 
-/// How long to wait for the result. The metadata log's own timeout is shorter, so callers normally get its error, which
-/// names the cause.
+/// How long to wait for the result. The metadata log has a shorter timeout of its own, so it normally fails first.
+/// Callers then get the metadata log's error, which names the cause.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Submits `command` to the metadata store and waits for its result. After a success, this broker's copy of the

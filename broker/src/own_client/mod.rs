@@ -1,5 +1,5 @@
-//! Clients for the broker's own requests: one in-process, to its own cores, and one to the other brokers of the
-//! cluster.
+//! Clients for the requests that the broker itself makes: in-process to this broker, or over the network to the other
+//! brokers of the cluster.
 
 mod codec;
 pub(crate) mod local;

@@ -50,8 +50,8 @@ pub(super) struct Datagrams {
     socket: UdpSocket,
     local: SocketAddr,
     keys: Keys,
-    /// A hash of the cluster id, and the keys derived from that id, which are used if there is no key file. Set on
-    /// first use, because a new cluster has no id yet when the socket is bound.
+    /// A hash of the cluster id, and fallback keys derived from that id for use when there is no key file. Set on first
+    /// use, because a new cluster has no id yet when the socket is bound.
     cluster: OnceCell<(ClusterTag, Arc<KeyRing>)>,
     lookups: RefCell<BTreeMap<BrokerId, Lookup>>,
     next_warning: Cell<Instant>,
@@ -93,8 +93,8 @@ impl Datagrams {
         Some((*tag, self.keys.current().unwrap_or_else(|| Arc::clone(keyless))))
     }
 
-    /// Protects a payload with the cluster key and sends it. Drops it rather than wait, since gossip repeats all
-    /// important information.
+    /// Protects a payload with the cluster key and sends it. If it cannot be sent at once, it is dropped. That is
+    /// harmless, since gossip repeats all important information.
     pub(super) fn send(&self, io: &Io, to: BrokerId, payload: &[u8]) {
         if io.is_mute() {
             return;

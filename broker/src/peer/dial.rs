@@ -16,10 +16,12 @@ use super::names::Known;
 use super::thread::Io;
 use crate::net::frame::FrameReader;
 
-/// The connect timeout. It equals the time that the sessions core waits for a connection attempt.
+/// The connect timeout. The sessions actor, which requests the connections, gives up on an attempt after the same time.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Connects to a broker, reports the result to the sessions, and serves the connection.
+/// Connects to a broker, reports the result to the sessions actor, and serves the connection.
+///
+/// `shard` says which of the parallel connections to that broker this is, and `attempt` numbers the tries.
 pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) {
     let address = io.address_of(broker);
     let connected = match &address {

@@ -35,7 +35,7 @@ impl Ends {
 
     /// Stops watching a connection that has ended.
     pub(super) fn remove(&self, link: LinkId) {
-        // Binding the removed entry delays closing its descriptor until the lock is released.
+        // Keep the removed entry in a variable, so that its descriptor is closed only after the lock is released.
         let _second = self.links.lock().remove(&link);
     }
 

@@ -1,9 +1,11 @@
 //! The queues between the actor of the sessions and the thread of the peer sockets.
 //!
-//! Neither side blocks on the other. The [`SocketQueue`] stays short, since flow control lets the sessions actor queue
-//! at most one send window plus one frame per connection. If the queue fills up anyway, a further frame is dropped and
-//! its connection is reset. [`Arrivals`] are limited by a memory budget per connection: when that is used up, reading
-//! pauses until the actor catches up.
+//! Neither side blocks on the other. The [`SocketQueue`] carries outgoing frames. It stays short, since flow control
+//! lets the sessions actor queue at most one send window plus one frame per connection. If the queue fills up anyway,
+//! each further frame is dropped and its connection is reset.
+//!
+//! [`Arrivals`] carries incoming frames, which are limited by a memory budget per connection. When a connection's
+//! budget is used up, reading from it pauses until the actor catches up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,7 +20,7 @@ use tokio::sync::Notify;
 use crate::inbox::Inbox;
 use crate::metrics::GOSSIP_UNSENT;
 
-/// Once this many socket effects are queued, each further write is dropped and its connection is reset.
+/// Once this many socket operations are queued, each further write is dropped and its connection is reset.
 pub(crate) const SOCKET_QUEUE_BOUND: usize = 65_536;
 
 /// The most datagrams that wait in each direction. Further ones are dropped, as a network would drop them.
@@ -206,13 +208,14 @@ impl Arrivals {
         std::mem::take(&mut self.datagrams.lock())
     }
 
-    /// Records that bytes have arrived. This wakes no arbiter, so that keepalives cost an idle broker little.
+    /// Records that bytes have arrived from `broker` at the time `at`. This does not wake the sessions actor, so that
+    /// keepalives cost an idle broker little.
     pub(crate) fn progress(&self, connection: LinkId, broker: BrokerId, at: Instant) {
         self.waiting.lock().progress.insert(connection, (broker, at));
     }
 
-    /// Takes all queued events, in order. The last-receive times of the connections come first, since a later event may
-    /// close a connection.
+    /// Takes all queued events, in order. They are preceded by one event per connection that says when it last received
+    /// bytes. Those must come first, since a queued event may close the connection.
     pub(crate) fn take(&self) -> impl Iterator<Item = Arrival> {
         let Waiting { arrivals, progress } = std::mem::take(&mut *self.waiting.lock());
         let progress = progress.into_iter().map(|(connection, (broker, at))| {

@@ -1,5 +1,5 @@
-//! The socket I/O of a knock: a single request to a broker without a session, to join its cluster or announce an
-//! address.
+//! The socket I/O of a knock. A knock is a single request between two brokers that have no session, either to join a
+//! cluster or to announce an address.
 //!
 //! Each knock uses its own connection and four frames: opening, challenge, request and answer. `millrace_cluster::join`
 //! makes all decisions.
@@ -22,7 +22,8 @@ use super::dial::is_itself;
 use crate::config::Keys;
 use crate::random;
 
-/// The time limit for connecting, and for each frame except the answer, which may have to wait for the metadata log.
+/// The time limit for connecting, and for each frame of the exchange. The answer frame gets more time, since the other
+/// broker may have to wait for the metadata log.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The time limit for a DNS lookup. It is long because the system's resolver waits five seconds before it tries the
@@ -36,10 +37,10 @@ pub(crate) const ADMISSION: Duration = Duration::from_secs(4);
 /// If a host name resolves to several addresses, at most this many are contacted.
 const MAX_ADDRESSES: usize = 16;
 
-/// The most knocks that a broker answers at once.
+/// The most knocks (join requests and address announcements) that a broker answers at once.
 pub(crate) const MAX_KNOCKS: usize = 128;
 
-/// An accepted connection, with the first frame of its knock.
+/// An accepted connection that carries a join request or address announcement, with the first frame read from it.
 pub(crate) type Knocking = (std::net::TcpStream, Bytes);
 
 /// Why a request to another broker (a knock) got no answer. In the messages, "it" is the other broker.
@@ -65,7 +66,7 @@ enum Failure {
     Loopback(PeerAddress),
 }
 
-/// Sends `knock` to every address of `to`, and returns the answers.
+/// Sends `knock`, a join request or address announcement, to every IP address of `to`, and returns the answers.
 pub(crate) async fn knock(keys: &Keys, to: &PeerAddress, knock: &Knock) -> Answers {
     let found = timeout(LOOKUP, lookup_host((to.host.as_str(), to.port))).await;
     let found = found.map_err(|_late| "the name server has not answered in time".to_owned())?;
@@ -113,8 +114,10 @@ async fn call(keys: &Keys, address: SocketAddr, knock: &Knock) -> Result<Answer,
     Ok(exchange.read_answer(answer)?)
 }
 
-/// Answers the knock on an accepted connection. `first` is its first frame, if that was read already. Connections that
-/// begin with another frame are closed.
+/// Answers the join request or address announcement (knock) on an accepted connection.
+///
+/// `first` is its first frame, if that was read already. A connection that begins with any other kind of frame is
+/// closed.
 pub(crate) async fn serve(
     keys: &Keys,
     mut stream: TcpStream,

@@ -30,8 +30,10 @@ use crate::net::frame::FrameReader;
 /// How long a closing connection may take to send its queued frames.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The limit on unsent bytes in the kernel's socket buffer. The sessions actor counts those bytes as sent, so on a slow
-/// network a larger buffer would hide seconds of delay from it.
+/// The limit on unsent bytes in the kernel's socket buffer.
+///
+/// The sessions actor counts those bytes as already sent. With a larger buffer on a slow network, frames could wait
+/// there for seconds without the actor noticing.
 const UNSENT_BYTES: u32 = 256 << 10;
 
 /// The writer checks for a due keepalive after this many bytes, or after one longer frame.
@@ -160,8 +162,8 @@ impl Link {
 
     /// Passes received frames to the sessions actor, starting with any already buffered in `reader`.
     ///
-    /// Keepalives are not passed on, except as the connection's first frame. The actor does not need them, because
-    /// every read is already reported to it as a sign of life, even in the middle of a long frame.
+    /// A keepalive is passed on only if it is the connection's first frame. The actor does not need the others: every
+    /// read is already reported to it as a sign of life, even in the middle of a long frame.
     async fn reading(&self, io: &Io, mut read: ReadHalf<'_>, mut reader: FrameReader) -> io::Result<()> {
         reader.limit(MAX_FRAME);
         reader.trust();
@@ -249,8 +251,9 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, millis)?)
 }
 
-/// Returns the next frame, or `None` if it is incomplete. The length is validated before memory is allocated. `greeted`
-/// is false while waiting for the hello, which has a smaller size limit.
+/// Returns the next frame, or `None` if it is incomplete. The length is validated before memory is allocated.
+///
+/// `greeted` is false until the connection's first frame, the hello, has arrived. That frame has a smaller size limit.
 pub(super) fn next_frame(reader: &mut FrameReader, greeted: bool) -> io::Result<Option<Bytes>> {
     let invalid = |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
     if let Some(prefix) = reader.prefix() {

@@ -18,11 +18,13 @@ use crate::net::frame::FrameReader;
 /// The time limit for a new connection to send its first frame, the hello.
 const GREETING: Duration = Duration::from_secs(2);
 
-/// The maximum number of connections without a hello; further ones are closed.
+/// The maximum number of connections that have not yet sent their first frame, the hello. Further ones are closed.
 const GREETING_MAX: usize = 128;
 
-/// The maximum number of accepted connections that have sent their hello; new connections beyond it are closed. The
-/// sessions actor keeps only one connection per peer and shard.
+/// The maximum number of accepted connections that have sent their first frame, the hello. New connections beyond this
+/// limit are closed.
+///
+/// Normally there are far fewer: the sessions actor keeps only a small, fixed number of connections per peer.
 const ACCEPTED_MAX: usize = 4_096;
 
 /// How long accepting pauses when the process has no descriptor left.

@@ -1,8 +1,10 @@
 //! Resolves the host names of other brokers.
 //!
 //! If the first name server is down, a lookup takes longer than the connect timeout. So a lookup continues after its
-//! connection attempt has given up, and the result is cached for later attempts. Each name has at most one lookup in
-//! progress, and there is a thread for each name, so a slow lookup does not delay connections to other brokers.
+//! connection attempt has given up, and the result is cached for later attempts.
+//!
+//! Each name has at most one lookup in progress, on a thread of its own. So a slow lookup does not delay connections to
+//! other brokers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

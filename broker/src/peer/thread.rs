@@ -1,4 +1,4 @@
-//! The thread of the peer sockets. It carries out the socket effects of the sessions.
+//! The thread of the peer sockets. It connects, writes and closes them as the sessions actor requests.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -96,14 +96,14 @@ impl Io {
     }
 
     /// The peer address of `broker`. An address in the cluster file overrides the one that the broker announced, since
-    /// it may name a relay or another interface.
+    /// the file may deliberately name a relay or another interface.
     pub(super) fn address_of(&self, broker: BrokerId) -> Option<PeerAddress> {
         let listed = self.members.as_ref().and_then(|members| members.load().address(broker).cloned());
         listed.or_else(|| self.directory.contacts().get(broker)?.address.to_string().parse().ok())
     }
 
     /// Called when the other broker has closed a connection. Client requests for partition leaders then wait until the
-    /// sessions actor has handled the close.
+    /// sessions actor has handled the close, so that they are not told of a dead leader.
     pub(super) fn note_disconnect(&self, broker: BrokerId) {
         self.directory.note_disconnect(self.clock.instant(), broker);
     }

@@ -109,8 +109,8 @@ fn partitions(data_dir: &DataDir) -> Result<BTreeSet<TopicPartition>, DiskError>
 
 fn log(data_dir: &DataDir, wal: &Wal, partition: TopicPartition, config: &LogConfig, report: &mut Report) {
     let clean = data_dir.was_clean() || wal.starts().same_boot();
-    // A partition without an entry in the write-ahead log has no acknowledged records to lose. So treat it as cleanly
-    // stopped, as broker startup does.
+    // A partition without an entry in the write-ahead log has no acknowledged records to lose. So treat the partition
+    // as cleanly stopped, as broker startup does.
     let unknown = Known { clean: true, ..Known::default() };
     let known = wal.partition(partition).map_or(unknown, |state| Known::from_state(state, clean));
     let dir = partition_dir(partition);

@@ -39,7 +39,7 @@ impl Report {
         self.findings.extend(check.findings);
     }
 
-    /// Adds a finding if recovery of the journal `name` in `dir` would truncate its last record.
+    /// Adds a finding if a starting broker would truncate the last record of the journal `name` in `dir`.
     pub(super) fn add_journal(&mut self, dir: &str, name: &str, report: &JournalReport) {
         let Some(position) = report.truncated_at else { return };
         self.findings.push(Finding {

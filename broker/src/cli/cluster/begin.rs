@@ -19,8 +19,8 @@ use crate::signals::Signals;
 /// A request was refused, an operation was cancelled, or no broker answers any more.
 pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bool) -> CliResult {
     let status: ClusterStatus = flags.ask("GET", "cluster/status", None)?;
-    // Send the request about the broker that serves these requests last. If that broker has no partitions, its removal
-    // makes it exit at once, and it could not take the remaining requests.
+    // One of the requests may concern the broker that this command talks to. Send that request last: if that broker has
+    // no partitions, it exits as soon as it is removed, and could not take the remaining requests.
     wanted.sort_by_key(|one| (one.broker == Some(status.broker_id), one.broker));
     wanted.dedup();
     if wanted.len() > 1 {

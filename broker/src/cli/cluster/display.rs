@@ -82,8 +82,8 @@ fn bar(operation: &Operation) -> ProgressBar {
 fn draw(bar: &ProgressBar, operation: &Operation) {
     let left = operation.progress.as_ref().map(|progress| progress.partitions_left);
     if let Some(left) = left.or_else(|| (operation.state == OperationState::Done).then_some(0)) {
-        // Never shrink the bar's total. `moved + left` can fall, because a drain does not count `moved`, and because
-        // the two numbers are sampled at different times.
+        // The bar's total is `moved + left`, but never let it shrink. That sum can fall for two reasons: a drain does
+        // not count `moved`, and the two numbers are sampled at different times.
         let length = operation.moved.saturating_add(left).max(bar.length().unwrap_or(1));
         bar.update(|state| {
             state.set_len(length);

@@ -23,11 +23,12 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// The seconds that a poll waits for the admin interface before it asks another broker.
 const POLL_SECONDS: u64 = 2;
 
-/// The brokers that can report on an operation.
+/// Polls the progress of operations: from the admin interface, or from the other brokers while that does not answer.
 pub(super) struct Follower<'a> {
     flags: &'a AdminFlags,
     cluster_id: &'a str,
-    /// The other brokers' addresses for clients. The first one is asked, and moves to the end if it fails.
+    /// The Kafka listener addresses of the other brokers. The first address is asked; if that fails, it moves to the
+    /// end.
     others: VecDeque<&'a str>,
 }
 
@@ -69,7 +70,8 @@ impl<'a> Follower<'a> {
         let flags = self.flags.within(POLL_SECONDS);
         let asked = tokio::task::spawn_blocking(move || flags.ask::<Vec<Operation>>("GET", "cluster/operations", None));
         let answer = asked.await.map_err(|error| error.to_string())?;
-        // Keep only the error's first line. The rest is advice on finding a broker, but this command has found one.
+        // Keep only the error's first line. The rest explains how to set `--admin`, which is misleading here: that
+        // address has already answered once.
         let listed = answer.map_err(|error| error.to_string().lines().next().unwrap_or_default().to_owned())?;
         let key = |one: &Operation| (one.number, one.kind, one.broker);
         let find = |old: &Operation| listed.iter().find(|new| key(new) == key(old)).cloned();

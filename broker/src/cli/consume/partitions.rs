@@ -18,7 +18,7 @@ pub(super) const NOT_ALL_READ: &str = "not all records were read";
 /// The partitions without a connection to a leader, each with the reason.
 type Unreached = BTreeMap<TopicPartition, ClientError>;
 
-/// The partitions that the command reads. All times are relative to the start of the command.
+/// The partitions that the command reads. All times here are measured from the moment the command started.
 pub(super) struct Partitions {
     topic: Arc<str>,
     selected: BTreeSet<i32>,
@@ -30,7 +30,7 @@ pub(super) struct Partitions {
 struct Leaderless {
     since: Duration,
     cause: ClientError,
-    /// Whether the partition has had no leader since the start, so that reading has not begun.
+    /// Whether the partition has had no leader since the command started, so that reading has not begun.
     is_postponed: bool,
     is_reported: bool,
 }
@@ -63,7 +63,7 @@ impl Partitions {
         }
     }
 
-    /// Whether the partition has had no leader since the start.
+    /// Whether the partition has had no leader since the command started.
     pub(super) fn is_postponed(&self, number: i32) -> bool {
         self.leaderless.get(&number).is_some_and(|one| one.is_postponed)
     }

@@ -57,7 +57,8 @@ pub(super) struct Run<'a> {
     /// The end offsets of the partitions that are not fully read yet; `None` without `--exit-at-end`.
     unread: Option<BTreeMap<i32, i64>>,
     printer: Printer,
-    /// The records of the last poll, each with the output position at which its text ends.
+    /// The records of the last poll, each with the number of bytes of total output up to the end of its text. A record
+    /// counts as printed once that many bytes are written.
     given: Vec<(ConsumerRecord, u64)>,
     progress: Progress,
     polls: u64,
@@ -147,7 +148,8 @@ impl<'a> Run<'a> {
             return Ok(());
         }
         // Records may have arrived while the command waited for a leader, and starting at the current end offset would
-        // skip them. So count back from where the partitions ended when the command started.
+        // skip them. So find the offsets at which the partitions ended when the command started, and take those as the
+        // end.
         let late = match records_before_end(self.args).filter(|_| is_late) {
             Some(count) => Some(Range::before(&self.consumer, self.started, count, &partitions).await?.from),
             None => None,
@@ -245,8 +247,8 @@ impl<'a> Run<'a> {
         self.partitions.failure(&own).map_or(Ok(()), Err)
     }
 
-    /// Prints records until the `--max` limit or, with `--exit-at-end`, the end offsets. If the future is cancelled,
-    /// `self.given` still shows which polled records were not printed.
+    /// Prints records until the `--max` limit is reached or, with `--exit-at-end`, until the end offsets are. If the
+    /// future is cancelled, `self.given` still shows which polled records were not printed.
     pub(super) async fn print_all(&mut self) -> Result<(), CliError> {
         while self.left > 0 && !self.unread.as_ref().is_some_and(BTreeMap::is_empty) {
             let records = self.consumer.poll(POLL).await?;
@@ -385,8 +387,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Returns how many records before each partition's end the command starts reading. `None` if the start is not relative
-/// to the end, or with `--exit-at-end`.
+/// Returns how many records before each partition's end the command starts reading. Returns `None` with
+/// `--exit-at-end`, and if the starting position is not given relative to the end.
 fn records_before_end(args: &ConsumeArgs) -> Option<i64> {
     match args.offset {
         _ if args.from_beginning || args.exit_at_end => None,

@@ -127,8 +127,10 @@ fn last(count: i64, firsts: &Offsets, ends: &Offsets) -> Offsets {
     ends.iter().map(|(p, end)| (p.clone(), end.saturating_sub(count).max(first(p)))).collect()
 }
 
-/// Clamps `offset` to the offset range of each partition, with a warning if it is outside. Fails if it is beyond every
-/// end offset and the command reads no other partitions (`are_all`).
+/// Clamps `offset` to the offset range of each partition, and warns if it is outside a range.
+///
+/// Fails if `offset` is beyond every end offset and `are_all` is set, meaning that the command reads no other
+/// partitions.
 fn at(offset: i64, firsts: &Offsets, ends: &Offsets, are_all: bool) -> Result<Offsets, CliError> {
     let first = |partition| firsts.get(partition).copied().unwrap_or(0);
     let outside: Vec<String> = ends

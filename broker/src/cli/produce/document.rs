@@ -22,7 +22,8 @@ pub(super) fn read(line: &[u8], mut record: ProducerRecord) -> Result<ProducerRe
         serde_json::from_slice(line).map_err(|error| format!("no JSON object (column {})", error.column()))?;
     (record.key, record.value) = (bytes(&mut fields, "key")?, bytes(&mut fields, "value")?);
     let partition = take(&mut fields, "partition").map(|value| partition(&value)).transpose()?;
-    // A line with `offset` comes from `consume --json`, which always prints milliseconds.
+    // Refuse a timestamp that looks like seconds. A line with an `offset` field is exempt: it comes from `consume
+    // --json`, which always prints milliseconds.
     if let Some(number) = fields.get("timestamp").and_then(Value::as_i64)
         && SECONDS.contains(&number)
         && !fields.contains_key("offset")

@@ -111,8 +111,9 @@ fn is_stopped(input: BorrowedFd<'_>, stop: &io::PipeReader) -> io::Result<bool> 
     }
 }
 
-/// Returns the number of unread bytes buffered in a pipe or a terminal, which are still read after a stop. Returns 0
-/// for a regular file, since its unread lines are not lost when the command exits.
+/// Returns how many bytes are waiting in a pipe or a terminal. The command still reads those after a stop request.
+///
+/// Returns 0 for a regular file, since its unread lines are not lost when the command exits.
 fn written_by_now(input: BorrowedFd<'_>) -> usize {
     let is_file = fstat(input).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
     let waiting = if is_file { 0 } else { rustix::io::ioctl_fionread(input).unwrap_or(0) };

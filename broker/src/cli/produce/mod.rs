@@ -108,8 +108,8 @@ fn config(args: &ProduceArgs) -> ProducerConfig {
     config.max_block = config.client.api_timeout;
     config.delivery_timeout = config.client.api_timeout + config.linger;
     // Lift the client's size limits: the topic's max.message.bytes limits the record size, and `Run` bounds the bytes
-    // in flight. With acks=0 the limits stay. There the broker rejects an oversized record by closing the connection,
-    // which silently loses valid records too.
+    // in flight. With acks=0, keep the limits. In that mode the broker rejects an oversized record by closing the
+    // connection, which silently loses valid records too.
     if config.acks != Acks::None {
         config.max_request_size = input::REQUEST_MAX;
         config.buffer_memory = 2 * config.max_request_size;

@@ -24,7 +24,7 @@ const UNACKNOWLEDGED_MAX: usize = 100_000;
 /// acknowledge them within `--timeout`.
 const UNACKNOWLEDGED_BYTES_MAX: usize = 8 << 20;
 
-/// The maximum bytes of printed acknowledgements that are buffered while standard output is slow.
+/// Printed acknowledgements are buffered up to this many bytes. Beyond that, the command waits for standard output.
 const TEXT_MAX: usize = 1 << 20;
 
 /// The interval between checks whether records are waiting for a broker.
@@ -69,7 +69,8 @@ impl Run {
     pub(super) fn start(args: &ProduceArgs, producer: Producer) -> Result<Self, CliError> {
         let (input, output) = (std::io::stdin(), std::io::stdout());
         let size = rustix::fs::fstat(&input).ok().and_then(|stat| u64::try_from(stat.st_size).ok());
-        // Show progress only on a terminal that is not also used for typed input or for `--json` output.
+        // Show progress only if standard error is a terminal, and that terminal is used neither for typed input nor for
+        // `--json` output.
         let wanted =
             std::io::stderr().is_terminal() && !input.is_terminal() && !(args.connect.json && output.is_terminal());
         tokio::spawn(watch(producer.clone()));

@@ -29,11 +29,12 @@ pub(super) struct TopicFacts {
 /// The facts about one broker.
 #[derive(Debug, Clone, Default)]
 pub(super) struct BrokerFacts {
-    /// Whether the broker that builds the explanation has a session with this one. True for that broker itself.
+    /// Whether this broker has a session with the broker that builds the explanation. Also true if it is that broker.
     pub(super) has_session: bool,
     /// Its state according to gossip.
     pub(super) gossip: Option<Liveness>,
-    /// The brokers that this one has no session with; `None` if it did not answer the request for its state.
+    /// The brokers that this broker has no session with; `None` if this broker did not answer the request for its
+    /// state.
     pub(super) unreachable: Option<Vec<BrokerId>>,
     /// Whether an operation is removing it.
     pub(super) is_leaving: bool,
@@ -81,8 +82,8 @@ impl TopicFacts {
 }
 
 impl PartitionFacts {
-    /// Returns the known leader with the highest epoch. If a broker has reported its own state, other brokers' claims
-    /// that it leads are ignored.
+    /// Returns the known leader with the highest epoch. If a broker has reported its own state, only that report
+    /// counts: other brokers' claims that it leads are ignored.
     pub(super) fn leader(&self, topic: &TopicFacts) -> Option<Leader> {
         let named = self.reports.iter().filter_map(|(id, report)| {
             let broker = report.leader?;
@@ -102,8 +103,8 @@ impl PartitionFacts {
 
     /// Returns how many records `follower` is behind `leader`, or `None` if that is unknown.
     ///
-    /// If the follower has not reported, only the leader's maximum lag over all followers is known. That value is
-    /// returned if all other replicas report a smaller lag, since it must then be this follower's.
+    /// If the follower has not reported, only the leader's figure is known: the maximum lag among all its followers. If
+    /// all other replicas report a smaller lag, that maximum must be this follower's lag, and is returned.
     pub(super) fn lag(&self, leader: BrokerId, follower: BrokerId) -> Option<u64> {
         let led = self.reports.get(&leader)?;
         let behind = |report: &ReplicaReport| u64::try_from(led.log_end.saturating_sub(report.log_end)).unwrap_or(0);

@@ -38,7 +38,7 @@ pub(super) async fn gather(state: &State, image: &Image, topic: &Topic, numbers:
     let ids: BTreeSet<BrokerId> = assignments().flat_map(|(_, one)| one.involved()).chain([me]).collect();
     let gossip = |id: BrokerId| directory.observed().gossip(id).map(|gossip| gossip.liveness);
     // Also ask brokers that this one has no session with, unless gossip finds them down. The request goes to the client
-    // port, so an answer shows that the broker runs and only the peer connection is broken.
+    // port, not the peer port. So if such a broker answers, it runs, and only the peer connection is broken.
     let asked = ids.iter().copied().filter(|id| directory.is_reachable(*id) || gossip(*id) != Some(Liveness::Down));
     let answers = asked.map(|id| {
         let numbers = assignments().filter(|(_, one)| one.has_replica(id)).map(|(number, _)| number).collect();

@@ -1,7 +1,7 @@
 //! Explains in plain sentences why partitions are unavailable, under-replicated or slow.
 //!
-//! `gather.rs` collects facts from this broker and the others, so any broker explains any partition. The reasoning is
-//! a pure function of these facts.
+//! `gather.rs` collects facts from this broker and the others, so any broker can explain any partition. The explanation
+//! is a pure function of these facts.
 
 mod facts;
 mod findings;

@@ -79,8 +79,8 @@ impl Scene {
         (1..=4).filter(|other| *other != id).fold(self.silence(id), |scene, other| scene.cut(id, other))
     }
 
-    /// Makes all replicas report that there is no leader. Broker 4 still takes broker 1 for the leader, as long as it
-    /// has a session with broker 1.
+    /// Makes all replicas report that there is no leader. Broker 4, which builds the explanation, still believes that
+    /// broker 1 leads, unless it has lost its session with broker 1.
     fn depose(&mut self) -> &mut Self {
         self.partition.reports.values_mut().for_each(|report| (report.leader, report.in_sync) = (None, Vec::new()));
         if !self.broker(1).has_session {

@@ -51,8 +51,8 @@ fn check_voter(findings: &mut Findings<'_>, id: BrokerId) -> bool {
     }
     let has_fault = findings.name_faults(id).is_some();
     let Some(report) = partition.reports.get(&id) else { return !has_fault };
-    // A broker stays in `wiped` even after a leader has refilled its log, because the assignment keeps the old
-    // directory id. So only an empty log shows that the broker still waits for its records.
+    // `wiped` lists the brokers whose data directory was replaced. A broker stays in it even after a leader has
+    // refilled its log, because the assignment keeps the old directory id. So also check that the log is still empty.
     if partition.wiped.contains(&id) && report.log_end == 0 {
         findings.say(format!("Broker {id} has a new data directory, and votes only after a leader has refilled it."));
         return false;
@@ -61,8 +61,9 @@ fn check_voter(findings: &mut Findings<'_>, id: BrokerId) -> bool {
     !report.faults.contains(&DiskFault::Hung) && !report.faults.contains(&DiskFault::Failed)
 }
 
-/// Explains a partition that has no leader although a majority is connected. Either an election is under way, or none
-/// of the `able` voters was in sync, so each may lack acknowledged records.
+/// Explains a partition that has no leader although a majority is connected. `able` lists the voters that can vote.
+///
+/// Either an election is under way, or none of those voters was in sync, so each may lack acknowledged records.
 fn await_election(findings: &mut Findings<'_>, able: &[BrokerId]) {
     let last_in_sync = &findings.partition.last_in_sync;
     if last_in_sync.is_empty() || last_in_sync.iter().any(|id| able.contains(id)) {
