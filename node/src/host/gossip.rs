@@ -79,8 +79,10 @@ impl HostedGossip {
         self.run(now, events, host);
     }
 
-    /// Tells gossip that the session with `broker` has begun (`is_up`) or ended. Gossip uses this as evidence of
-    /// whether that broker is alive (membership G2).
+    /// Tells gossip that the session with `broker` has begun (`is_up`) or ended.
+    ///
+    /// Gossip contacts a broker with a session until it lists that broker as alive. So a broker that was considered
+    /// down is found again quickly (membership G2).
     pub(super) fn session_changed(&mut self, now: Instant, broker: BrokerId, is_up: bool, host: &mut impl Host) {
         if is_up {
             self.sessions.insert(broker);
