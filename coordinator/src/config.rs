@@ -1,5 +1,5 @@
-//! Timeouts and limits of a shard (the groups of one partition of `__consumer_offsets`): Kafka's `group.*` and
-//! `offsets.*` settings, plus Millrace's own limits.
+//! Timeouts and limits of a shard: Kafka's `group.*` and `offsets.*` settings, plus Millrace's own limits. A shard is
+//! the set of groups in one partition of `__consumer_offsets`.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub struct GroupConfig {
     pub offsets_retention_check_interval: Duration,
     /// The maximum size of a record (key plus value) that fits into a batch of `__consumer_offsets`.
     pub max_record_bytes: usize,
-    /// The maximum number of groups of one shard.
+    /// The maximum number of groups in one shard (one partition of `__consumer_offsets`).
     pub max_groups: usize,
     /// The maximum number of members across a shard's groups. Member ids that were handed out but not yet used to join
     /// count too.
@@ -32,15 +32,16 @@ pub struct GroupConfig {
     pub max_offsets: usize,
     /// The maximum total size, in bytes, of the names, protocol metadata and assignments of a shard's members.
     pub max_member_bytes: usize,
-    /// The maximum total size of a shard's live records, in bytes. Offset commits that would exceed it are refused.
+    /// The maximum total size, in bytes, of a shard's live records: the latest record of each key that is not deleted.
+    /// Offset commits that would exceed it are refused.
     pub max_live_bytes: usize,
 }
 
 impl Default for GroupConfig {
-    /// Apache Kafka 4's defaults, plus Millrace's own per-shard limits, which assume 50 shards. Within these limits a
-    /// hostile client can occupy a few gigabytes of memory across all shards.
+    /// Apache Kafka 4's defaults, plus Millrace's own limits for each partition of `__consumer_offsets`.
     ///
-    /// The largest known Kafka clusters stay far below the limits.
+    /// With 50 such partitions, a hostile client can occupy at most a few gigabytes of memory in total. The largest
+    /// known Kafka clusters stay far below the limits.
     fn default() -> Self {
         Self {
             min_session_timeout: Duration::from_millis(6_000),

@@ -18,8 +18,8 @@ pub(crate) fn drawn_len(name: &str) -> usize {
 
 /// Generates member ids: `<client id or instance id>-<version 4 UUID>`, as Kafka's coordinator names members.
 ///
-/// The same seed gives the same ids, so a shard needs a new seed each time it is loaded. Otherwise a new member could
-/// get the id of a member from before the restart.
+/// The same seed gives the same ids, so the coordinator needs a new seed each time it loads a partition. Otherwise a
+/// new member could get the id of a member from before the restart.
 #[derive(Debug, Default)]
 pub(crate) struct MemberIds {
     state: u64,

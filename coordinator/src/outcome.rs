@@ -1,4 +1,4 @@
-//! The result of a request or a timer: records and replies for the host.
+//! The result of a request or a timer: the records that the caller must append, and the replies that it must send.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub struct Outcome {
     pub records: Vec<Record>,
     /// The responses, each with the token of its request.
     pub replies: Vec<(u64, GroupResponse)>,
-    /// The group id and record size of each metadata record that was too large to append, for the host to log.
+    /// The group metadata records that were too large to append, as (group id, size in bytes). The caller logs them.
     pub oversized: Vec<(Arc<str>, usize)>,
 }
 

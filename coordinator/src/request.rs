@@ -1,4 +1,4 @@
-//! The requests to a shard, in types that are the same for every version of the Kafka APIs.
+//! The requests to the group coordinator, in types that are the same for every version of the Kafka APIs.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The responses of a shard.
+//! The responses of the group coordinator.
 
 use std::sync::Arc;
 

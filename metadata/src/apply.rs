@@ -83,8 +83,9 @@ pub fn apply_encoded(image: &mut Image, encoded: &[u8]) -> Result<Entry, ApplyEr
 }
 
 fn advance(image: &mut Image, entry: &Entry, encoded: &[u8]) -> Result<(), ApplyError> {
-    // Clear the previous entry's proposer: its right to skip the prepare phase ends with this entry. A `Proposed`
-    // change below records the new proposer. Entries decided by a sole acceptor have no such change.
+    // Forget which process proposed the previous entry: it may skip the Paxos prepare phase for this one entry only. If
+    // this entry has a `Proposed` change, that change sets the new proposer. An entry written by a cluster's only
+    // acceptor has no `Proposed` change.
     image.proposal = None;
     for change in &entry.changes {
         apply_change(image, change)?;

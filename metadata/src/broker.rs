@@ -77,8 +77,8 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// The address of a broker for other brokers: TCP for sessions and for one-off requests such as joining, UDP for
-/// gossip.
+/// The address at which other brokers reach a broker. They use TCP for lasting connections and for one-off requests
+/// such as joining, and UDP for gossip.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PeerAddress {
     /// Host name or address, IPv6 without brackets.

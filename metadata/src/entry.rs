@@ -209,8 +209,8 @@ struct GroupConfigBody {
 /// The version of changes that every release can read.
 const VERSION: u16 = 1;
 
-/// The version of a `Genesis` that names acceptors. A reader that ignored the acceptors would decide entries without a
-/// quorum.
+/// The format version of a `Genesis` change that names acceptors. Older releases must refuse it: if they ignored the
+/// acceptors, they would decide entries without a quorum.
 const GENESIS_WITH_ACCEPTORS: u16 = 2;
 
 /// The version of a change that mentions a witness (a voter that stores no records). A reader that ignored the witness
@@ -243,7 +243,8 @@ impl Entry {
         Ok(serde_json::to_vec(&envelopes)?)
     }
 
-    /// The identity of the entry's proposal; `None` if a sole acceptor decided the entry without a proposal.
+    /// Identifies the proposal that this entry came from. `None` if the cluster's only acceptor wrote the entry
+    /// directly, without a Paxos round.
     #[must_use]
     pub fn proposal(&self) -> Option<Proposal> {
         self.changes.iter().find_map(|change| match change {
@@ -309,8 +310,9 @@ impl Change {
             _ if self.mentions_witness() => WITH_WITNESS,
             _ => VERSION,
         };
-        // Older releases may skip three kinds of changes: `Proposed`, which a sole acceptor does not need;
-        // `BrokerStarts`, which those releases do not use; and `SetGroupConfig`, which does not affect classic groups.
+        // An older release may skip three kinds of changes. `Proposed` matters only in a cluster with several
+        // acceptors. `BrokerStarts` holds counters that older releases do not use. `SetGroupConfig` does not affect
+        // classic groups.
         let required = !matches!(self, Self::Proposed(_) | Self::BrokerStarts(_) | Self::SetGroupConfig { .. });
         Ok(Envelope { kind: kind.to_owned(), version, min_reader: version, required, body })
     }

@@ -56,7 +56,8 @@ pub struct Image {
     pub(crate) client_metrics: Arc<ClientMetrics>,
     pub(crate) group_configs: Arc<GroupConfigs>,
     local: Arc<Local>,
-    /// Brokers that are unreachable from the broker that plans a command. They are not part of the replicated state.
+    /// The brokers that the local broker cannot reach. Set only while it plans a command, and not part of the
+    /// replicated state.
     unreachable: Arc<BTreeSet<BrokerId>>,
     defaults: Arc<Defaults>,
 }

@@ -16,9 +16,10 @@ pub enum Mutation {
     AdoptAnyAccepted,
     /// M4: the proposer adopts no accepted entry.
     AdoptNothing,
-    /// M5: a restarted broker skips the prepare phase, although only its previous process was entitled to.
+    /// M5: a restarted broker skips the prepare phase because its previous process proposed the last entry.
     OwnerWithoutIncarnation,
-    /// M5: a broker with a wiped disk skips the prepare phase, although only its previous process was entitled to.
+    /// M5: a broker with a wiped disk skips the prepare phase because a process on its old disk proposed the last
+    /// entry.
     OwnerWithoutDirectory,
     /// M6: an acceptor's promised and accepted ballots are cleared before the chosen entry is durable.
     ForgetCellEarly,
@@ -26,7 +27,8 @@ pub enum Mutation {
     CountWipedAcceptor,
     /// M8: a majority of the acceptors, rather than all of them, is enough to found a cluster.
     FoundByMajority,
-    /// M9: a command that changes nothing is answered without a read barrier, so possibly from stale metadata.
+    /// M9: a command that changes nothing is answered without asking the acceptors whether the metadata is current (the
+    /// read barrier). The answer may be stale.
     AnswerWithoutBarrier,
     /// M9: acceptors answer a read barrier as if they had accepted nothing.
     BarrierIgnoresAccepted,
@@ -48,9 +50,9 @@ pub enum Mutation {
     ReplicaOnWitness,
     /// Placement: an unreachable broker gets replicas although there are enough others.
     ReplicaOnUnreachable,
-    /// Placement: an odd number of replicas gets a witness.
+    /// Placement: a partition with an odd number of replicas gets a witness (a tie-breaking voter without records).
     WitnessBesideOdd,
-    /// Placement: an even number of replicas gets no witness.
+    /// Placement: a partition with an even number of replicas gets no witness.
     NoWitness,
     /// Placement: the witness is on a broker that has a replica.
     WitnessOnReplica,
@@ -62,7 +64,7 @@ pub enum Mutation {
     WitnessInAnyRack,
     /// Placement: all witnesses are on the first broker that can hold them.
     WitnessOnFirst,
-    /// Reassignment: a late completion report for an earlier target completes the current reassignment.
+    /// Reassignment: a late report that an earlier target was reached is taken to complete the current reassignment.
     BelieveLateTarget,
     /// Membership J3: a data directory that asks to join a second time gets a second broker id.
     AdmitTwice,
@@ -95,9 +97,9 @@ pub enum Mutation {
     IgnoreVerdict,
     /// Membership G6: gossip prefers the older of two processes of a broker.
     OldestStartWins,
-    /// Membership G6: the report that arrives last replaces a newer one.
+    /// Membership G6: gossip keeps the report that arrives last, even if it already has a newer one.
     LastReportWins,
-    /// Membership G8: no broker probes another on behalf of a third.
+    /// Membership G8: gossip ignores requests to ping a broker on behalf of another broker.
     NoIndirectProbe,
     /// Gossip: a broker that was paused counts the pause towards its probe timeouts, and suspects live brokers.
     CountOwnPause,

@@ -22,9 +22,11 @@ pub struct Placement {
     pub seed: u64,
 }
 
-/// Assigns the replicas of new partitions to the data brokers of `image`. The brokers are ordered so that racks
-/// alternate, and preferred leaders are assigned round-robin. Followers go on the brokers after the leader, at an
-/// offset that grows by one with each pass over the brokers.
+/// Assigns the replicas of new partitions to the data brokers of `image`.
+///
+/// The brokers are put in a ring in which racks alternate. Preferred leaders go round-robin around the ring. A
+/// partition's followers go on the brokers after its leader. The gap between leader and followers grows by one with
+/// each trip around the ring.
 ///
 /// An unreachable broker gets a replica only if too few brokers are reachable, and is then listed last so that it is
 /// not the preferred leader. A partition with an even number of replicas gets a witness if a broker can host one. The
@@ -90,9 +92,11 @@ impl<'a> Witnesses<'a> {
         Self { image, dedicated: dedicated_brokers(image), others }
     }
 
-    /// Builds an assignment of `replicas`. An even number of replicas gets a witness as a tie-breaking voter,
-    /// preferably in a rack without a replica. Otherwise, losing one broker could mean losing half of the voters.
-    /// `turn` is a counter that spreads the witnesses of different partitions over the brokers.
+    /// Builds an assignment of `replicas`, with a witness if their number is even.
+    ///
+    /// Without this tie-breaking voter, losing one broker could mean losing half of the voters. The witness goes to a
+    /// rack without a replica if possible. `turn` is a counter that spreads the witnesses of different partitions over
+    /// the brokers.
     pub(crate) fn beside(&self, replicas: Vec<BrokerId>, turn: usize) -> Assignment {
         let witness = self.choose(&replicas, &replicas, turn);
         Assignment { witness, ..Assignment::new(replicas) }

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 /// A reassignment in progress.
 ///
-/// Invariants: no broker is in two of the lists, and no witness is a broker that may hold records.
+/// Invariants: no broker is in more than one of `replicas`, `leaving` and `leaving_witnesses`. No broker that may hold
+/// records is listed as a witness.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Reassignment {
@@ -21,7 +22,7 @@ pub struct Reassignment {
     /// The target broker of the witness.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<BrokerId>,
-    /// Brokers that may still have a replica from an earlier, superseded target, and are in neither the assignment nor
+    /// Brokers that were in an earlier target and may still have a replica. Excludes brokers in the assignment or in
     /// the current target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<BrokerId>,

@@ -74,8 +74,8 @@ pub enum ReplayError {
         /// The cluster id that the data directory belongs to.
         directory: String,
     },
-    /// The data directory is registered under a different broker id. A broker that ran with the configured id would not
-    /// find the replicas stored in this directory.
+    /// The data directory is registered under a broker id other than the configured one. With the configured id, the
+    /// broker would not find the replicas stored in this directory.
     #[error("the data directory belongs to broker {registered}, but node.id is {configured}")]
     OtherBroker {
         /// The broker that has registered with the directory.

@@ -25,8 +25,8 @@ impl Group {
             return Err(ErrorCode::IllegalGeneration);
         }
         match self.state {
-            // The member has not received its assignment for the new generation yet, so the offsets that it commits
-            // stem from the previous generation's assignment.
+            // The member has not received its assignment for the new generation yet. The offsets that it commits must
+            // therefore be for its previous assignment.
             GroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
             GroupState::Empty | GroupState::PreparingRebalance | GroupState::Stable | GroupState::Dead => Ok(()),
         }

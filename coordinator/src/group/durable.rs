@@ -41,8 +41,8 @@ impl Group {
 
     /// Deletes the group: appends tombstones for its offsets, then for its metadata record.
     ///
-    /// A crash in between only leaves the group with fewer offsets. In the reverse order, a crash could leave offsets
-    /// without a group, and a new group of the same name would inherit them.
+    /// A crash between the two steps only leaves the group with fewer offsets. In the reverse order, a crash could
+    /// leave offsets without a group. A new group of the same name would inherit them.
     pub(crate) fn delete(&mut self, work: &mut Work<'_>) {
         debug_assert!(self.members.is_empty(), "only empty groups are deleted");
         while let Some(member_id) = self.pending.first().cloned() {
@@ -140,8 +140,8 @@ impl Group {
         Some(Record { key: group_key(&self.id), value: Some(value) })
     }
 
-    /// Returns a record for each committed offset with its topic and partition, in that order. `after` is the topic and
-    /// partition of the last offset to skip; `None` skips nothing.
+    /// Returns each committed offset as ((topic, partition), record), sorted by topic and partition. Starts after the
+    /// topic and partition `after`, or at the beginning if it is `None`.
     pub(crate) fn offset_records<'a>(
         &'a self,
         after: Option<&'a (Arc<str>, i32)>,

@@ -36,7 +36,8 @@ impl Group {
             self.complete_join_if_all_joined(work);
             return;
         }
-        // A member that waits for a response does not send heartbeats. Its session restarts with the response.
+        // A member sends no heartbeats while it waits for a `JoinGroup` or `SyncGroup` response, so keep it. Its
+        // session timer restarts when the response is sent.
         if !self.members.get(member_id).is_some_and(super::Member::is_expected_to_heartbeat) {
             return;
         }

@@ -12,7 +12,7 @@ use crate::response::GroupResponse;
 use crate::state::GroupState;
 
 impl Group {
-    /// Handles a `JoinGroup` whose session timeout is valid and which does not exceed the shard's limits.
+    /// Handles a `JoinGroup`. The caller has already checked the session timeout and the limits on members and memory.
     pub(crate) fn join(&mut self, ids: &mut MemberIds, token: u64, request: &JoinGroup, work: &mut Work<'_>) {
         let refusal = if !self.has_room_for(&request.member_id, work) {
             self.remove_surplus(&request.member_id, work);
@@ -102,8 +102,8 @@ impl Group {
         let mut response = self.joined(&new_id, is_leader && skips, is_leader && skips);
         if let (GroupResponse::Join(joined), false) = (&mut response, skips) {
             // Without KIP-814 a client cannot be told to skip the assignment. If it saw itself as the leader, it would
-            // assign the partitions of a generation that already has an assignment. So report the leader's id from
-            // before the replacement, which never equals the client's new id.
+            // compute a second assignment for the current generation. So report the id that the leader had before this
+            // static member was replaced. That id never equals the client's new id.
             joined.leader = old_leader;
         }
         self.answer_join(&new_id, response, work);
@@ -126,9 +126,9 @@ impl Group {
             GroupState::CompletingRebalance if unchanged => {
                 work.reply(token, self.joined(member_id, is_leader, false));
             }
-            // A member other than the group leader gets the current generation back without a rebalance. The leader's
-            // rejoin does start one, because a leader rejoins to change the assignment, for example when a topic has
-            // gained partitions.
+            // An unchanged member that is not the group leader gets the current generation back, without a rebalance. A
+            // rejoining leader does cause a rebalance: it rejoins to change the assignment, for example when a topic
+            // has gained partitions.
             GroupState::Stable if unchanged && !is_leader => {
                 work.reply(token, self.joined(member_id, false, false));
             }

@@ -105,9 +105,10 @@ impl Member {
         self.join.is_some()
     }
 
-    /// Whether the member is removed when its session timer fires. A member that waits for a `JoinGroup` or `SyncGroup`
-    /// response sends no heartbeats, so it stays. A new member is the exception: its timer limits the wait for its
-    /// first rebalance.
+    /// Whether the member is removed when its session timer fires.
+    ///
+    /// A member that waits for a `JoinGroup` or `SyncGroup` response sends no heartbeats, so it is not removed. A new
+    /// member is removed even then, because its timer limits the wait for its first rebalance.
     pub(crate) fn is_expected_to_heartbeat(&self) -> bool {
         self.is_new || (self.join.is_none() && self.sync.is_none())
     }
@@ -133,7 +134,7 @@ pub(crate) fn join_bytes(request: &JoinGroup) -> usize {
     id + instance_id + request.client_id.len() + request.client_host.len() + protocol_bytes(&request.protocols)
 }
 
-/// The bytes that a list of protocols counts against the shard's limit: names and metadata, plus 64 bytes of overhead
+/// The bytes that a list of protocols counts against `max_member_bytes`: names and metadata, plus 64 bytes of overhead
 /// per protocol.
 pub(crate) fn protocol_bytes(protocols: &[JoinProtocol]) -> usize {
     protocols.iter().map(|protocol| 64 + protocol.name.len() + protocol.metadata.len()).sum()

@@ -10,8 +10,8 @@ use super::{Group, Member, Timer, Work};
 use crate::request::JoinGroup;
 use crate::response::{GroupResponse, JoinedGroup, SyncedGroup};
 
-/// How long a new member may wait for its first rebalance. Such a member sends no heartbeats yet, so the session
-/// timeout cannot apply. This timeout removes the member instead if its client is gone.
+/// How long a new member may wait for its first rebalance before it is removed. It sends no heartbeats yet, so the
+/// session timeout cannot detect that its client is gone.
 ///
 /// Kafka uses the same five minutes.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -43,7 +43,8 @@ impl Group {
         self.pending.len()
     }
 
-    /// Revokes one pending member id, if there is any. This may complete a rebalance that was waiting for the id.
+    /// Revokes one pending member id (handed out, but not yet used to join), if there is any. This may complete a
+    /// rebalance that was waiting for the id.
     pub(crate) fn revoke_pending_id(&mut self, work: &mut Work<'_>) {
         if let Some(member_id) = self.pending.first().cloned() {
             self.remove_pending(&member_id, work);
@@ -150,8 +151,8 @@ impl Group {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Returns the existing member that sent `request`. If the request has no member id, returns the static member that
-    /// the sender replaces.
+    /// Returns the existing member that sent `request`. If the request has no member id, returns the static member with
+    /// the same instance id, which the sender replaces.
     pub(crate) fn predecessor(&self, request: &JoinGroup) -> Option<&Member> {
         let named = request.instance_id.as_ref().filter(|_| request.member_id.is_empty());
         let id = named.map_or(Some(&request.member_id), |instance_id| self.statics.get(instance_id))?;

@@ -13,9 +13,10 @@ use super::{Group, InitialDelay, Timer, Work};
 use crate::response::{GroupResponse, JoinedGroup};
 use crate::state::GroupState;
 
-/// A lower bound on the rebalance timeout while only static members are left and none has rejoined.
+/// The minimum time to wait for members to rejoin when only static members are left and none has rejoined.
 ///
-/// In that state the timer is set again whenever it fires, so a timeout of zero would make it fire in a loop.
+/// In that state the rebalance timer is set again whenever it fires. A rebalance timeout of zero would make it fire in
+/// a loop.
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
 impl Group {

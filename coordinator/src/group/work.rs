@@ -1,4 +1,4 @@
-//! The context that a shard passes to a group for one call, and the accounting of each group's resource usage.
+//! The context that a group gets for each call, and the accounting of each group's resource usage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::outcome::{Outcome, Record};
 use crate::response::GroupResponse;
 use crate::timers::Timers;
 
-/// The timers of a shard.
+/// The timers of a `GroupShard` and its groups.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// A member's session has expired, or an id that was handed out was not used to join in time. Holds the group id
@@ -25,7 +25,7 @@ pub(crate) enum Timer {
     Expiry,
 }
 
-/// How much a group uses of the shard's limited resources.
+/// How much a group uses of the resources that `GroupConfig` limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Usage {
     /// The number of members, plus member ids that were handed out but not yet used to join.
@@ -39,7 +39,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// Updates this shard-wide total after one group's usage has changed from `before` to `after`.
+    /// Updates `self`, the total over all groups, after one group's usage has changed from `before` to `after`.
     pub(crate) fn change(&mut self, before: Self, after: Self) {
         debug_assert!(
             self.members >= before.members && self.record_bytes >= before.record_bytes,

@@ -31,8 +31,8 @@ impl Writer {
         self.buffer.put_i64(value);
     }
 
-    /// Writes a string of at most [`MAX_STRING_BYTES`]. The shard refuses requests with longer strings. Should a longer
-    /// string get here anyway, a release build truncates it to keep the record readable.
+    /// Writes a string of at most [`MAX_STRING_BYTES`]. Requests with longer strings are refused earlier. If one gets
+    /// here anyway, a release build truncates it to keep the record readable.
     pub(super) fn string(&mut self, value: &str) {
         debug_assert!(value.len() <= MAX_STRING_BYTES, "the shard refuses requests with longer strings");
         let value = &value[..value.floor_char_boundary(MAX_STRING_BYTES)];

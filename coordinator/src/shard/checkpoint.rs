@@ -27,14 +27,17 @@ pub struct CheckpointCursor {
 }
 
 impl GroupShard {
-    /// The approximate total size of the shard's live records, in bytes.
+    /// The approximate total size, in bytes, of the live records: the latest record of each key that is not deleted.
     #[must_use]
     pub fn live_bytes(&self) -> usize {
         self.usage.record_bytes
     }
 
-    /// Appends the next piece of a checkpoint, starting after `cursor`, to `records`. The piece ends with the record
-    /// that brings its size to `max_bytes` or more. Returns the cursor for the next call, or `None` when done.
+    /// Appends the next piece of a checkpoint to `records`, starting after `cursor`. Returns the cursor for the next
+    /// call, or `None` when the checkpoint is complete.
+    ///
+    /// A checkpoint writes the current value of every key again, so that older records can be deleted. A piece ends as
+    /// soon as its size reaches `max_bytes`.
     #[must_use]
     pub fn checkpoint(
         &self,

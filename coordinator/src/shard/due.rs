@@ -37,8 +37,9 @@ impl GroupShard {
                 }
                 Timer::Expiry => {
                     self.expire_offsets(now, out);
-                    // If groups remain to be scanned, `expire_offsets` has set the timer to `now`. Return, or this loop
-                    // would scan all groups in one call and delay other work.
+                    // If groups remain to be scanned, `expire_offsets` has set the timer to `now`. Return here.
+                    // Otherwise this loop would fire the timer again at once, and scan all groups while other work
+                    // waits.
                     return;
                 }
             }

@@ -46,8 +46,8 @@ impl GroupShard {
         } else if !is_new {
             Err(ErrorCode::UnknownMemberId)
         } else {
-            // This request creates a group. Check that the shard has room for the group's metadata record, which holds
-            // the group's name and remains even after all members have left.
+            // This request creates a group. The group's metadata record will hold its name, and stays even after all
+            // members have left. So check that the record fits within `max_live_bytes`.
             let record_bytes = self.usage.record_bytes.saturating_add(OFFSET_BYTES + name);
             if record_bytes > self.config.max_live_bytes {
                 return Err(ErrorCode::GroupMaxSizeReached);
@@ -77,7 +77,7 @@ impl GroupShard {
     /// Checks that the shard has room for the offsets of the request. Overwriting a committed offset needs room only if
     /// the new metadata string is longer.
     ///
-    /// So existing groups can keep committing when the shard is full.
+    /// Existing groups can therefore keep committing after `max_offsets` or `max_live_bytes` is reached.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         let group = self.groups.get(&request.group);
         let mut offsets = self.usage.offsets;

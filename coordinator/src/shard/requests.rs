@@ -66,7 +66,7 @@ impl GroupShard {
     /// Makes room for one member by revoking a pending id (handed out, but not yet used to join). The id is taken from
     /// the group with the most pending ids.
     ///
-    /// Otherwise clients that request ids and never join could fill the shard. A live client whose id is revoked
+    /// Otherwise clients that request ids and never join could use up `max_members`. A live client whose id is revoked
     /// requests another id.
     fn revoke_pending_id(&mut self, now: Now, out: &mut Outcome) {
         let most = self.groups.iter().max_by_key(|(_, group)| group.pending());
@@ -176,8 +176,8 @@ impl GroupShard {
         results
     }
 
-    /// Deletes the committed offsets of deleted topics. Otherwise a new topic of the same name would be read from an
-    /// offset of the old one.
+    /// Deletes the committed offsets of deleted topics. Otherwise consumers of a new topic with the same name would
+    /// resume at the old topic's offsets.
     pub fn forget_topics(&mut self, now: Now, topics: &BTreeSet<Arc<str>>, out: &mut Outcome) {
         let groups: Vec<_> =
             self.groups.iter().filter(|(_, group)| group.has_offsets_of(topics)).map(|(id, _)| id.clone()).collect();

@@ -290,11 +290,12 @@ proptest! {
     }
 }
 
-/// A client that keeps requesting member ids (KIP-394) but never joins must not lock other groups out of the shard.
+/// A client keeps requesting member ids (KIP-394) but never joins. It must not use up `max_members`: a member of
+/// another group can still join.
 #[test]
 fn unused_member_ids_cannot_fill_a_shard() {
     let mut stage = Stage::new();
-    // When the last argument is a multiple of three, `join` only requests a member id.
+    // With a multiple of three as its last argument, `join` asks for a member id (KIP-394) and does not join.
     for number in 0..20 {
         stage.join("hog".into(), "".into(), None, 3 * number);
         stage.check();

@@ -1,5 +1,5 @@
-//! Scripted groups: each file in `tests/data` has requests and delays, with the resulting records and replies of the
-//! shard.
+//! Script tests of the group coordinator. Each file in `tests/data` has requests and delays, with the records and
+//! replies that they must produce.
 //!
 //! A block consists of a command, a line `----` and the printed outcome.
 //! `UPDATE_SCRIPTS=1 cargo test -p millrace-coordinator` overwrites the expected outcomes with the actual ones; review

@@ -42,8 +42,10 @@ pub(super) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), 
     Ok(())
 }
 
-/// Removes a broker. Its counter of process starts is kept, because producer ids are derived from it. A later broker
-/// with the same id thus never repeats a producer id.
+/// Removes a broker, but keeps its counter of process starts.
+///
+/// Producer ids are derived from that counter. A later broker with the same id continues the count, so it never repeats
+/// a producer id.
 fn remove(image: &mut Image, id: BrokerId) -> Result<(), String> {
     let broker = Arc::make_mut(&mut image.brokers).remove(&id);
     let broker = broker.ok_or_else(|| format!("broker {id} cannot be removed: it is not registered"))?;
@@ -63,8 +65,8 @@ fn end(membership: &mut Membership, number: u64, ended: Ended) -> Option<()> {
     Some(())
 }
 
-/// Ends the drain operation of `broker`, if it has one. Called when the broker has restarted, since a drain lasts only
-/// until then.
+/// Ends the drain of `broker`, if there is one. A drain keeps partition leaders off a broker until it restarts, so this
+/// is called after a restart.
 pub(super) fn end_drain(image: &mut Image, broker: BrokerId) {
     let drain = image.membership.operation_of(broker).filter(|one| one.kind == OperationKind::Drain { broker });
     if let Some(number) = drain.map(|operation| operation.number) {

@@ -43,8 +43,8 @@ impl BrokerConfig {
         if errors.is_empty() { Ok(config) } else { Err(BrokerConfigErrors(errors)) }
     }
 
-    /// Builds a configuration from `values`, skipping each unknown key and invalid value. Also returns an error for
-    /// each skipped pair, and for settings that conflict.
+    /// Builds a configuration from `values`, skipping unknown keys and invalid values. Also returns the errors: one for
+    /// each skipped pair, and one if settings conflict.
     pub fn gather<K, V>(values: impl IntoIterator<Item = (K, V)>) -> (Self, Vec<ConfigError>)
     where
         K: Into<String>,

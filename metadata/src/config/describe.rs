@@ -51,8 +51,8 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
 pub fn describe_broker(layers: &Layers<'_>) -> Vec<Described> {
     let describe = |key: &'static Key| {
         let mut candidates = layers.broker_candidates(key);
-        // Kafka's clients expect the keys that identify a broker to be set explicitly. So a value that the process
-        // determined at startup is reported as `Static` instead of `Default`, even if the configuration omits the key.
+        // Kafka's clients expect the keys that identify a broker to be set explicitly. So for a key marked
+        // `decided_at_start`, report the source as `Static` even if the value is the default.
         if key.decided_at_start && candidates.first().is_some_and(|first| first.source == Source::Default) {
             let decided = candidates.iter().take(1).map(|first| Candidate { source: Source::Static, ..first.clone() });
             let decided: Vec<Candidate> = decided.collect();

@@ -7,8 +7,8 @@ const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Group, doc)
 }
 
-/// Defines a group key in milliseconds. `bounds` holds the default, minimum and maximum from Kafka's broker keys.
-/// `synonym` names the broker key that supplies the default.
+/// Defines a group key in milliseconds. `bounds` is `[default, minimum, maximum]`, with Kafka's values. `synonym` names
+/// the Kafka broker key that supplies the default.
 const fn millis(name: &'static str, bounds: [i64; 3], synonym: &'static [Synonym], doc: &'static str) -> Key {
     key(name, Kind::Int(range(bounds[0], bounds[1], bounds[2])), doc).unit(Unit::Millis).synonyms(synonym)
 }

@@ -51,7 +51,8 @@ pub enum Kind {
     Short(Number),
     /// A 32-bit number.
     Int(Number),
-    /// A 32-bit number that is either within the range or equal to the default, a sentinel such as -1.
+    /// A 32-bit number that must be within the range or equal to the default. The default is a sentinel outside the
+    /// range, such as -1.
     IntOrDefault(Number),
     /// A 64-bit number.
     Long(Number),

@@ -37,7 +37,7 @@ pub enum Source {
     Group = 8,
 }
 
-/// One possible value of a key, with the layer in which it is set and the name (key or synonym) that it is set under.
+/// A value found for a key in one configuration layer, either under the key's own name or under a synonym.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     /// The key or synonym that is set.

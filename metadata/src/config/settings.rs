@@ -84,9 +84,10 @@ pub enum AckPolicy {
 /// `unclean.recovery.strategy` of a topic (KIP-966).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UncleanRecovery {
-    /// All replicas must answer, and the one with the most records leads.
+    /// The election waits for all replicas to answer. The replica with the most records then leads.
     Unanimous,
-    /// Like `Unanimous`, but after this number of milliseconds without a leader a majority is enough.
+    /// Like `Unanimous`, but once the partition has had no leader for this many milliseconds, answers from a majority
+    /// are enough.
     After(u32),
     /// The partition stays without a leader until an operator intervenes.
     Manual,

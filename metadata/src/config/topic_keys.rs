@@ -22,7 +22,8 @@ pub(super) const CODECS: Valid = Valid::OneOf(&["uncompressed", "zstd", "lz4", "
 pub(super) const TIMESTAMP_TYPES: Valid = Valid::OneOf(&["CreateTime", "LogAppendTime"]);
 /// The cleanup policies.
 pub(super) const POLICIES: Valid = Valid::OneOf(&["delete", "compact"]);
-/// The minimum of `segment.bytes`. It is at least the space that a new log allocates initially.
+/// The minimum of `segment.bytes`. It equals the minimum of `log.segment.initial.bytes`, the initial size of a segment
+/// file.
 pub(super) const SEGMENT_BYTES_MIN: i64 = 4096;
 /// The smallest offset index, as in Kafka.
 pub(super) const INDEX_BYTES_MIN: i64 = 4;

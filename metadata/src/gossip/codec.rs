@@ -10,7 +10,8 @@ use super::identity::{Identity, Process};
 use super::report::{Digest, Location, Report};
 use crate::PeerAddress;
 
-/// The longest encoded report: a process, four numbers, a hash, and a location with a host name of 255 bytes.
+/// The maximum size of an encoded `Report` in bytes. The terms are its process, its four numbers, its hash, and its
+/// location with a host name of 255 bytes.
 pub(super) const MAX_REPORT: usize = 25 + 40 + 4 + (1 + 255 + 2 + 16);
 
 /// The error for bytes that cannot be decoded, and for an encoded part that does not fit into its datagram.

@@ -15,7 +15,8 @@ use super::peer::Peer;
 use super::report::{OwnReport, Report};
 use super::swim::Swim;
 
-/// While updates (rumours) are queued, gossip rounds are this far apart, multiplied by the number of other brokers.
+/// Sets the interval between gossip rounds while updates are queued: the interval is this value times the number of
+/// other brokers.
 ///
 /// A large cluster has many updates, and waiting lets them share datagrams. In a small cluster, waiting would only
 /// delay them.
@@ -143,8 +144,8 @@ impl Gossip {
 
     fn receive(&mut self, mut packet: Packet, out: &mut Vec<GossipEffect>) {
         let me = self.swim.me();
-        // Drop datagrams from unregistered brokers, and datagrams for another broker. The latter arrive when two
-        // brokers have swapped their addresses.
+        // Drop the datagram if its sender is not registered, or if it is addressed to another broker. A misaddressed
+        // datagram arrives when two brokers have swapped their addresses.
         if packet.header.dst.broker() != me.broker() || !self.is_peer(packet.header.src.broker()) {
             return;
         }
@@ -177,8 +178,10 @@ impl Gossip {
         self.peers.contains_key(&broker)
     }
 
-    /// Refutes `verdict`, the sender's view of this broker, if it says suspect or down. Every datagram carries such a
-    /// verdict, because the original rumour may have been lost during a network partition.
+    /// Refutes `verdict`, the sender's view of this broker, if it says suspect or down.
+    ///
+    /// Every datagram carries a verdict. Otherwise this broker might never learn that it is suspected, because a
+    /// network partition can lose the gossip that says so.
     #[mutation(IgnoreVerdict)]
     fn answer_verdict(&mut self, verdict: &Member<Identity>) {
         if *verdict.id() == self.swim.me() && verdict.state() != State::Alive {
@@ -234,8 +237,8 @@ impl Gossip {
         }
         let listed = self.peers.get(&to.broker()).and_then(Peer::member).filter(|member| *member.id() == to);
         let verdict = listed.cloned().unwrap_or_else(|| Member::alive(to));
-        // Attach this broker's report to `Announce` and to its answer, `Feed`. Otherwise a broker that has just started
-        // would wait up to 30 s for the other brokers' next reports.
+        // Attach this broker's load report to `Announce` (a request for the member list) and to its answer, `Feed`.
+        // Otherwise a broker that has just started would wait up to 30 s for the other brokers' next reports.
         let own = self.own.last().filter(|_| matches!(header.message, Message::Announce | Message::Feed));
         Some(GossipEffect::Send { to: to.broker(), payload: Packet::encode(&verdict, own, message) })
     }

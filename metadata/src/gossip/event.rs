@@ -16,7 +16,7 @@ pub enum GossipEvent {
     /// The metadata log has registered this broker with the given start number, which counts its process starts. Gossip
     /// adopts the number if it is greater than the one in use.
     Registered(u64),
-    /// A session with the broker has begun.
+    /// A session (a live TCP link) with the broker has begun.
     SessionUp(BrokerId),
     /// The session with the broker has ended.
     SessionDown(BrokerId),
@@ -28,7 +28,7 @@ pub enum GossipEvent {
     Timer,
 }
 
-/// A request of gossip to its host.
+/// An action that gossip asks its caller (the host) to carry out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GossipEffect {
     /// Send a datagram. It may be lost, delayed or duplicated.

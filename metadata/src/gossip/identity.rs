@@ -12,8 +12,10 @@ pub struct Process {
     /// The broker's count of registered process starts ([`crate::Image::start_of`]), as far as this process knows it.
     /// The count keeps growing when the disk is replaced.
     pub start: u64,
-    /// The count of process starts on the broker's data directory. It orders processes that have the same `start`
-    /// because the metadata log has not registered them.
+    /// The count of process starts on the broker's data directory.
+    ///
+    /// `start` grows only when the metadata log registers a process, so successive processes can have the same `start`.
+    /// This field orders them.
     pub incarnation: Incarnation,
 }
 

@@ -21,12 +21,13 @@ const EAGER: Duration = Duration::from_millis(100);
 /// How many greetings are sent at the interval `EAGER`.
 const EAGER_GREETINGS: u32 = 20;
 
-/// The interval of later greetings. They may never stop: behind a firewall that blocks UDP, the TCP session is up but
-/// no greeting is answered.
+/// The interval between later greetings. It is longer because greetings can go on forever: behind a firewall that
+/// blocks UDP, the TCP session is up but no greeting is answered.
 const PATIENT: Duration = Duration::from_millis(500);
 
-/// How long to search for a registered broker that is in no member list. After this time it counts as down. SWIM alone
-/// would never report it if it died before the other brokers started.
+/// How long to search for a registered broker that SWIM does not list, before it counts as down.
+///
+/// If a broker died before the others started, SWIM never learns of it, and so would never report it as down.
 const SEARCH: Duration = Duration::from_secs(10);
 
 /// Another registered broker.
@@ -41,7 +42,8 @@ pub(super) struct Peer {
     /// While SWIM has no entry for the broker: the time from which it counts as down. `None` once an entry exists or
     /// that time has passed.
     searched_until: Option<Instant>,
-    /// The number of greetings since `is_settled` was last true, or since the session began.
+    /// The number of greetings sent to the broker. Reset when a session begins or ends, and whenever `is_settled`
+    /// holds.
     greetings: u32,
     greeted: Option<Instant>,
 }
@@ -97,8 +99,8 @@ impl Peer {
         member.state() == State::Alive && report.process >= member.id().process
     }
 
-    /// Whether to greet the broker. A broker with a session is greeted until it is listed as alive and its report has
-    /// arrived (membership G2).
+    /// Whether to greet the broker, that is, to send it `Announce`. A broker with a session is greeted until it is
+    /// listed as alive and its report has arrived (membership G2).
     ///
     /// A broker that sends datagrams while listed as down is greeted too.
     #[mutation(NoWakeBySession => self.has_spoken || (self.has_session && self.member.is_none()))]

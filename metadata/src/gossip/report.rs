@@ -17,8 +17,8 @@ const REFRESH: Duration = Duration::from_secs(30);
 /// constant.
 const SPACING_PER_BROKER: Duration = Duration::from_millis(50);
 
-/// A change of the stored bytes or the write rate by less than this amount triggers no new report, even if it exceeds
-/// the usual threshold of 10 %.
+/// The smallest change of the stored bytes or the write rate that triggers a new report. The change must also be at
+/// least 10 %. A change from or to zero always counts.
 const NOISE: u64 = 1_024;
 
 /// A broker's metadata version and load, as it reports them by gossip.
@@ -68,9 +68,9 @@ pub struct Location {
 /// A broker's statement about itself. Other brokers pass it on unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// The author.
+    /// The process that made the report.
     pub process: Process,
-    /// Counts the reports of the process.
+    /// The sequence number of this report among the reports of `process`.
     pub number: u64,
     /// The broker's metadata version and load.
     pub digest: Digest,

@@ -23,7 +23,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 fn config(brokers: usize) -> Config {
     let count = |number| NonZeroUsize::new(number).unwrap_or(NonZeroUsize::MIN);
     let rarely = Some(PeriodicParams { frequency: Duration::from_secs(30), num_members: NonZeroUsize::MIN });
-    // A rumour misses a broker with a probability of about e^-transmissions.
+    // How many times each broker passes on an update. The probability that some given broker misses the update is about
+    // e^-transmissions.
     let transmissions = match brokers {
         0..=7 => 6,
         8..=30 => 9,
@@ -38,12 +39,13 @@ fn config(brokers: usize) -> Config {
         // A dead broker stays listed until the metadata log removes it.
         remove_down_after: None,
         max_packet_size: count(MAX_MESSAGE),
-        // With `true`, foca would also send "you are down" to a broker that has already refuted the suspicion. Instead,
-        // the preface of every datagram tells the receiver its state.
+        // With `true`, foca would send "you are down" even to a broker that has already refuted the suspicion. The
+        // notice is not needed: every datagram begins with the state in which the sender lists the receiver.
         notify_down_members: false,
         periodic_announce: rarely.clone(),
         periodic_announce_to_down_members: rarely,
-        // `Gossip::step` starts the gossip rounds, so that an idle broker needs no timer for them.
+        // `Gossip::step` starts a gossip round only when updates are queued. With foca's periodic rounds, an idle
+        // broker would wake up for nothing.
         periodic_gossip: None,
     }
 }
@@ -78,7 +80,7 @@ struct Requests {
     now: Instant,
     /// The total time for which the process has been paused.
     paused: Duration,
-    /// The timers by their time and their order of arrival. None lasts longer than 30 s.
+    /// The pending timers, keyed by due time and then by the order in which foca set them. None lasts longer than 30 s.
     timers: BTreeMap<(Instant, u64), Timer<Identity>>,
     submitted: u64,
     messages: Vec<(Identity, Vec<u8>)>,
@@ -159,7 +161,8 @@ impl Swim {
         drop(self.foca.handle_data(message, &mut self.requests));
     }
 
-    /// Refutes a suspicion of this broker, or takes a new identity if it was declared down.
+    /// Hands foca `verdict`, another broker's view of this broker. Foca refutes a suspicion, or takes a new identity if
+    /// this broker was declared down.
     pub(super) fn answer(&mut self, verdict: Member<Identity>) {
         drop(self.foca.apply_many(std::iter::once(verdict), true, &mut self.requests));
     }

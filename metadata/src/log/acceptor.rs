@@ -52,8 +52,10 @@ impl Log {
         self.head.proposal().map(|proposal| proposal.by)
     }
 
-    /// The highest ballot that this acceptor has promised for the next slot. Every acceptor implicitly promises ballot
-    /// 0 to the proposer of the previous entry (the slot's owner).
+    /// The highest ballot that this acceptor has promised for the next slot.
+    ///
+    /// Every acceptor implicitly promises ballot 0 to the proposer of the previous entry. That is why this proposer may
+    /// skip the prepare phase.
     fn promised(&self) -> Option<Ballot> {
         let written = self.cell.as_ref().and_then(|cell| cell.promised);
         written.max(self.owner().map(|by| Ballot { n: 0, by }))
@@ -162,8 +164,10 @@ fn is_acceptor(process: Proposer, acceptor: Acceptor) -> bool {
     process.acceptor() == acceptor
 }
 
-/// Returns how many of `brokers` must agree to found a cluster: all of them. If a majority were enough, brokers with
-/// empty disks could found a second cluster (M8).
+/// Returns how many of `brokers` must agree to found a cluster: all of them.
+///
+/// If a majority were enough, a majority that has lost its disks could found a second cluster while the rest still
+/// holds the first (M8).
 #[mutation(FoundByMajority => majority(brokers))]
 pub(super) fn founding_quorum(brokers: usize) -> usize {
     brokers

@@ -57,8 +57,8 @@ impl Log {
             self.back_off();
         } else if undecided {
             // The sender has accepted an entry, which may already be chosen. The barrier can still pass if a majority
-            // reports that it has accepted nothing. A Paxos round could decide the slot, but it would preempt the
-            // entry's proposer. So start one only when too few acceptors remain for that majority.
+            // reports that it has accepted nothing. Once too few acceptors remain for such a majority, decide the slot
+            // with a Paxos round. Do not start that round earlier, because it would preempt the entry's proposer.
             accepted.insert(from.broker);
             if voters - accepted.len() < quorum {
                 self.start_round();
@@ -71,8 +71,8 @@ impl Log {
         }
     }
 
-    /// Answers the batch. The barrier has proved that the image was still current after the commands arrived, so their
-    /// results are valid.
+    /// Answers the commands of the batch. The read barrier has proved that the image was still current after they
+    /// arrived, so their results are valid.
     pub(super) fn on_barrier_passed(&mut self) {
         self.round.stage = Stage::Idle;
         self.round.resend = None;

@@ -30,7 +30,8 @@ pub(super) enum Origin {
     Registration,
     /// A maintenance command that the log has submitted by itself, such as a change of acceptors (`upkeep.rs`).
     Upkeep,
-    /// Commands forwarded by the process `from`, which first proposed them in `slot` as its proposal `number`.
+    /// Commands that the process `from` has forwarded as its request `id`. Before that, it had proposed them itself in
+    /// `slot`, under its proposal number `number`.
     Forwarded { from: Proposer, id: u64, slot: u64, number: u64 },
 }
 
@@ -206,7 +207,7 @@ impl Log {
         plan(&image.with_unreachable(unreachable), &mut self.ids, command)
     }
 
-    /// Whether the new registration `broker` would take the broker id from a live process: `known`, the current
+    /// Whether registering `broker` would take the broker id from a live process. That is so if `known`, the current
     /// registration, has a different data directory and is still reachable (M13).
     #[mutation(RegisterOverLiving => false)]
     fn is_replaced_alive(&self, known: &Broker, broker: &Broker) -> bool {
@@ -279,8 +280,10 @@ impl Log {
         }
     }
 
-    /// Whether this broker still has a session with `process`, which forwarded the commands. The answer must not go to
-    /// a restarted broker, which reuses request ids and would match it to the wrong request (M11).
+    /// Whether this broker still has a session with `process`, which forwarded the commands.
+    ///
+    /// If that broker has restarted, it must not get the answer. Its new process reuses request ids, and would match
+    /// the answer to the wrong request (M11).
     #[mutation(AnswerLaterProcess => true)]
     fn awaits_forwarded(&self, process: Proposer) -> bool {
         self.sessions.has(process)

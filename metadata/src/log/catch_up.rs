@@ -105,15 +105,17 @@ impl Log {
     /// Sends a lagging acceptor its missing entries, then repeats the current round's request. Does nothing if the
     /// acceptor needs a snapshot, which it fetches on its own.
     ///
-    /// Until it has that snapshot, it would answer each repeated request with another `Behind`, in a tight loop.
+    /// An acceptor that waits for a snapshot would answer a repeated request with another `Behind`. The two brokers
+    /// would then exchange these messages in a tight loop.
     pub(super) fn on_behind(&mut self, from: Proposer, applied: u64) {
         if applied < self.head.epoch() && self.serve_entries(from.broker, applied) {
             self.ask(from.broker);
         }
     }
 
-    /// Whether the entry of `epoch` is durable here, and so may be sent to other brokers. On a sole acceptor, an entry
-    /// is not chosen until it is durable, so a crash could still undo it (M12).
+    /// Whether the entry of `epoch` is durable here, and so may be sent to other brokers.
+    ///
+    /// If this broker is the only acceptor, a crash can still undo an entry that is not durable (M12).
     #[mutation(ShareBeforeDurable => true)]
     fn may_share(&self, epoch: u64) -> bool {
         epoch <= self.durable.epoch()

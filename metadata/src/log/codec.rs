@@ -16,8 +16,8 @@ pub const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
 /// The maximum size in bytes of an entry proposed to other brokers. It leaves room for the other fields of a message.
 pub(super) const MAX_VALUE_BYTES: usize = MAX_MESSAGE_BYTES - 4096;
 
-/// The maximum size of forwarded commands in bytes. It is well below the message limit, because the results must fit
-/// into one message too.
+/// The maximum size of forwarded commands in bytes. It is well below the message limit, because their results can be
+/// larger and must also fit into one message.
 const MAX_FORWARD_BYTES: usize = 256 * 1024;
 
 const LAYOUT: u8 = 1;
@@ -143,8 +143,8 @@ impl Message {
             5 => Self::Accepted { slot: from.slot()?, ballot: from.ballot()? },
             6 => {
                 let (first, hash, count) = (from.slot()?, from.hash()?, from.count()?);
-                // Each entry takes at least four bytes for its length, so a larger count cannot fit into the remaining
-                // bytes.
+                // Each entry takes at least four bytes, for its length. Reject a count of entries that cannot fit into
+                // the remaining bytes.
                 if count > from.0.len() / 4 {
                     return Err(DecodeError::Truncated);
                 }

@@ -49,7 +49,8 @@ pub struct Log {
     pub(super) settings: Settings,
     pub(super) random: Random,
     pub(super) ids: TopicIds,
-    /// The image after the last chosen entry. On a sole acceptor, it includes the entries that are still being written.
+    /// The image after the last chosen entry. If this broker is the only acceptor, the image also includes entries that
+    /// are still being written.
     pub(super) head: Image,
     /// The image after the last durable entry. The rest of the broker reads only this image.
     pub(super) durable: Image,
@@ -154,8 +155,8 @@ impl Log {
         self.is_registered()
     }
 
-    /// Whether the durable image lists this broker with its current data directory, even if an earlier process made
-    /// that registration.
+    /// Whether the durable image lists this broker with its current data directory, even if the registration dates from
+    /// before the last restart.
     #[must_use]
     pub fn is_registered_directory(&self) -> bool {
         self.durable.broker(self.me.broker).is_some_and(|broker| broker.directory == self.me.directory)
@@ -235,8 +236,8 @@ impl Log {
             Message::Accepted { slot, ballot } => self.on_accepted(from, slot, ballot),
             Message::Chosen { first, values, hash } => self.on_chosen(from, first, values, hash),
             Message::Behind { applied, .. } => self.on_behind(from, applied),
-            // No action is needed. The two brokers disagree about the acceptors because one of them lacks entries. That
-            // broker catches up after the next `Status` message.
+            // This broker asked the sender to vote, but the sender does not consider itself an acceptor. So one of the
+            // two lacks entries. No action is needed: that broker catches up after the next `Status` message.
             Message::NotAcceptor { .. } => {}
             Message::Status { applied, hash } => self.on_status(from, applied, hash),
             Message::Query { id, slot } => self.on_query(from, id, slot),

@@ -1,4 +1,5 @@
-//! Forwards commands to a competing proposer with a higher ballot, which commits them for this broker (M11).
+//! When a competing proposer holds a higher ballot, this broker forwards its commands to that proposer, which commits
+//! them (M11).
 
 use millrace_mutation::mutation;
 

@@ -56,9 +56,9 @@ impl Log {
     fn found_alone(&mut self) {
         let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors: Vec::new() };
         let level = self.registration.feature_level;
-        // A new cluster never needs a downgrade, so a broker that founds it alone sets the feature level at once. If a
-        // cluster file lists other brokers, they may run an older release. Then the level is set only after they have
-        // registered (`upkeep.rs`).
+        // A new cluster never needs a downgrade, so the founding broker sets the feature level at once. The exception
+        // is a cluster file that lists other brokers, because they may run an older release. In that case `upkeep.rs`
+        // sets the level after they have registered.
         let level = (level > 0 && self.members.is_alone()).then_some(MembershipChange::SetFeature(level));
         let founders = self.members.founders().map(|founders| MembershipChange::Found(founders.to_vec()));
         let membership = level.into_iter().chain(founders).map(Change::Membership);
@@ -98,8 +98,10 @@ impl Log {
         self.queue.push_front(Request { origin: Origin::Registration, commands, deadline });
     }
 
-    /// Decides entries on a sole acceptor by writing them to the journal. No Paxos round is needed, because this broker
-    /// alone is a majority.
+    /// Decides `entries` by writing them to the journal. This broker is the only acceptor, so no Paxos round is needed.
+    ///
+    /// Each of `requests` comes with its results, and with the number of `entries` that must be durable before it is
+    /// answered.
     pub(super) fn decide_alone(&mut self, requests: Vec<(Request, Vec<CommandResult>, usize)>, entries: Vec<Entry>) {
         let before = self.head.epoch();
         for entry in entries {

@@ -100,8 +100,10 @@ impl Log {
         }
     }
 
-    /// Queues the journal record of a decided entry. `after` is the image with the entry applied. No record is written
-    /// to clear the slot's promised and accepted ballots, because they must survive until the entry is durable (M6).
+    /// Queues the journal record of a decided entry. `after` is the image with the entry applied.
+    ///
+    /// The slot's promised and accepted ballots must survive until the entry is durable. So no separate record clears
+    /// them (M6).
     #[mutation(ForgetCellEarly => {
         self.cell = self.cell.take().map(|cell| Cell { promised: None, accepted: None, ..cell });
         self.write_cell();
@@ -183,8 +185,9 @@ impl Log {
             return;
         }
         self.journal.pending.clear();
-        // A sole acceptor decides an entry by writing it, so the commands have definitely failed. With several
-        // acceptors, the entry stays chosen and this broker will fetch it again, so report a timeout (outcome unknown).
+        // If this broker is the only acceptor, the write was the decision, so the commands have definitely failed. With
+        // several acceptors, the entry stays chosen and this broker will fetch it again. Then report a timeout, which
+        // tells the client that the outcome is unknown.
         let failure = if self.is_sole() { storage_failed() } else { timed_out() };
         self.head = self.durable.clone();
         self.tail.truncate(self.durable.epoch());

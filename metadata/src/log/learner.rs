@@ -46,8 +46,11 @@ impl Log {
         }
     }
 
-    /// Handles an accepted entry when this broker is the only acceptor: the entry is chosen, and applied here, as soon
-    /// as the acceptance is durable. Returns `true` if there is such an entry, even if it is not durable yet.
+    /// If this broker is the only acceptor and has accepted an entry, applies that entry once the acceptance is
+    /// durable.
+    ///
+    /// One acceptance is a majority then, so the entry is chosen. Returns `true` if there is such an entry, even if it
+    /// is not durable yet.
     pub(super) fn learn_own_cell(&mut self) -> bool {
         let accepted = self.cell.as_ref().and_then(|cell| cell.accepted.clone());
         let Some((ballot, value)) = accepted.filter(|_| self.is_sole()) else { return false };

@@ -37,14 +37,15 @@ impl Members {
         Self::new(BTreeMap::from([(broker, Member { host: String::new(), port: 0 })]))
     }
 
-    /// Creates the empty list for a broker that has joined an existing cluster. Such a broker never founds a cluster,
+    /// Creates an empty list, for a broker that has joined an existing cluster. Such a broker never founds a cluster,
     /// even if its journal is empty.
     #[must_use]
     pub const fn joined() -> Self {
         Self::new(BTreeMap::new())
     }
 
-    /// Creates the list for `broker`, which a group of new brokers, the `founders`, has chosen to found their cluster.
+    /// Creates a list with only `broker`. A group of new brokers, the `founders`, has chosen `broker` to found their
+    /// cluster.
     ///
     /// That broker writes the first entry alone. The cluster serves no clients until a majority of the founders has
     /// joined (membership J7, J8).
@@ -77,9 +78,10 @@ impl Members {
         self.brokers.keys().copied().take(acceptor_count(self.brokers.len())).collect()
     }
 
-    /// Returns the brokers that must report an empty log before the cluster is founded, normally the acceptors. In a
-    /// two-broker cluster the non-acceptor is included: if the sole acceptor's disk was wiped, only the non-acceptor
-    /// knows that the cluster already exists.
+    /// Returns the brokers that must report an empty log before the cluster is founded.
+    ///
+    /// Normally these are the acceptors. A two-broker cluster has one acceptor, but both brokers must report. If the
+    /// acceptor's disk was wiped, only the other broker knows that the cluster already exists.
     #[must_use]
     pub(crate) fn must_agree_to_found(&self) -> Vec<BrokerId> {
         let acceptors = self.acceptors();

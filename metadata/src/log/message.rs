@@ -49,8 +49,8 @@ pub enum Message {
         /// The ballot.
         ballot: Ballot,
     },
-    /// Carries chosen entries. Sent when a round decides an entry, when a broker lacks entries, or in response to a
-    /// request for a slot that is already decided.
+    /// Carries chosen entries. Sent after a round has decided an entry, to a broker that lacks entries, or in answer to
+    /// a request for a slot that is already decided.
     Chosen {
         /// The metadata epoch of the first entry in `values`.
         first: u64,
@@ -78,7 +78,8 @@ pub enum Message {
         /// The hash chain at this epoch.
         hash: ChainHash,
     },
-    /// Proposer to acceptor: asks whether the slot is still undecided, as part of a read barrier.
+    /// Proposer to acceptor: asks whether the slot is still undecided. The proposer uses this as a read barrier, to
+    /// confirm that its image is current.
     Query {
         /// Identifies the read barrier. The answer carries the same id.
         id: u64,

@@ -1,7 +1,8 @@
 //! The Paxos proposer. It proposes one batch at a time, in the first undecided slot (M4, M5).
 //!
-//! A ballot must never be reused for a different entry. So the process remembers the ballots that it used in a slot
-//! even after the round ends, because a full disk can roll the broker back to that slot.
+//! A ballot must never be reused for a different entry. After a write fails on a full disk, the broker can roll back to
+//! a slot in which it has already proposed. So the process remembers its last ballot in a slot even after the round
+//! ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,8 +52,10 @@ pub(super) struct Round {
 }
 
 impl Log {
-    /// Starts a Paxos round for the batch's entry. If there is no entry to propose, as in a read barrier, the round
-    /// still decides any entry that an acceptor reports as accepted.
+    /// Starts a Paxos round for the batch's entry.
+    ///
+    /// A batch that changes nothing has no entry. Its round only decides an entry that some acceptor has already
+    /// accepted, if there is one.
     pub(super) fn start_round(&mut self) {
         let value = self.batch.as_ref().and_then(|batch| batch.value.clone());
         let slot = self.head.epoch() + 1;
@@ -72,8 +75,10 @@ impl Log {
         }
     }
 
-    /// Whether this process proposed the last chosen entry, and so owns the next slot and may skip the prepare phase. A
-    /// restarted broker loses this ownership, since it does not know which entry its earlier process sent (M5).
+    /// Whether this process proposed the last chosen entry, and so may skip the prepare phase in the next slot.
+    ///
+    /// A restarted broker loses this right. Its earlier process may already have sent an entry with ballot 0, and one
+    /// ballot must never carry two different entries (M5).
     #[mutation(OwnerWithoutIncarnation => self.owner().is_some_and(|owner| owner.acceptor() == self.me.acceptor()))]
     #[mutation(OwnerWithoutDirectory => {
         self.owner().is_some_and(|owner| Proposer { directory: self.me.directory, ..owner } == self.me)
@@ -163,8 +168,9 @@ impl Log {
                     self.start_accepting(ballot, genesis);
                 }
             }
-            // There is nothing to propose, so this round serves a read barrier. A majority had accepted nothing when it
-            // promised, so no entry was chosen in this slot, and the barrier passes.
+            // There is no entry to propose: the round only checks that this broker's image is current (a read barrier).
+            // A majority had accepted nothing when it promised. So no entry was chosen in this slot, and the check
+            // passes.
             None => self.on_barrier_passed(),
         }
     }

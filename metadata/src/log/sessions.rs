@@ -28,7 +28,7 @@ impl Session {
         self.applied.is_some_and(|applied| applied >= self.began_at)
     }
 
-    /// Whether the answer to a command waits until this peer has applied the command's entry. A peer that is still
+    /// Whether a command is answered only after this peer has applied the command's entry. A peer that is still
     /// catching up is not waited for, because it would delay every answer (membership J14).
     #[mutation(WaitForNewcomers => true)]
     fn is_awaited(&self) -> bool {
@@ -47,8 +47,8 @@ impl Session {
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     live: BTreeMap<BrokerId, Session>,
-    /// For each broker, the process of its last ended session and the id of the last request that this process
-    /// forwarded. Kept to detect duplicate requests if the same process reconnects.
+    /// For each broker whose session has ended: its process, and the id of the last request that it forwarded. Kept to
+    /// detect duplicate requests if the same process reconnects.
     ended: BTreeMap<BrokerId, (Proposer, u64)>,
 }
 

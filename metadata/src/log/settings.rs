@@ -36,7 +36,7 @@ pub struct Settings {
     pub max_batch_commands: usize,
     /// Size of a batch, in bytes, at which no further command is added.
     pub max_batch_bytes: usize,
-    /// The largest entry, in bytes, that a sole acceptor may write. With several acceptors, the message size limits an
+    /// The largest entry, in bytes, in a cluster with one acceptor. With several acceptors, the message size limits an
     /// entry instead.
     pub max_entry_bytes: usize,
     /// The maximum size of the entries or the snapshot part in one message, in bytes.

@@ -19,7 +19,7 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// An empty tail that continues after the epoch `base`.
+    /// Creates an empty list whose first entry will have the epoch `base + 1`.
     pub(super) fn starting_after(base: u64) -> Self {
         Self { base, ..Self::default() }
     }

@@ -20,15 +20,16 @@ use crate::plan::outdated_brokers;
 use super::batch::{Origin, Request};
 use super::core::Log;
 
-/// The conditions that the log waits on, each with the time since which it has held.
+/// The state of the log's maintenance commands. Most commands are due once a condition has lasted for some time, so the
+/// fields record when each condition began.
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
     /// Whether a command of this module waits for its result.
     pub(super) is_submitted: bool,
     /// No command is submitted before this time, because the last one failed.
     pub(super) paused_until: Option<Instant>,
-    /// Whether this process has seen that all founders had empty logs. If so, the cluster is new and needs no downgrade
-    /// path, so its feature level is finalized without delay.
+    /// Whether this process saw empty logs on all founding brokers, which means that the cluster is new. A new cluster
+    /// never needs a downgrade, so its feature level is finalized without delay.
     pub(super) has_founded: bool,
     /// The time of the next command, if the conditions stay as they are.
     pub(super) due: Option<Instant>,
@@ -61,7 +62,9 @@ impl Log {
         self.queue.push_back(Request { origin: Origin::Upkeep, commands: vec![command], deadline });
     }
 
-    /// Returns the command that finalizes the upgrade, and when to submit it. The delay is not stored durably, so it
+    /// Returns the command that finalizes the upgrade, and when to submit it.
+    ///
+    /// Once all brokers are upgraded, the log waits for `finalize_after`. That wait is tracked only in memory, so it
     /// starts over when this broker restarts.
     fn finalizing(&mut self) -> Option<(Instant, Command)> {
         let all_registered = self.sessions.brokers().all(|id| self.durable.broker(id).is_some());
@@ -145,8 +148,8 @@ impl Log {
 
     /// Whether a majority of the founding brokers has registered and is reachable.
     ///
-    /// Having been given an id is not enough: that answer may have been lost, and the broker may then found another
-    /// cluster (membership J8).
+    /// It is not enough that a broker was given an id. The answer with the id may have been lost, and that broker may
+    /// then found another cluster (membership J8).
     #[mutation(OpenWithoutMajority => true)]
     fn has_majority_of(&self, founders: &[Founder], health: &Health) -> bool {
         let joined = health.current.iter().filter_map(|id| self.durable.broker(*id)).filter(|broker| {
@@ -157,7 +160,8 @@ impl Log {
     }
 }
 
-/// Whether a majority of `acceptors` could decide the next entry now (membership J12).
+/// Whether a majority of `acceptors` is reachable and caught up, and so could decide the next entry now (membership
+/// J12).
 #[mutation(AcceptorsUnheard => true)]
 fn can_decide(acceptors: &[Acceptor], health: &Health) -> bool {
     acceptors.iter().filter(|acceptor| health.current.contains(&acceptor.broker)).count() > acceptors.len() / 2

@@ -22,7 +22,7 @@ pub enum MembershipCommand {
     ForgetAdmission(BrokerId, DirectoryId),
     /// Begin an operation such as a decommission. If the same operation is already in progress, return its number.
     Begin {
-        /// The aim.
+        /// The kind of operation, with its arguments.
         kind: OperationKind,
         /// The most bytes per second that the operation copies.
         bytes_per_second: Option<u64>,
@@ -37,8 +37,8 @@ pub enum MembershipCommand {
         /// The moves.
         moves: Vec<Move>,
     },
-    /// End an operation that has reached its aim, and, for a decommission, replace or heal, remove the departing
-    /// broker.
+    /// End an operation that has reached its goal. If the operation removes a broker (decommission, replace or heal),
+    /// that broker is removed now.
     Finish(u64),
 }
 

@@ -47,9 +47,9 @@ pub struct Membership {
 /// One of the new brokers that found a cluster together, as recorded by the broker that wrote the first entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founder {
-    /// The member's data directory.
+    /// The broker's data directory.
     pub directory: DirectoryId,
-    /// The member's peer address. It identifies the member if its disk is replaced before the cluster opens.
+    /// The broker's peer address. It identifies the broker if its disk is replaced before the cluster opens.
     pub peer: PeerAddress,
 }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub struct Operation {
     /// Identifies the operation. Numbers are never used twice.
     pub number: u64,
-    /// The aim.
+    /// The kind of operation, with its arguments.
     pub kind: OperationKind,
     /// The most bytes per second that the operation copies; `None` for `replica.catch.up.bytes.per.second`.
     pub bytes_per_second: Option<u64>,
@@ -53,8 +53,8 @@ pub enum OperationKind {
     Heal {
         /// The broker.
         broker: BrokerId,
-        /// The broker's start number ([`crate::Image::start_of`]) when it was declared lost. A higher number later
-        /// shows that it has restarted.
+        /// The broker's count of process starts ([`crate::Image::start_of`]) when it was declared lost. If the count
+        /// has grown since, the broker has restarted.
         start: u64,
     },
 }

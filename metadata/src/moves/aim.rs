@@ -8,8 +8,11 @@ use crate::membership::{Operation, OperationKind};
 use crate::name::CONSUMER_OFFSETS;
 use crate::topic::{Assignment, Topic};
 
-/// The most replicas that a partition on `replicas` can have once the leaving brokers are gone. A witness-only broker
-/// gets no new replicas, but counts if it still holds one from before its role changed.
+/// Returns the most replicas that a partition can have once the leaving brokers are gone. `replicas` lists the
+/// partition's brokers.
+///
+/// A witness-only broker gets no new replicas. It still counts if it holds a replica of this partition from before its
+/// role changed.
 pub(crate) fn capacity(image: &Image, replicas: &[BrokerId]) -> usize {
     let stays = |id: &&BrokerId| !image.membership().is_leaving(**id);
     let kept = replicas.iter().filter(stays).filter_map(|id| image.broker(*id)).filter(|one| !one.holds_data());
@@ -19,7 +22,8 @@ pub(crate) fn capacity(image: &Image, replicas: &[BrokerId]) -> usize {
 /// Whether an operation of this kind may leave the topic with fewer replicas. A decommission may do so if the operator
 /// has allowed it.
 ///
-/// It may always shrink `__consumer_offsets`, because the operator did not choose that topic's replicas.
+/// A decommission may always remove replicas of `__consumer_offsets`, because the operator did not choose that topic's
+/// replicas.
 pub(crate) fn may_lower(kind: OperationKind, topic: &Topic) -> bool {
     matches!(kind, OperationKind::Decommission { reduce_replicas, .. } if reduce_replicas || is_offsets(topic))
 }
@@ -48,9 +52,9 @@ pub(crate) fn successor_of(image: &Image, old: BrokerId) -> Option<&crate::Broke
 
 /// Whether the operation cannot end before this partition has moved.
 ///
-/// A decommission that may reduce the number of replicas also waits for partitions that can get off *other* leaving
-/// brokers only by losing a replica. The permission to reduce ends with this operation, so those partitions would be
-/// stuck if it ended first.
+/// A decommission that may reduce the number of replicas also waits for some partitions of *other* leaving brokers:
+/// those for which too few brokers remain. They can move only by losing a replica. The permission for that ends with
+/// this operation, so they would be stuck if it ended first.
 #[must_use]
 pub fn concerns(image: &Image, operation: &Operation, topic: &Topic, assignment: &Assignment) -> bool {
     let Some(subject) = operation.kind.leaving() else {

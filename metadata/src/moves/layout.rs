@@ -11,8 +11,10 @@ use crate::image::Image;
 /// brokers.
 pub const REPLICA_BYTES: u64 = 1 << 20;
 
-/// A lower bound, in bytes per second, on the mean write rate against which brokers are compared. Without it, tiny
-/// differences in a nearly idle cluster would look large and cause moves.
+/// The mean write rate per broker is taken to be at least this many bytes per second.
+///
+/// Brokers are compared by their rate relative to the mean. In a nearly idle cluster, tiny differences would otherwise
+/// look large and cause moves.
 const LEAST_MEAN_RATE: f64 = 1_048_576.0;
 
 /// Sizes and rates are capped at this value, so that no sum overflows.
@@ -49,11 +51,11 @@ pub(super) struct Host {
     /// An index that identifies the broker's rack. A broker without a rack counts as being alone in its own rack.
     pub(super) rack: usize,
     pub(super) is_leaving: bool,
-    /// Whether the broker may get new replicas: it is not witness-only, not leaving, and not to be avoided as
+    /// Whether the broker may get new replicas. It may not if it is witness-only, leaving, or avoided because it is
     /// unreachable.
     pub(super) is_open: bool,
     pub(super) load: Load,
-    /// The number of partitions whose preferred leader it is.
+    /// The number of partitions that have this broker as their preferred leader.
     pub(super) leads: usize,
 }
 

@@ -1,8 +1,8 @@
 //! The second part of a rebalance: moves replicas from full brokers to empty ones (membership P7).
 //!
 //! A broker's *share* is its load divided by the mean load. Each move lowers the sum of the squared shares of all
-//! brokers, so the search ends. It runs in passes, and in one pass each replica is considered once for each pair of
-//! brokers. The search stops after a pass without a move, so planning again on the result finds no move either.
+//! brokers, so the search must end. The search runs in passes. In one pass, each replica is considered once for each
+//! pair of brokers. The search stops after a pass without a move, so planning again on the result finds no move either.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -18,8 +18,10 @@ const TOLERANCE: f64 = 0.05;
 /// such moves could undo each other forever.
 const LEAST_GAIN: f64 = 1e-14;
 
-/// The sort key of a replica: its size or its write rate per byte, then a hash, then its index in `Layout::items`. The
-/// hash breaks ties, so that equal replicas are not all taken from one topic.
+/// The sort key of a replica: (measure, hash, index in `Layout::items`). The measure is the replica's size, or its
+/// write rate per stored byte.
+///
+/// The hash breaks ties, so that equal replicas are not all taken from one topic.
 type Key = (u64, u64, usize);
 
 /// The replicas that can be moved off one broker.
@@ -30,8 +32,10 @@ struct Stock {
     by_heat: BTreeSet<Key>,
 }
 
-/// For one pair of brokers, the last replica that each of the three scans in `Level::choose` has considered in this
-/// pass.
+/// The positions at which `Level::choose` resumes its scans for one pair of brokers in this pass.
+///
+/// Each field is the last replica that one scan has considered: replicas below the ideal size, replicas above it, and
+/// replicas by write rate.
 #[derive(Debug, Clone, Copy, Default)]
 struct Cursors {
     smaller: Option<Key>,
@@ -75,8 +79,8 @@ impl Level {
             self.spent.clear();
             return std::mem::take(&mut self.has_moved).then_some(work);
         };
-        // Compare the brokers only in the measure, bytes or write rate, in which the giver is fuller. So a broker with
-        // a high write rate can still take idle replicas from a broker that stores too many bytes.
+        // The giver is fuller either in bytes or in write rate. Compare the other brokers with it in that measure only.
+        // A broker with a high write rate can thus still take idle replicas from a giver that stores too many bytes.
         let share = |host: &usize| share_that_fills(layout, giver, layout.hosts[*host].load);
         let emptier = layout.open().filter(|host| fullness(&giver) - share(host) > TOLERANCE);
         let untried = emptier.filter(|host| !self.spent_pairs.contains(&(giver, *host)));

@@ -18,7 +18,7 @@ use crate::topic::{Assignment, Topic};
 /// broker or one replica.
 const PARTITION_WORK: usize = 16;
 
-/// The brokers that are unreachable from the broker that plans the moves.
+/// The brokers that the planning broker cannot reach.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Absent {
     /// The brokers that get no new replica.
@@ -48,7 +48,8 @@ pub struct Plan {
     pub first_unplaced: Option<TopicPartition>,
 }
 
-/// The current phase of planning. The numbers are the position that the phase has reached in the list it iterates over.
+/// The current phase of planning. Each phase iterates over a list, and its numbers are the current position in that
+/// list.
 #[derive(Debug, Clone, Copy)]
 enum Phase {
     Read { topic: usize, partition: usize },

@@ -78,7 +78,8 @@ pub(super) fn spread_racks(layout: &mut Layout, item: usize) {
     }
 }
 
-/// Makes another replica the preferred leader if that evens out the brokers. Returns whether it did.
+/// Makes another replica the preferred leader of partition `item`, if that spreads preferred leaders more evenly over
+/// the brokers. Returns whether it did.
 pub(super) fn spread_leader(layout: &mut Layout, item: usize) -> bool {
     let hosts = &layout.items[item].hosts;
     let leads = |rank: usize| layout.hosts[hosts[rank]].leads;

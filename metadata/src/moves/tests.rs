@@ -122,8 +122,9 @@ impl Model {
 
     /// A lower bound on the bytes of the fullest broker after only the replicas of `leaving` have moved.
     ///
-    /// Each replica must go to a rack that has no other replica of its partition. So some replicas can go only to a
-    /// certain set of racks. The bound is the highest mean load that this forces on any set of racks.
+    /// Each replica must go to a rack that has no other replica of its partition. So for any set of racks, some
+    /// replicas can go nowhere else. Adding them gives a minimum mean load for the brokers in that set. The bound is
+    /// the highest such mean over all sets.
     fn least_fullest_without(&self, leaving: BrokerId, racks: &[usize]) -> f64 {
         let bit = |id: &BrokerId| 1_u32 << racks[usize::try_from(id.0 - 1).unwrap()];
         let (sums, replicas) = (self.sums(|load| load.bytes), self.replicas());

@@ -13,8 +13,10 @@ use crate::topic::{Assignment, Topic};
 /// clients have requested do not count.
 pub const MAX_MOVES_PER_BROKER: usize = 4;
 
-/// The most moves in one command. The limit is high because moves that only change the preferred leader finish at once,
-/// and are not limited per broker.
+/// The most moves in one command.
+///
+/// The limit is high because of moves that only change the preferred leader. They finish at once, and
+/// `MAX_MOVES_PER_BROKER` does not apply to them.
 pub const MAX_MOVES_PER_COMMAND: usize = 256;
 
 /// The partitions that are being reassigned, by operations or by clients.
@@ -49,7 +51,7 @@ impl Traffic {
         }
     }
 
-    /// The greatest number of moves at one broker.
+    /// The number of moves under way at the broker that has the most.
     #[must_use]
     pub fn busiest(&self) -> usize {
         self.counts.values().copied().max().unwrap_or(0)

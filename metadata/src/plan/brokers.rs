@@ -16,8 +16,8 @@ use crate::outcome::CommandResult;
 /// The most brokers that are admitted and not yet registered.
 const MAX_ADMITTED: usize = 256;
 
-/// Plans a command of membership. All but `Finalize` are refused until the upgrade is finalized, because release 0.1.0
-/// could not read their entries (membership U5).
+/// Plans a membership command. Until the upgrade is finalized, every command except `Finalize` is refused, because
+/// release 0.1.0 could not read the resulting entry (membership U5).
 pub(super) fn plan(image: &Image, command: MembershipCommand) -> Planned {
     match command {
         MembershipCommand::Finalize => finalize(image),
@@ -54,8 +54,9 @@ pub(super) fn register(image: &Image, broker: Broker) -> Planned {
         return refused_as_removed();
     }
     let is_known = image.broker(broker.id) == Some(&broker);
-    // A directory can end up with two ids: its first admission is forgotten, it asks again and gets a new id, and then
-    // the delayed first answer arrives. Release any id other than the one that it registers with.
+    // A data directory can end up with two broker ids. The cluster gives it an id, but the answer is delayed and the
+    // cluster forgets that id. The broker asks again and is given a second id, and then the first answer arrives. So
+    // release every id of this directory except the one that it registers with.
     let admitted = image.membership().admitted.iter();
     let unused = admitted.filter(|(id, admission)| **id != broker.id && admission.directory == broker.directory);
     let mut changes: Vec<Change> =
@@ -75,10 +76,10 @@ fn refused_as_removed() -> Planned {
     Planned::refused(ErrorCode::BrokerIdNotRegistered, text)
 }
 
-/// Raises the feature level. The entry repeats all registrations, because release 0.1.0 omits peer addresses and
-/// feature levels from its snapshots.
+/// Raises the feature level. The entry also repeats the registration of every broker.
 ///
-/// A broker that loaded such a snapshot would otherwise lack them (membership U3).
+/// Release 0.1.0 omits peer addresses and feature levels from its snapshots. A broker that loaded such a snapshot gets
+/// them back from the repeated registrations (membership U3).
 fn finalize(image: &Image) -> Planned {
     if image.membership().is_finalized() {
         return done(None);
@@ -179,8 +180,8 @@ fn forget(image: &Image, id: BrokerId) -> Planned {
     done(removal(image, id))
 }
 
-/// Returns the changes that remove a broker and end the operations that involve it. The caller has checked that
-/// `duty_of` finds nothing.
+/// Returns the changes that remove a broker and end the operations that involve it. The caller must have checked with
+/// `duty_of` that the broker is on no partition and is not an acceptor.
 pub(super) fn removal(image: &Image, id: BrokerId) -> impl Iterator<Item = MembershipChange> {
     let ended = image.membership().operations.values().filter_map(move |operation| match operation.kind {
         OperationKind::Replace { new, .. } if new == id => Some((operation.number, Ended::Cancelled)),

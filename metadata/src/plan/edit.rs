@@ -38,7 +38,7 @@ pub(super) fn changed(
     }
 }
 
-/// Refuses a key that appears twice or has no value.
+/// Refuses a key that appears twice or has no value. Each item of `keys` is a key, and whether its value is missing.
 fn check_keys<'a>(keys: impl Iterator<Item = (&'a str, bool)>, names: &mut BTreeSet<&'a str>) -> Result<(), ItemError> {
     let mut nulls = Vec::new();
     for (key, null) in keys {

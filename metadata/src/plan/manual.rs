@@ -43,7 +43,7 @@ pub(super) fn check_replicas(image: &Image, replicas: &[BrokerId], factor: Optio
 /// The error for a replication factor above the number of brokers.
 pub(super) fn too_few_brokers(factor: i16, image: &Image) -> ItemError {
     let brokers = image.data_brokers().count();
-    // Use Kafka's message, but say so if the count leaves out witness-only or leaving brokers.
+    // Use Kafka's message. If the count leaves out witness-only or leaving brokers, add words that say so.
     let kind = match image.staying_brokers().count() {
         staying if staying < image.brokers().len() => "broker(s) that hold data and are not leaving",
         staying if brokers < staying => "broker(s) that hold data",

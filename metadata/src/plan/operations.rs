@@ -20,7 +20,7 @@ use crate::placement::Witnesses;
 use crate::reassignment::{PartitionTarget, TopicTargets};
 use crate::topic::{Assignment, Topic};
 
-/// New targets, by topic.
+/// New reassignment targets, by topic.
 type Targets = BTreeMap<TopicId, Vec<PartitionTarget>>;
 
 /// Ends the operation, and reassigns the partitions that it is still moving back to their previous replicas (membership
@@ -33,8 +33,8 @@ pub(super) fn cancel(image: &Image, number: u64) -> Planned {
     let (witnesses, mut targets) = (Witnesses::of(image), Targets::new());
     for (TopicPartition { topic, partition }, _, known) in moving(image) {
         let Some(owner) = known.reassignment.as_ref().and_then(|target| target.operation) else { continue };
-        // This operation may have superseded another one, whose moves still carry the old number. Cancel those moves
-        // too, if they involve the broker that this operation removes.
+        // This operation may have replaced an earlier one for the same broker. Moves that the earlier operation began
+        // still carry its number. Cancel those moves too, if they involve the broker that this operation removes.
         let is_inherited =
             !operations.contains_key(&owner) && known.hosts().any(|id| Some(id) == operation.kind.leaving());
         if owner == number || is_inherited {
@@ -81,7 +81,7 @@ pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move]) -> Planned
     with_targets(None, targets)
 }
 
-/// Whether the partition's target replicas are still those from which the move was planned. Without this check, a
+/// Whether the partition's target replicas are still what they were when the move was planned. Without this check, a
 /// delayed command could undo a newer reassignment (membership P2).
 #[mutation(MoveUnguarded => true)]
 fn is_as_planned(known: &Assignment, step: &Move) -> bool {
@@ -116,7 +116,8 @@ fn staying_witness(image: &Image, witnesses: &Witnesses<'_>, known: &Assignment,
         .or_else(|| witnesses.choose(&step.to, &taken, turn))
 }
 
-/// Ends an operation that has reached its aim, and, for a decommission, replace or heal, removes the departing broker.
+/// Ends an operation that has reached its goal. If the operation removes a broker (decommission, replace or heal), that
+/// broker is removed now.
 pub(super) fn finish(image: &Image, number: u64) -> Planned {
     let Some(operation) = image.membership().operations.get(&number) else {
         return not_in_progress(image, number, Some(Ended::Done));
@@ -143,8 +144,8 @@ fn unfinished(image: &Image, operation: &Operation) -> Option<String> {
     }
 }
 
-/// Whether the broker is unreachable, and has not restarted since it was declared lost. `start` is its start number at
-/// that time (membership P6).
+/// Whether the broker is unreachable, and has not restarted since it was declared lost. `start` is its count of process
+/// starts at that time (membership P6).
 fn is_still_lost(image: &Image, broker: BrokerId, start: u64) -> bool {
     image.is_unreachable(broker) && image.start_of(broker) == Some(start)
 }

@@ -77,10 +77,11 @@ fn find<'a>(image: &'a Image, wanted: &ReassignPartition) -> Outcome<(&'a Topic,
     Ok((topic, known))
 }
 
-/// Chooses the witness for the target `replicas`, keeping the current witness if possible. Brokers that might still
-/// have a replica are excluded.
+/// Chooses the broker for the witness (the tie-breaking voter) of the target `replicas`. Keeps the current witness if
+/// possible.
 ///
-/// A witness stores no records, so such a broker would have to drop records that it has acknowledged.
+/// Brokers that might still have a replica are excluded. A witness stores no records, so such a broker would have to
+/// drop records that it has acknowledged.
 pub(super) fn witness(
     witnesses: &Witnesses<'_>,
     known: &Assignment,

@@ -93,9 +93,10 @@ fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> R
     Ok((overrides != *current).then_some(Change::SetBrokerConfig { broker: id, overrides }))
 }
 
-/// Refuses the operation if it sets Kafka keys that this broker does not implement, naming them all in one error. In a
-/// configuration file such keys only cause a warning at startup. A response cannot carry a warning, so success would
-/// suggest that the keys took effect.
+/// Refuses the operation if it sets Kafka keys that this broker does not implement, naming them all in one error.
+///
+/// In a configuration file, such keys only cause a warning at startup. But a response cannot carry a warning, and a
+/// plain success would suggest that the keys took effect.
 fn refuse_keys_without_effect(operation: &ConfigOperation) -> Result<(), ItemError> {
     let explain = |key: &String| Some(format!("{key} has no effect here: {}.", why_no_effect(key)?));
     let reasons: Vec<String> = match operation {

@@ -17,8 +17,8 @@ pub struct Assignment {
     /// The data directory ids of the replicas and then the witness, recorded when the partition was created or its last
     /// reassignment completed. They identify the initial voters.
     ///
-    /// A broker whose disk was wiped later has a new directory id, and so is not mistaken for the voter that it used to
-    /// be. Empty for a single replica that is not being reassigned.
+    /// If a broker's disk is wiped afterwards, it gets a new directory id, and so is not mistaken for the original
+    /// voter. The list is empty for a single replica that is not being reassigned.
     pub directories: Vec<DirectoryId>,
     /// The reassignment in progress. Until it is completed, `replicas` and `witness` keep their old values.
     pub reassignment: Option<Reassignment>,

@@ -81,7 +81,7 @@ impl Assignment {
     /// Returns the assignment with a new reassignment target, set at `epoch`. `registered` holds the directory ids with
     /// which the current brokers are registered.
     ///
-    /// It is used only if the assignment stores none, which is the case for a single replica.
+    /// `registered` is used only if the assignment stores no directory ids, which is the case for a single replica.
     pub(crate) fn retargeted(&self, target: &PartitionTarget, epoch: u64, registered: Vec<DirectoryId>) -> Self {
         let PartitionTarget { replicas, witness, .. } = target;
         let named = |id: &BrokerId| replicas.contains(id);

@@ -113,8 +113,8 @@ impl World {
     /// Whether a disk may be wiped without losing chosen entries. All brokers must be running. Before the cluster is
     /// founded, only one wipe is allowed.
     ///
-    /// Afterwards, all brokers must be caught up, and there must be at least three acceptors, none of which has been
-    /// wiped since it became one.
+    /// After the founding, all brokers must be caught up, and there must be at least three acceptors. No acceptor may
+    /// have been wiped since it became an acceptor.
     fn may_wipe(&self, host: usize) -> bool {
         let epoch = self.history.last();
         if self.hosts.iter().any(|one| one.log.is_none()) {

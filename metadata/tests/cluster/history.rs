@@ -120,7 +120,7 @@ impl History {
             .next()
     }
 
-    /// Checks I17: every answer is consistent with the chosen entries, and no command was carried out twice.
+    /// Checks that every answer is consistent with the chosen entries, and that no command was carried out twice (I17).
     pub(crate) fn check(&self) -> Result<(), Violated> {
         for (ticket, asked) in &self.asked {
             if self.effects(*ticket) > 1 {

@@ -65,8 +65,10 @@ impl Host {
         }
     }
 
-    /// Starts the process from its journal. Returns the replayed image and entries for checking, because a write may
-    /// have become durable just before the crash without being reported.
+    /// Starts the process from its journal, and returns the replayed image and entries.
+    ///
+    /// The caller must check them: a write may have become durable just before the crash, so the checker may not have
+    /// seen its entries.
     pub(crate) fn start(&mut self, plan: &Plan) -> (Image, Vec<Entry>) {
         self.incarnation += 1;
         self.boot += 1;

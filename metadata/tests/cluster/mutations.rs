@@ -9,7 +9,7 @@ use crate::stories::{self, Story};
 /// The number of seeds within which a mutation must be detected.
 const SEEDS: u64 = 3_000;
 
-/// The test that detects a broken rule.
+/// The kind of test that detects a broken rule.
 enum Finder {
     /// A seed of this profile violates an invariant.
     Seeds(Profile),

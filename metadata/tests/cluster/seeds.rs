@@ -89,7 +89,8 @@ fn seeds_reach_every_interesting_case() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
-/// Prints the trace of one seed: `MILLRACE_PROFILE=Wipe MILLRACE_SEEDS=7`, optionally with `MILLRACE_MUTATION`.
+/// Prints the trace of one seed. Run it with, for example, `MILLRACE_PROFILE=Wipe MILLRACE_SEEDS=7`. Set
+/// `MILLRACE_MUTATION` to break a rule in that run.
 #[test]
 #[ignore = "a tool"]
 fn print_trace() {

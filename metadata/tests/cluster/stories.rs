@@ -42,14 +42,14 @@ impl World {
     }
 }
 
-/// The proposer of the last entry owns the next slot, so it sends its next entry without a prepare phase. It then
-/// crashes and restarts. The new process must not skip the prepare phase in that slot.
+/// Broker 4 proposed the last entry, so it may send its next entry without a prepare phase. It does so, crashes and
+/// restarts. The new process must not skip the prepare phase in the same slot.
 pub(crate) fn owner_restarts() -> Result<(), String> {
     let mut world = cluster(4);
     world.create(3, "t1");
     world.pass(100_000);
-    // Broker 4 (host index 3) proposed `t1`, and so owns the next slot. Brokers 1 and 2 accept `t2`, but are then cut
-    // off. Only broker 3 hears from broker 4 that `t2` was chosen.
+    // Broker 4 (host index 3) proposed `t1`, so it skips the prepare phase for `t2`. Brokers 1 and 2 accept `t2`, but
+    // are then cut off. Only broker 3 hears from broker 4 that `t2` was chosen.
     world.create(3, "t2");
     world.pass(1_500);
     world.lose(&[(4, 1), (4, 2), (3, 1), (3, 2)]);
@@ -71,8 +71,8 @@ pub(crate) fn owner_is_wiped() -> Result<(), String> {
     let mut world = cluster(3);
     world.create(2, "t3");
     world.pass(100_000);
-    // Broker 3 (host index 2) proposed `t3`, and so owns the next slot. Brokers 1 and 3 accept `t4`, but only broker 3
-    // learns that it was chosen.
+    // Broker 3 (host index 2) proposed `t3`, so it skips the prepare phase for `t4`. Brokers 1 and 3 accept `t4`, but
+    // only broker 3 learns that it was chosen.
     world.lose(&[(3, 2)]);
     world.create(2, "t4");
     world.pass(1_500);
@@ -89,8 +89,8 @@ pub(crate) fn owner_is_wiped() -> Result<(), String> {
 /// acceptor.
 pub(crate) fn acceptor_is_wiped() -> Result<(), String> {
     let mut world = cluster(3);
-    // Broker 1 (host index 0) proposes `t5` to become the owner of the next slot. Brokers 1 and 2 then accept `t6`, but
-    // only broker 1 learns that it was chosen.
+    // Broker 1 (host index 0) proposes `t5`, so that it may skip the prepare phase for `t6`. Brokers 1 and 2 then
+    // accept `t6`, but only broker 1 learns that it was chosen.
     world.create(0, "t5");
     world.pass(100_000);
     world.lose(&[(1, 3), (3, 1)]);

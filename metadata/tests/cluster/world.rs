@@ -141,7 +141,8 @@ impl World {
     fn happen(&mut self, what: What) {
         match what {
             What::Deliver { to, from, bytes } => {
-                // The session layer delivers only messages of the process with which the session was made.
+                // Like the real connections between brokers, deliver a message only if the receiver has a session with
+                // the very process that sent it.
                 if self.hosts[to].sessions.get(&from.broker) == Some(&from) {
                     let message = Message::decode(&bytes).expect("what is sent can be read");
                     self.trace(|| format!("{} <- {}: {}", to + 1, from.broker, brief(&message)));

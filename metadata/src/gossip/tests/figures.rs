@@ -10,8 +10,10 @@ fn percentile(mut times: Vec<Duration>, per_cent: usize) -> Duration {
     times[(times.len() * per_cent).div_ceil(100) - 1]
 }
 
-/// Prints the measurements for a cluster of `count` brokers. `changes` is the number of report changes whose spread is
-/// timed. `faults` is the number of runs with a network partition and a killed broker.
+/// Prints the measurements for a cluster of `count` brokers.
+///
+/// `changes` is how many times to change a broker's report and time its spread to all brokers. `faults` is the number
+/// of runs with a network partition and a killed broker.
 fn measure(count: i32, changes: usize, faults: u64) {
     let mut network = Network::settled(count, 0);
     network.loss = 1;

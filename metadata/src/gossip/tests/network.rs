@@ -44,7 +44,7 @@ pub(super) struct Network {
     pub(super) loss: usize,
     /// The bytes that were sent, with all headers.
     pub(super) sent: usize,
-    /// Every datagram that was sent since a test has set this to `Some`, with its receiver.
+    /// While this is `Some`, it records every datagram that is sent, as (receiver, payload).
     pub(super) tapped: Option<Vec<(i32, Bytes)>>,
     /// The brokers that any broker has ever listed as suspect or down, as (broker id, whether it was listed as down).
     pub(super) doubts: BTreeSet<(i32, bool)>,
@@ -131,8 +131,8 @@ impl Network {
         self.follow_sessions();
     }
 
-    /// Begins and ends sessions, so that two running brokers have one exactly if they can reach each other in both
-    /// directions.
+    /// Begins and ends sessions to match the network. Two running brokers have a session exactly if they can reach each
+    /// other in both directions.
     fn follow_sessions(&mut self) {
         let pairs = self.brokers.keys().flat_map(|one| self.brokers.keys().map(move |other| (*one, *other)));
         let works = |&(one, other): &(i32, i32)| {
@@ -242,12 +242,12 @@ impl Network {
         self.brokers.keys().all(|id| self.standing(*id, of).is_some_and(|standing| standing.state == state))
     }
 
-    /// Whether the last report of a broker contains its current digest.
+    /// Whether broker `id` has already put its current digest (metadata epoch and load) into a report.
     pub(super) fn has_reported(&self, id: i32) -> bool {
         self.standing(id, id).is_some_and(|standing| standing.digest == Some(self.brokers[&id].digest))
     }
 
-    /// Whether all running brokers have the current digest of broker `of`.
+    /// Whether all running brokers have the current digest (metadata epoch and load) of broker `of`.
     pub(super) fn all_know(&self, of: i32) -> bool {
         let digest = Some(self.brokers[&of].digest);
         self.brokers.keys().all(|id| self.standing(*id, of).is_some_and(|standing| standing.digest == digest))

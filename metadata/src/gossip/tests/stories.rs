@@ -131,8 +131,9 @@ fn a_newcomer_without_a_link_is_found_through_third_brokers() {
 fn a_paused_broker_suspects_nobody() {
     each_seed(|seed| {
         let mut network = Network::settled(3, seed);
-        // Pause broker 1 six times, each time just after a datagram was sent. Some pauses thus begin between its ping
-        // and the answer. Others may suspect broker 1, but no other broker may be suspected.
+        // Pause broker 1 six times, each time just after a datagram was sent. Some pauses thus begin while broker 1
+        // waits for the answer to a ping. The others may suspect broker 1, but broker 1 must not suspect them for the
+        // late answer.
         for _ in 0..6 {
             network.tapped = Some(Vec::new());
             while network.tapped.iter().flatten().all(|(to, _)| *to == 1) {

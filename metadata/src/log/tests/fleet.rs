@@ -88,7 +88,8 @@ impl Fleet {
         }
     }
 
-    /// Queues a command at broker `id`, and returns its ticket. It runs with the next call that delivers events.
+    /// Queues a command at broker `id`, and returns the ticket to pass to `answer`. The command runs when events are
+    /// next delivered, for example in `answer` or `pass`.
     pub(super) fn submit(&mut self, id: i32, command: Command) -> u64 {
         self.tickets += 1;
         self.events.push_back((id, Event::Commit { ticket: self.tickets, command }));

@@ -14,7 +14,8 @@ use crate::record::{Replay, snapshot_records};
 
 const DONE: CommandResult = CommandResult::Membership(MembershipResult::Done);
 
-/// Checks that the scenario `holds` returns true normally, and false when `mutation` breaks the rule under test.
+/// Runs the scenario `holds` twice. It must return true with the normal code, and false while `mutation` breaks the
+/// rule under test.
 fn notices(mutation: Mutation, holds: fn() -> bool) {
     assert!(holds(), "without {mutation:?}");
     assert!(!with_broken(Some(mutation), holds), "{mutation:?} goes unnoticed");
@@ -256,7 +257,7 @@ fn a_new_command_is_not_forwarded_before_the_upgrade_is_finalized() {
     notices(Mutation::ForwardUnknownCommand, || {
         let mut fleet = upgrading(&[1, 2, 3]);
         // All three brokers propose `Finalize` at once. A proposer with a lower ballot normally forwards its commands
-        // to the winner, but must not forward this one, which an old release could not decode.
+        // to the winner. It must not forward `Finalize`, because a broker on the old release could not decode it.
         let tickets = [3, 2, 1].map(|id| fleet.submit(id, Command::Membership(MembershipCommand::Finalize)));
         fleet.pass(2);
         assert!(tickets.iter().all(|ticket| fleet.answer(*ticket) == Some(DONE)));

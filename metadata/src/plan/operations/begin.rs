@@ -82,15 +82,16 @@ fn changes(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) ->
         }
         check_departure(&after, kind, subject)?;
     } else if image.brokers().len() == 1 {
-        // A single broker is already balanced, so end the operation in the same entry. Nothing else might end it:
-        // operations are run by the peer session layer, which a single broker might not have started.
+        // A single broker is already balanced, so end the operation in the same entry. Otherwise it might never end:
+        // operations are run by the code that connects brokers to each other, and a single broker may run without that
+        // code.
         changes.push(MembershipChange::EndOperation(number, Ended::Done));
     }
     Ok((number, changes))
 }
 
-/// Returns the number of a finished operation with the same goal as `kind`, if its broker has been removed. A client
-/// that retries after a timeout then gets that number instead of an error.
+/// If `kind` asks to remove a broker that an equal operation has already removed, returns that operation's number. A
+/// client that retries after a timeout then gets the number instead of an error.
 fn removed_by(image: &Image, kind: OperationKind) -> Option<u64> {
     kind.leaving().filter(|id| image.broker(*id).is_none())?;
     let mut done = image.membership().ended.iter().rev().filter(|one| one.ended == Ended::Done);
@@ -196,7 +197,8 @@ fn check_departure(image: &Image, kind: OperationKind, subject: BrokerId) -> Out
     })
 }
 
-/// Lists the first partitions that meet the condition, and counts the others. `None` if no partition does.
+/// Names the first few partitions that meet `condition`, for an error message, as in "t-0, t-1 and 7 more". Returns
+/// `None` if no partition meets it.
 fn named(image: &Image, condition: impl Fn(&Topic, &Assignment) -> bool) -> Option<String> {
     let mut found = image.topics().flat_map(|topic| {
         let meeting = topic.partitions.iter().enumerate().filter(|(_, known)| condition(topic, known));

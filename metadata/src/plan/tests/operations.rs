@@ -16,7 +16,8 @@ fn decommission(id: i32, reduce_replicas: bool) -> OperationKind {
     OperationKind::Decommission { broker: BrokerId(id), reduce_replicas }
 }
 
-/// A finalized cluster whose acceptor is broker 1. Topic `t` is on the first `replicas` brokers.
+/// Creates a cluster whose upgrade is finalized, so that it accepts operations. Broker 1 is its acceptor. Topic `t` is
+/// on the first `replicas` brokers.
 fn cluster(brokers: i32, partitions: i32, replicas: i16) -> Cluster {
     let mut cluster = Cluster::new(replicas.into(), &[("offsets.topic.num.partitions", "3")]);
     cluster.create_one(topic("t", partitions, replicas)).unwrap();

@@ -213,8 +213,8 @@ fn a_reassignment_to_an_even_number_of_replicas_has_a_witness() {
     let others: Vec<i32> = (3..=5).filter(|id| BrokerId(*id) != first).collect();
     one(&mut cluster, Some(&[1, others[0]])).unwrap();
     assert_eq!(assignment(&cluster).target_witness(), Some(first), "the present witness can stay");
-    // The new target puts a replica on the witness's broker, `first`. `others[0]` may hold records from the previous
-    // target, so `others[1]`, which never had a replica, becomes the witness.
+    // The new target puts a replica on `first`, the broker of the witness, so the witness must move. It cannot go to
+    // `others[0]`, which may hold records from the previous target. It goes to `others[1]`, which never had a replica.
     one(&mut cluster, Some(&[1, first.0])).unwrap();
     let moving = assignment(&cluster);
     assert_eq!(moving.target_witness(), Some(BrokerId(others[1])), "{moving:?}");
