@@ -180,7 +180,8 @@ fn await_finalized(cluster: &Cluster) {
     until("a finalized cluster", || (get(cluster, 1, "cluster/status").1["finalized"] == true).then_some(()));
 }
 
-/// Waits until broker `id` reports `health` for every partition of `t`. Returns its explanation of the first partition.
+/// Waits until broker `id` reports `health` for every partition of `t`. Returns the entry for partition 0 from that
+/// broker's `explain` response.
 fn await_health(cluster: &Cluster, id: usize, health: &str) -> Value {
     until(health, || {
         let (_, explained) = get(cluster, id, "topics/t/explain");
@@ -212,7 +213,8 @@ fn a_broker_alone_answers_every_command_of_membership() {
     assert_eq!(broker.json("POST", "/api/v1/cluster/operations", r#"{"kind": "drain"}"#).0, 400);
     assert_eq!(client.call(&UnregisterBrokerRequest::default().with_broker_id(9.into()), 0).error_code, 102);
 
-    // Any web page can make a browser send this request with a form. The broker must refuse it, and not finalize.
+    // Any web page can make a browser send this request by submitting a form. The broker must refuse it, because it has
+    // an `Origin` header but no JSON content type.
     let mut stream = std::net::TcpStream::connect(broker.admin).expect("the admin interface listens");
     let request = "POST /api/v1/cluster/finalize HTTP/1.0\r\nOrigin: null\r\nContent-Length: 0\r\n\r\n";
     stream.write_all(request.as_bytes()).expect("sent");

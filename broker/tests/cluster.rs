@@ -51,7 +51,8 @@ fn a_record_with_acks_all_is_read_from_the_leader() {
 
 /// Runs a producer while `trouble` repeatedly injects a fault into a partition's leader, then checks every record.
 ///
-/// `trouble` gets the leader's id, and the count of acknowledged records, which it must keep up to date.
+/// `trouble` gets the leader's id and the count of acknowledged records. If it waits for more records, it must update
+/// that count.
 fn survives(trouble: impl Fn(&mut Cluster, usize, &mut Draw, &Progress, &mut usize)) {
     let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
     let mut draw = Draw::new(seed);

@@ -150,8 +150,8 @@ fn an_invalid_line_is_reported_and_the_lines_before_it_are_sent() {
     assert!(errors.contains("line 2: ") && errors.contains("max.message.bytes"), "{errors}");
     assert!(errors.contains("1 of the 2 records up to line 2 were sent"), "{errors}");
 
-    // With acks=0 the client must reject an oversized record itself. The broker's error would be lost, and the broker
-    // would close the connection before the earlier records are sent.
+    // With acks=0 the client must reject an oversized record itself. If it sent the record, it would get no error
+    // response. The broker would just close the connection, and earlier records could be lost.
     let large = [b"z\n", &[b'y'; 2_000_000][..], b"\n"].concat();
     let output = shell.run("produce t --acks 0", &large);
     let errors = String::from_utf8_lossy(&output.stderr);

@@ -65,8 +65,8 @@ impl Scene {
         common::commit(&mut client, "readers", "flushed", 0, 1);
         let acknowledged = TOPICS.iter().map(|(topic, _)| (*topic, Vec::new())).collect();
         let scene = Self { root: root.to_owned(), broker, client, acknowledged, next: 0 };
-        // Create a filler file that takes up space. Deleting it later frees enough space for every topic and for the
-        // final stop.
+        // Create a filler file that takes up space. The test deletes it later, which frees enough space for writes to
+        // every topic and for a clean shutdown.
         std::fs::write(scene.filler(), vec![0; 8 << 20]).expect("there is room yet");
         scene
     }

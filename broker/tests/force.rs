@@ -1,5 +1,5 @@
-//! Tests a partition that loses two of three replicas for good. The operator forces a configuration with the survivor,
-//! and returning brokers must not revert it.
+//! Tests a partition that loses two of three replicas. The operator forces the surviving replica to be the only voter.
+//! When the other brokers return, they must not undo that.
 
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
 
@@ -14,8 +14,10 @@ use serde_json::{Value, json};
 const TOPIC: &str = "dear";
 const REPLICAS: [i32; 3] = [1, 2, 4];
 
-/// Creates the topic with one partition on [`REPLICAS`]. The test later kills brokers 2 and 4. The partition then has
-/// no majority, but the metadata log still has one in brokers 1 and 3.
+/// Creates the topic with one partition on [`REPLICAS`].
+///
+/// The test later kills brokers 2 and 4. The partition then loses its majority, while brokers 1 and 3 still form a
+/// majority of the metadata log's voters.
 fn create(cluster: &Cluster) {
     let replicas = REPLICAS.map(BrokerId).to_vec();
     let assignment = CreatableReplicaAssignment::default().with_partition_index(0).with_broker_ids(replicas);

@@ -120,8 +120,8 @@ fn wrong_headers() -> Vec<Case> {
     ]
 }
 
-/// Returns batches with invalid compressed records. Their topic uses a different codec, which forces the broker to
-/// decompress them.
+/// Returns batches with invalid compressed records. Each goes to a topic with a different codec, which forces the
+/// broker to decompress the batch.
 fn wrong_records() -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
     let names = [

@@ -87,7 +87,8 @@ fn five_brokers_that_start_at_once_found_one_cluster() {
 #[test]
 fn brokers_find_each_other_at_new_addresses() {
     let mut joined = Joined::start(3, &[]);
-    // Restart broker 3 at a new address. Only brokers with lower ids dial, so it must tell them the address itself.
+    // Restart broker 3 at a new address. Of two brokers the one with the lower id connects, so broker 3 dials nobody.
+    // It must announce its new address, or the others would never find it.
     joined.take(3).kill();
     joined.move_peer(3);
     joined.run(3, &[], &[]);
@@ -314,7 +315,10 @@ fn a_broker_without_a_peer_port_stays_alone() {
     refused(common::command(&joined.directory(2), &["peer.listener=off"]), "a cluster with other brokers");
 }
 
-/// `MILLRACE_FOUNDINGS=200 cargo test -p millrace-broker --test join -- --ignored`; `MILLRACE_SEED` repeats a run.
+/// Five brokers start at random times and are killed at random, and must still found one cluster.
+///
+/// Run it with `MILLRACE_FOUNDINGS=200 cargo test -p millrace-broker --test join -- --ignored`. `MILLRACE_SEED` repeats
+/// a run.
 #[test]
 #[ignore = "takes a few seconds for each founding"]
 fn five_brokers_found_one_cluster_through_delays_and_kills() {

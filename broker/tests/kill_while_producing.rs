@@ -67,8 +67,8 @@ fn one_producer(broker: &Broker) {
         let request = common::fetch_request(TOPIC, partition, 0, 0);
         let response = client.call(&request, 12);
         let mut records = response.responses[0].partitions[0].records.clone().expect("records");
-        // In a batch header, producer id and epoch start at byte 43. Byte 8 starts the batch length, which excludes the
-        // first 12 bytes.
+        // In a batch header, the producer id and epoch start at byte 43. The batch length starts at byte 8, and does
+        // not count the first 12 bytes of the batch.
         while let Some(identity) = records.get(43..53) {
             identities.push(identity.try_into().expect("ten bytes"));
             let length = u32::from_be_bytes(records[8..12].try_into().expect("four bytes"));

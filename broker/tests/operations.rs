@@ -1,4 +1,5 @@
-//! Tests operations with real processes, through the HTTP interface, while a producer runs.
+//! Tests decommission, rebalance, drain and the replacement of a lost broker while a producer runs. The tests use real
+//! processes and the HTTP interface.
 //!
 //! `MILLRACE_PARTITIONS` sets how many idle partitions the decommissioned broker holds, besides those of the producer.
 
@@ -17,7 +18,8 @@ use serde_json::{Value, json};
 
 const OPERATIONS: &str = "/api/v1/cluster/operations";
 
-/// Starts a finalized cluster with the producer's topic.
+/// Starts a cluster, waits until its feature level is finalized (which operations require), and creates the producer's
+/// topic.
 fn start(brokers: usize, replicas: usize, settings: &[&str]) -> Cluster {
     let cluster = Cluster::start(brokers, &[], settings);
     for id in 1..=brokers {
@@ -64,7 +66,8 @@ fn holders(cluster: &Cluster, by: usize, topic: &str, count: usize) -> BTreeSet<
 #[test]
 fn a_decommission_ends_although_its_subject_its_executor_and_a_receiver_are_killed() {
     let mut cluster = start(5, 3, &[]);
-    // With 3 replicas on 5 brokers, each broker holds 3/5 of the partitions. Scale up so that it holds the set number.
+    // With 3 replicas on 5 brokers, each broker holds 3/5 of the partitions. So create 5/3 times `MILLRACE_PARTITIONS`,
+    // to give the decommissioned broker that many.
     let partitions = usize::try_from(setting("MILLRACE_PARTITIONS", 12) * 5 / 3).expect("small");
     cluster.create(1, &SharedTopic { name: "idle", partitions, configs: &[] }, 3);
     cluster.await_in_sync(1, "idle", 3);

@@ -77,7 +77,7 @@ fn replicas_move_while_a_producer_runs_and_leave_no_data() {
     assert_eq!(cluster.metric(1, "millrace_replicas"), 0.0);
     acknowledged = progress.await_acknowledged(acknowledged + 500);
 
-    // The leader is killed during the reassignment and restarted.
+    // Kill and restart a leader during a reassignment. The reassignment must still finish.
     reassign(&cluster, 3, Some(&[4, 1, 2]));
     let dies = cluster.leader(TOPIC, 0, None);
     let other = 1 + dies % 4;
@@ -88,7 +88,7 @@ fn replicas_move_while_a_producer_runs_and_leave_no_data() {
     until("nothing is left on broker 3", || (directories(&cluster, 3) == 0).then_some(()));
     await_replicas(&cluster, 2, &vec![vec![4, 1, 2]; partitions]);
 
-    // The reassignment is cancelled soon after its start.
+    // Cancel a reassignment soon after its start. The partitions must keep their previous replicas.
     reassign(&cluster, 1, Some(&[1, 2, 3]));
     reassign(&cluster, 2, None);
     await_done(&cluster, 3);

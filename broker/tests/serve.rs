@@ -130,7 +130,8 @@ fn a_client_that_reads_late_gets_every_response() {
     client.await_leaders("t");
     let large = "x".repeat(900_000);
     assert_eq!(client.produce("t", 0, &[&large]), Ok(0));
-    // The responses are larger than the kernel's buffers and the broker's limit on unsent bytes combined.
+    // Send 60 fetches without reading any response. The responses exceed the kernel's buffers plus the broker's limit
+    // on unsent bytes, so the broker must pause until the client reads.
     let sent: Vec<i32> = (0..60).map(|_| client.send(&fetch_request("t", 0, 0, 0), 12)).collect();
     until("the broker has stopped accepting requests", || {
         let (_, metrics) = broker.http("GET", "/metrics", "");

@@ -69,7 +69,8 @@ fn a_replica_without_all_acknowledged_records_does_not_lead() {
     cluster.kill(stale);
     write(&cluster, stays, "alone");
     cluster.kill(stays);
-    // Restart the witness too: it must still know that `stale` lacks a record, and refuse to elect it.
+    // Restart the witness (the voter without records) too. It must remember that broker `stale` lacks a record, and
+    // refuse to vote for that broker.
     cluster.kill(WITNESS);
     cluster.restart(WITNESS);
     cluster.restart(stale);

@@ -78,7 +78,7 @@ impl Directory {
         &self.contacts
     }
 
-    /// Gossip about the brokers, and the progress of operations.
+    /// The latest gossip about each broker, and the progress of cluster operations such as drains and rebalances.
     #[must_use]
     pub const fn observed(&self) -> &Observed {
         &self.observed
@@ -153,8 +153,8 @@ impl Directory {
         Some(leader).filter(|leader| self.is_reachable(leader.broker))
     }
 
-    /// The in-sync replicas of the partition's last known leader, which may be this broker. `None` if no leader was
-    /// ever known.
+    /// The in-sync replicas as reported by the partition's last known leader, which may be this broker. `None` if no
+    /// leader was ever known.
     #[must_use]
     pub fn last_in_sync(&self, partition: &TopicPartition) -> Option<Arc<[BrokerId]>> {
         let view = self.partition(partition);

@@ -19,7 +19,8 @@ pub use text::{KeyFileError, MAX_KEYS};
 /// The length of a key and of a proof, in bytes.
 const KEY_LENGTH: usize = 32;
 
-/// The secrets that are derived from one key. Each use has its own, so that a proof reveals nothing about datagrams.
+/// The secrets that are derived from one key. Proofs and datagrams use separate secrets, so that a proof reveals
+/// nothing about the datagrams.
 #[derive(Clone, PartialEq, Eq)]
 struct Key {
     proofs: [u8; KEY_LENGTH],

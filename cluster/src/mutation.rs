@@ -4,12 +4,12 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// A hello from an old process of a peer is accepted, although a newer process is known.
+    /// A hello (a connection's first frame) from an old process of a peer is accepted, although a newer one is known.
     AcceptStale,
     /// A hello is accepted although it does not list the sender's last known process start, so a copied or restored
     /// disk goes unnoticed.
     IgnoreHistory,
-    /// A session begins before the peer's process start is stored durably.
+    /// A session begins before the peer's incarnation and nonce are stored durably.
     UpBeforeDurable,
     /// A connection from an older attempt may replace the connection from a newer attempt.
     AcceptOldConnection,
@@ -31,14 +31,15 @@ pub enum Mutation {
     QueueWithoutBound,
     /// Send queues are bounded by the number of messages instead of their memory.
     BoundByNumber,
-    /// The catch-up shard has no rate limit.
+    /// The connection for followers that are far behind (the catch-up shard) has no rate limit.
     IgnoreQuota,
     /// Membership U2: a message for a subsystem that is new in this release is sent to a broker of the previous one.
     SendUnknownPlane,
     /// Membership P6: a broker is replaced as lost although the cause looks like a network partition: gossip still
     /// reaches it, or a whole rack or a third of the brokers is unreachable.
     HealInCut,
-    /// Membership P6: a broker is replaced as lost although no majority has found it unreachable for the timeout.
+    /// Membership P6: a broker is replaced as lost on one broker's view alone. The rule requires that a majority has
+    /// been unable to reach it for the whole timeout.
     HealOnOwnView,
     /// Membership G4: only the first key of the ring is accepted.
     OneKey,
@@ -56,9 +57,9 @@ pub enum Mutation {
     FoundUnnamed,
     /// Membership J9: a broker gives up a cluster that has topics.
     YieldWithTopics,
-    /// Membership J10: a knock needs no proof of the cluster key.
+    /// Membership J10: a knock (a request between brokers without a session) needs no proof of the cluster key.
     KnockWithoutKey,
-    /// Membership G7: a knock changes the address of a broker that is reachable.
+    /// Membership G7: a request from outside any session may change the address of a broker that is still reachable.
     MoveReachable,
 }
 

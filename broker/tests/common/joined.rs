@@ -84,7 +84,7 @@ impl Joined {
         self.ready(place, self.begin(place, seeds, arguments));
     }
 
-    /// Takes the running broker of `place`, to kill it, to stop it or to wait for its end.
+    /// Removes the running broker of `place` and returns it, so that the caller can kill it, stop it or wait for it.
     pub fn take(&mut self, place: usize) -> Broker {
         self.places[place - 1].broker.take().expect("it runs")
     }
@@ -167,7 +167,7 @@ impl Starting {
         until(text, || self.log.lock().expect("no panic").iter().find(|line| line.contains(text)).cloned())
     }
 
-    /// Waits until the broker begins to print its banner, but at most for `patience`.
+    /// Waits at most `patience` for the first line of the broker's startup output.
     pub fn await_banner(&mut self, patience: Duration) {
         self.banner.extend(self.lines.recv_timeout(patience));
     }

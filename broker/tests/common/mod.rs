@@ -218,8 +218,8 @@ impl Starting {
     }
 }
 
-/// Returns a local address for a broker that is restarted on the same port. The port is below the ephemeral range,
-/// since a client that connects to an unused ephemeral port may be connected to itself.
+/// Returns a local address that a broker keeps across restarts. Its port is not an ephemeral one: while the broker is
+/// down, a client could get such a port as its source port and connect to itself.
 pub fn lasting_address() -> String {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let free = |port: &u32| std::net::TcpListener::bind(format!("127.0.0.1:{port}")).is_ok();
@@ -260,8 +260,8 @@ pub fn command_at(address: &str, directory: &Path, settings: &[&str]) -> Command
     command
 }
 
-/// Wraps `command` in `env`, passing the option `change` to set a signal's disposition. Otherwise the command would
-/// inherit the disposition from the test, which may itself run under `nohup`.
+/// Runs `command` under `env` with the option `change`, such as `--default-signal=INT`. Otherwise the command would
+/// inherit the test's signal dispositions, and the test may run under `nohup`.
 pub fn with_signals(change: &str, command: &Command) -> Command {
     let mut changed = Command::new("env");
     changed.arg(change).arg(command.get_program()).args(command.get_args());

@@ -84,12 +84,12 @@ pub fn produce(bootstrap: &str, progress: &Arc<Progress>) -> JoinHandle<u64> {
     let mut config = ProducerConfig::new(bootstrap);
     config.linger = Duration::from_millis(1);
     config.batch_size = 8 << 10;
-    // Keep the producer's buffer small, so that the fault of each round hits new records.
+    // Keep the producer's buffer small. Then few records are left over from one injected fault when the next one hits.
     config.buffer_memory = 256 << 10;
     config.delivery_timeout = DEADLINE * 2;
     config.client.reconnect_backoff = Duration::from_millis(10);
     config.client.reconnect_backoff_max = Duration::from_millis(50);
-    // The client must give up on a paused broker before the test's time limit.
+    // A request to a paused broker must time out, and be retried elsewhere, before the test's time limit.
     config.client.request_timeout = Duration::from_secs(2);
     config.client.retry_backoff = Duration::from_millis(10);
     config.client.retry_backoff_max = Duration::from_millis(50);

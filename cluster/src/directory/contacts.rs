@@ -2,8 +2,10 @@
 //!
 //! A broker that was down for long may find none of the current members in its metadata log. So it also learns
 //! addresses from knocks (single requests between brokers without a session). Of two addresses for one data directory,
-//! the one from the later process start wins (membership G6, G7). A copy of a disk may report a start that the original
-//! never had. The original corrects its address again when it knocks, begins a session or registers.
+//! the one with the higher incarnation (count of process starts) wins (membership G6, G7).
+//!
+//! A broker that runs on a copy of a disk may report a higher incarnation than the original broker, and so replace the
+//! original's address. The original restores its address when it knocks, begins a session or registers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +25,8 @@ pub struct Contact {
     pub broker: BrokerId,
     /// Its data directory.
     pub directory: DirectoryId,
-    /// The number of the process start that has this address; 0 for a broker that is admitted but not yet registered.
+    /// The incarnation (count of process starts) of the process at this address. It is 0 for a broker that is admitted
+    /// but not yet registered.
     pub incarnation: Incarnation,
     /// The peer address.
     pub address: PeerAddress,
@@ -77,7 +80,8 @@ impl Contacts {
         }
     }
 
-    /// Stores `contact` if its broker has none, or if `replaces` holds for the old and the new one.
+    /// Stores `contact` if its broker has no contact yet, or if `replaces(old, new)` is true. Returns whether anything
+    /// changed.
     fn put(&self, contact: Contact, replaces: impl FnOnce(&Contact, &Contact) -> bool) -> bool {
         let mut known = self.known.write();
         let is_news = match known.get(&contact.broker) {
@@ -118,8 +122,9 @@ fn is_newer(old: &Contact, new: &Contact) -> bool {
 
 /// Whether the address has changed. A broker's own report of its address counts even with a lower incarnation.
 ///
-/// Otherwise a copy of its disk that has restarted more often would keep its address here, and the original would never
-/// be dialed. If a late report from a dead process sets a wrong address, the next report corrects it.
+/// Otherwise a copy of the broker's disk could win by restarting more often than the original. The copy's address would
+/// stay here, and the original would never be dialed. If a late report from a dead process sets a wrong address, the
+/// next report corrects it.
 fn has_moved(old: &Contact, new: &Contact) -> bool {
     old.address != new.address
 }
@@ -129,8 +134,8 @@ fn contact_of(broker: &Broker) -> Option<Contact> {
     Some(Contact { broker: broker.id, directory, incarnation, address: broker.peer.clone()? })
 }
 
-/// The contacts in `image`. If a broker id is registered, and also admitted with a new data directory, the new
-/// directory wins.
+/// The contacts in `image`. One broker id can appear twice: registered with its old data directory, and admitted with a
+/// new one. The new directory then wins.
 fn contacts(image: &Image) -> BTreeMap<BrokerId, Contact> {
     let registered = image.brokers().values().filter_map(contact_of);
     let admitted = image.membership().admitted.iter().map(|(id, admission)| Contact {

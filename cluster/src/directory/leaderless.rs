@@ -39,7 +39,8 @@ pub enum LeaderQuery {
 /// elections once more.
 const MAX_GIVEN_UP: usize = 1_000_000;
 
-/// The partitions without a leader. Any thread may query them; the leader table and the hosts update them.
+/// The partitions without a leader. Any thread may query them. The leader table (`Leaders`) and the actors that run the
+/// replicas update them.
 #[derive(Debug, Default)]
 pub struct Leaderless {
     /// The latest time until which any request may wait for a leader, in microseconds. It lets readers skip the lock

@@ -39,7 +39,7 @@ pub struct GossipedLoad {
     pub bytes_per_second: u64,
 }
 
-/// The progress of an operation, as its executor last reported it.
+/// The progress of an operation, such as a drain or a rebalance, as last reported by the broker that executes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// The broker that executes the operation.

@@ -2,7 +2,7 @@
 //! (membership J5 to J7).
 //!
 //! The rules are safe even with very old answers from other brokers, so they need no clock. [`super::Joiner`] decides
-//! when to send the questions, called knocks.
+//! when to send the requests (knocks) that fetch those answers.
 
 use std::collections::BTreeMap;
 
@@ -76,7 +76,8 @@ impl Blank {
         Self { seeds: Seeds::new(&options.seeds), options, inviter: None }
     }
 
-    /// The addresses to knock at.
+    /// The addresses to send knocks (join requests) to: the seeds, their seeds, and any member that has contacted this
+    /// broker.
     pub(super) fn targets(&self) -> Vec<&PeerAddress> {
         let mut names = self.seeds.names();
         let inviter = self.inviter.as_ref().map(|(address, _)| address).filter(|address| !names.contains(address));
@@ -84,13 +85,15 @@ impl Blank {
         names
     }
 
-    /// Whether a knock at `name` has ended since the broker last named a founder.
+    /// Whether a knock at the address `name` has been answered or has failed since this broker last chose a founder.
     pub(super) fn has_result(&self, name: &PeerAddress) -> bool {
         self.seeds.has_result(name) || matches!(&self.inviter, Some((address, Some(_))) if address == name)
     }
 
-    /// The knock to send. It asks for admission only if a member has answered whose cluster was founded by the founder
-    /// that this broker has named. Otherwise it only asks whether the receiver has a cluster.
+    /// Builds the knock (request) to send.
+    ///
+    /// It asks for admission once a cluster member has answered, and this broker has durably chosen that cluster's
+    /// founder as its own. Until then it only asks whether the receiver has a cluster.
     pub(super) fn knock(&self) -> Knock {
         let cluster = self.cluster().ok().flatten().filter(|member| Some(member.founder) == self.options.names);
         let join = |member: &BoundAnswer| Purpose::Join { cluster_id: member.cluster_id.clone(), id: self.options.id };
@@ -116,8 +119,8 @@ impl Blank {
     /// Whether this broker may join the cluster of a member that knocks here. A wiped broker that is its own only seed
     /// may, because it has no other way to find its cluster.
     ///
-    /// Any other blank broker may not: it may have named a founder already, and that founder relies on it (membership
-    /// J6).
+    /// Any other broker without a cluster may not. It may have chosen a founder already, and that founder counts on it
+    /// to join (membership J6).
     #[mutation(JoinUnnamed => true)]
     fn may_follow_a_caller(&self) -> bool {
         self.seeds.lead_only_to(self.options.directory)
@@ -160,8 +163,8 @@ impl Blank {
         decision
     }
 
-    /// Drops all answers, because a broker may found a cluster only on answers that were given after it named itself as
-    /// the founder (membership J6).
+    /// Drops all answers. A broker that has chosen itself as the founder must ask the others again: only answers given
+    /// after that choice may justify founding a cluster (membership J6).
     #[mutation(KeepAnswers)]
     fn forget_answers(&mut self) {
         self.seeds.forget_answers();
@@ -214,7 +217,8 @@ impl Blank {
     }
 }
 
-/// Returns a broker of the founding set that does not name `founder`. A founding needs all of them (membership J7).
+/// Returns a broker in `set` that has not chosen `founder` as its founder. A cluster is founded only when all brokers
+/// in `set` have chosen the same founder (membership J7).
 #[mutation(FoundUnnamed => None)]
 fn first_dissenter<'a>(set: &FoundingSet<'a>, founder: DirectoryId) -> Option<&'a BlankAnswer> {
     set.values().copied().find(|member| member.names != Some(founder))

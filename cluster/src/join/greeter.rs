@@ -50,7 +50,7 @@ pub struct Greeter {
     next_round: Instant,
     rounds: usize,
     knocking: BTreeSet<PeerAddress>,
-    /// The addresses that refuse this broker, each with the time at which that is reported next.
+    /// The addresses that refuse this broker, each with the time at which its refusal is next reported to the operator.
     refusing: BTreeMap<PeerAddress, Instant>,
 }
 
@@ -109,7 +109,7 @@ impl Greeter {
         addresses.into_iter().filter(|address| self.knocking.insert((*address).clone())).cloned().collect()
     }
 
-    /// Handles the end of a knock at `to`.
+    /// Handles the `answers` to a knock (address request) that was sent to `to`, or the failure of that knock.
     pub fn answered(&mut self, now: Instant, directory: &Directory, to: &PeerAddress, answers: &Answers) -> Greeted {
         self.knocking.remove(to);
         let mut greeted = Greeted::default();

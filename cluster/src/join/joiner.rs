@@ -12,13 +12,13 @@ use super::blank::{Binding, Blank, Decision, JoinOptions};
 use super::message::{Answer, Answers, Knock};
 use super::wait::Wait;
 
-/// The pause between two knocks at one address, while the broker makes progress.
+/// The pause between two knocks (join requests) to one address, while the broker makes progress.
 const QUICK: Duration = Duration::from_millis(50);
 
 /// The pause between two knocks at one address, after the broker has waited for the same thing for [`PATIENCE`].
 const SLOW: Duration = Duration::from_millis(500);
 
-/// How long a broker waits before it reports the reason, and the least time between two reports.
+/// How long a broker waits to join before it tells the operator why. Also the least time between two such reports.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// How often an unchanged reason is reported again.
@@ -29,7 +29,8 @@ const REPEAT: Duration = Duration::from_secs(30);
 pub enum JoinEvent {
     /// The process has started, and `joining.json` is durable.
     Start,
-    /// A knock has ended. The host reports this exactly once for each knock, after a timeout if necessary.
+    /// A knock (a request to another broker) was answered or has failed. The host reports this exactly once for each
+    /// knock, after a timeout if necessary.
     Answered {
         /// The token of the `Knock` effect.
         token: u64,
@@ -55,7 +56,7 @@ pub enum JoinEffect {
     },
     /// Store the directory id of the chosen founder durably in `joining.json`.
     Name(DirectoryId),
-    /// Store the binding durably in `directory.json`, drop this core, and start the broker.
+    /// Store the cluster id and the broker id durably in `directory.json`, drop this core, and start the broker.
     Bind(Binding),
     /// End the process with this error.
     GiveUp(String),
@@ -65,7 +66,7 @@ pub enum JoinEffect {
     Timer(Instant),
 }
 
-/// Knocks at the seeds until this broker has founded or joined a cluster.
+/// Sends knocks (join requests) to the seed addresses until this broker has founded or joined a cluster.
 #[derive(Debug, Clone)]
 pub struct Joiner {
     blank: Blank,
@@ -76,7 +77,8 @@ pub struct Joiner {
     last_knock: Option<Knock>,
     /// The reason for waiting, and since when it holds.
     wait: Option<(Wait, Instant)>,
-    /// The last reported reason, and the time of that report. Before the first report, it is the time of the start.
+    /// The last reported reason for waiting, and the time of that report. Before the first report, the time is that of
+    /// the `Start` event.
     reported: (Option<Wait>, Instant),
     has_ended: bool,
 }
@@ -96,7 +98,7 @@ impl Joiner {
         }
     }
 
-    /// Answers another broker's knock. Returns `None` after `Bind` or `GiveUp`, since the broker is no longer blank.
+    /// Answers another broker's knock. Returns `None` after `Bind` or `GiveUp`, since this core has then finished.
     pub fn answer(&mut self, knock: &Knock) -> Option<Answer> {
         (!self.has_ended).then(|| self.blank.answer(knock))
     }
@@ -127,8 +129,8 @@ impl Joiner {
         }
     }
 
-    /// Knocks at the addresses at which no knock has ended yet. Knocks at all addresses if `again` is set, or if the
-    /// knock to send has changed.
+    /// Sends a knock to each address that has no result yet, neither an answer nor a failure. Sends it to all addresses
+    /// if `again` is set, or if the content of the knock has changed.
     fn knock(&mut self, again: bool, out: &mut Vec<JoinEffect>) {
         let knock = self.blank.knock();
         let again = again || self.last_knock.as_ref() != Some(&knock);

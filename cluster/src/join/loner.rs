@@ -11,7 +11,8 @@ use super::message::{Answer, Answers, BoundAnswer, Knock, Purpose, Verdict};
 use super::wait::Wait;
 use crate::directory::Contact;
 
-/// A broker whose metadata log names no other broker. Before it starts, it knocks at all seeds in rounds.
+/// A broker whose metadata log lists no other broker. Before it starts, it repeatedly asks all its seeds whether they
+/// belong to a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loner {
     cluster_id: String,
@@ -27,16 +28,19 @@ pub enum LonerDecision {
     Start,
     /// Give up the empty cluster: reset the data directory, give it a new directory id, and join through the seeds.
     Yield,
-    /// Refuse the start: the seed belongs to this other cluster, and the data directory has topics.
+    /// Refuse to start: the data directory has topics, and a seed belongs to another cluster. The fields are that
+    /// seed's address and its cluster id.
     Refuse(PeerAddress, String),
-    /// Refuse the start: the data directory has topics, and is a copy or an older state of one in the seed's cluster.
+    /// Refuse to start: the data directory has topics, and is a copy or an outdated state of a directory in the cluster
+    /// of the seed at this address.
     RefuseCopy(PeerAddress),
     /// Knock again after a pause.
     Wait(Wait),
 }
 
 impl Loner {
-    /// Returns `None` if `image`, replayed from the metadata log of `directory`, has ever named another broker.
+    /// Creates the state from `image`, the replayed metadata log of `directory`. Returns `None` if that log has ever
+    /// listed another broker.
     ///
     /// The caller must check that the directory founded its cluster rather than joined it, and has no cluster file.
     #[must_use]
@@ -77,8 +81,8 @@ impl Loner {
         !self.has_topics
     }
 
-    /// Whether `other` is another process of the same cluster that takes precedence over this broker. This broker's log
-    /// names no other broker, so its disk must then be a copy or an older state.
+    /// Whether `other` is another process of the same cluster that takes precedence over this broker. This broker's
+    /// metadata log does not list that process, so this broker's disk must be a copy or outdated.
     ///
     /// If two copies without topics start together, the one with the lower address keeps the cluster.
     fn is_original(&self, other: &BoundAnswer) -> bool {
@@ -107,8 +111,8 @@ impl Loner {
             None if !self.may_yield() => return LonerDecision::Start,
             None => {}
         }
-        // A seed has another empty cluster, and is expected to give it up. Wait for its decision: if it knocked before
-        // this broker listened, it keeps its cluster, and this broker must yield instead.
+        // A seed has another empty cluster, and is expected to give it up. Wait for that seed's decision. The seed
+        // keeps its cluster if it asked before this broker was listening, and then this broker must give up its own.
         if let Some((seed, _)) = foreign.next() {
             return LonerDecision::Wait(Wait::Undecided(seed.clone()));
         }

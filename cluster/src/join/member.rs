@@ -34,7 +34,7 @@ pub enum Reply {
 }
 
 impl Member {
-    /// The knock by which this broker tells its address.
+    /// Builds the knock (request) by which this broker tells other members its address.
     #[must_use]
     pub fn greeting(&self) -> Knock {
         let Contact { broker, directory, incarnation, ref address } = self.contact;
@@ -59,8 +59,8 @@ impl Member {
                 let applicant = Applicant { directory: knock.directory, id: *id, peer: knock.address.clone() };
                 Reply::Submit(Box::new(Command::Membership(MembershipCommand::Admit(applicant))))
             }
-            // Answer `Later`, not `Removed`. The id may have been admitted again, by a metadata log entry that this
-            // member does not have yet.
+            // Answer `Later`, not `Removed`: this member's metadata may be behind, and a newer entry may have admitted
+            // the broker id again.
             &Purpose::Greet { broker, .. } if directory.image().is_vacated(broker) => plain(Verdict::Later(format!(
                 "broker {broker} was removed from the cluster: start it on an empty directory, with --join"
             ))),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::directory::Contact;
 
-/// The most seeds of one broker, and the most addresses that a blank broker knocks at.
+/// The maximum number of seeds per broker. It also limits how many addresses a broker contacts while it joins.
 pub const MAX_SEEDS: usize = 64;
 
 /// The most contacts in an answer. The receiver learns further addresses from the metadata log.
@@ -43,7 +43,7 @@ pub enum Purpose {
         cluster_id: String,
         /// The sender.
         broker: BrokerId,
-        /// The sender's process start.
+        /// The sender's incarnation: the count of process starts on its data directory.
         incarnation: Incarnation,
     },
 }
@@ -58,7 +58,7 @@ pub enum Answer {
     Bound(BoundAnswer),
 }
 
-/// The result of a knock at one name: the answer of each broker that the name resolves to, or why none has answered.
+/// The result of a knock at one host name: the answer of each broker that the name resolves to, or why none answered.
 pub type Answers = Result<Vec<Answer>, String>;
 
 /// The answer of a blank broker, which belongs to no cluster yet.
@@ -81,7 +81,7 @@ pub struct BlankAnswer {
 pub struct Seed {
     /// The address as it was configured.
     pub name: PeerAddress,
-    /// The data directory that has answered there; `None` unless exactly one has.
+    /// The data directory of the broker that answered at this address; `None` if no broker or several brokers answered.
     pub leads_to: Option<DirectoryId>,
 }
 
@@ -113,7 +113,7 @@ pub enum Verdict {
     Noted,
     /// The sender has this broker id.
     Admitted(BrokerId),
-    /// The member refuses for a reason that may pass.
+    /// The member refuses for a reason that may be temporary.
     Later(String),
     /// The member refuses because another process runs with the sender's broker id.
     Duplicate(String),
@@ -133,7 +133,7 @@ impl Answer {
         }
     }
 
-    /// The answer, if a bound broker has given it.
+    /// Returns the answer if it comes from a broker that belongs to a cluster.
     #[must_use]
     pub const fn bound(&self) -> Option<&BoundAnswer> {
         match self {

@@ -1,4 +1,5 @@
-//! How a broker enters a cluster, and finds its members again (membership J1 to J10, G7; `docs/internals/joining.md`).
+//! How a broker enters a cluster, and how it finds the other members after their addresses change (membership J1 to
+//! J10, G7; `docs/internals/joining.md`).
 //!
 //! Brokers without a session talk by *knocks*: one [`Knock`] and one [`Answer`] on a connection of their own. A data
 //! directory is *blank* until it has a cluster and a broker id, and *bound* from then on.

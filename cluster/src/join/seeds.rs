@@ -13,7 +13,7 @@ use super::wait::Wait;
 /// The brokers that found a cluster together, by data directory.
 pub(super) type FoundingSet<'a> = BTreeMap<DirectoryId, &'a BlankAnswer>;
 
-/// The names that a blank broker knocks at, with their latest answers.
+/// The addresses that a broker without a cluster contacts, each with the latest answers from there.
 #[derive(Debug, Clone)]
 pub(super) struct Seeds {
     own: BTreeSet<PeerAddress>,
@@ -41,7 +41,8 @@ impl Seeds {
         names
     }
 
-    /// Replaces the answers of `name`, and drops those of names that no seed leads to any more.
+    /// Stores the latest answers from the address `name`. Drops the answers from addresses that are no longer seeds,
+    /// either of this broker or of its seeds.
     pub(super) fn note(&mut self, name: PeerAddress, mut answers: Answers) {
         if let Ok(answers) = &mut answers {
             // A name may resolve to several addresses of one broker.
@@ -90,7 +91,7 @@ impl Seeds {
         self.own.iter().map(|name| Seed { name: name.clone(), leads_to: self.leads_to(name) }).collect()
     }
 
-    /// Whether every seed leads to the directory `me`.
+    /// Whether the only broker that answers at each seed address is the one with the data directory `me`.
     pub(super) fn lead_only_to(&self, me: DirectoryId) -> bool {
         self.own.iter().all(|name| self.leads_to(name) == Some(me))
     }
@@ -161,7 +162,8 @@ fn have_all_answered(silent: usize, all: usize) -> bool {
     silent == 0
 }
 
-/// A broker with seeds never founds alone: it may be a wiped member of a living cluster (membership J5).
+/// Whether the founding set holds only this broker. A broker with seeds never founds a cluster alone: it may be a wiped
+/// member of a running cluster (membership J5).
 #[mutation(FoundAsOwnSeed => false)]
 fn is_alone(set: &FoundingSet<'_>) -> bool {
     set.len() == 1

@@ -1,4 +1,5 @@
-//! The four frames of a knock, by which both brokers prove the cluster key (membership J10; `docs/peer_protocol.md`).
+//! The four frames of a knock (one request and answer between brokers without a session). Both brokers prove in them
+//! that they have the cluster key (membership J10; `docs/peer_protocol.md`).
 //!
 //! ```text
 //! caller -> version, nonce
@@ -29,7 +30,7 @@ pub const MAX_KNOCK_FRAME: usize = 128 << 10;
 /// The longest host name and the longest cluster id, in bytes.
 const MAX_NAME: usize = 255;
 
-/// The proof of a broker without a key.
+/// The value that a broker without a cluster key sends in place of a proof.
 const NO_PROOF: [u8; 32] = [0; 32];
 
 /// Random bytes that a broker draws for each exchange.
@@ -58,7 +59,7 @@ pub enum KnockError {
     KeyRefused,
 }
 
-/// The steps that carry a proof.
+/// The frames that carry a proof of the cluster key. Each value is the frame's number in the exchange.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Challenge = 2,
@@ -75,7 +76,7 @@ pub struct Exchange<'a> {
     callee: Nonce,
 }
 
-/// Whether the first frame of a connection begins an exchange.
+/// Whether `frame`, the first frame of a connection, begins a knock exchange rather than a session.
 #[must_use]
 pub fn is_knock(frame: &Bytes) -> bool {
     knock_body(frame.clone()).is_some()

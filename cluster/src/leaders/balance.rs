@@ -51,7 +51,8 @@ impl Balance {
         self.next = Instant::NEVER;
         let image = directory.image();
         if image.membership().operation_of(self.me).is_some() {
-            // This broker is being drained or is leaving. Request no leadership, since it would hand it over again.
+            // This broker is being drained or is leaving. Request no leadership, because the broker would have to give
+            // it away again at once.
             return self.since.clear();
         }
         let (mut eligible, mut catches_up) = (BTreeMap::new(), false);

@@ -1,9 +1,9 @@
 //! The leader table: brokers exchange hints about partition leaders, to direct clients to the right broker.
 //!
-//! The table has one entry per partition and leader, and only that leader announces it. It sends all of them to a peer
-//! when a session begins, and then each change. Of two entries for one partition, the greater epoch wins. Hints are not
-//! durable, and safety does not depend on them: a wrong hint costs a client one `NOT_LEADER_OR_FOLLOWER`. The messages
-//! are in `docs/peer_protocol.md`, "Leader hints".
+//! The table has one entry per partition and leader, and only that leader announces it. A broker sends all its entries
+//! to a peer when a session begins, and then each change. Of two entries for one partition, the greater epoch wins.
+//! Hints are not durable, and safety does not depend on them: a wrong hint costs a client one `NOT_LEADER_OR_FOLLOWER`.
+//! The messages are in `docs/peer_protocol.md`, "Leader hints".
 //!
 //! [`Leaders`] is the core. It publishes [`Hints`] in the directory, where connections read them directly. It also
 //! forwards requests for a preferred leader election to the current leader, and asks for leadership where this broker

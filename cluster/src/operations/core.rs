@@ -1,4 +1,4 @@
-//! The core of the executor. It finds the operations that this broker must execute, and drives their moves, the
+//! The core of the executor, which carries out operations such as drains and rebalances. It drives replica moves,
 //! leadership handovers, and the detection of lost brokers.
 
 use std::collections::BTreeMap;
@@ -101,8 +101,8 @@ impl Parts {
         for operation in membership.operations.values() {
             match operation.kind {
                 OperationKind::Drain { broker } if !scene.is_reachable(broker) => {
-                    // The drained broker is unreachable, so it cannot report its progress. As far as this broker knows
-                    // it leads nothing, so publish that nothing is left.
+                    // The drained broker is unreachable, so it cannot report its progress. An unreachable broker counts
+                    // as leading nothing, so publish that the drain has no partitions left.
                     let none = Progress {
                         executor: broker,
                         partitions_left: 0,

@@ -19,7 +19,7 @@ impl Estimate {
     /// Records the `partitions` and `bytes` that are left, and returns the estimated time left, or `None` without
     /// recent progress.
     ///
-    /// Each partition adds `REPLICA_BYTES`, since moving an empty one takes time too.
+    /// Each partition counts as `REPLICA_BYTES` of extra work, since moving an empty partition takes time too.
     pub(super) fn sample(&mut self, now: Instant, partitions: u64, bytes: u64) -> Option<Duration> {
         let left = bytes.saturating_add(partitions.saturating_mul(REPLICA_BYTES));
         while self.samples.get(1).is_some_and(|(at, _)| at.after(WINDOW) <= now) {
@@ -31,7 +31,7 @@ impl Estimate {
         Duration::try_from_secs_f64(now.since(since).as_secs_f64() * left as f64 / done as f64).ok()
     }
 
-    /// Whether the work has not shrunk during the whole window.
+    /// Whether the remaining work has not shrunk during the last `WINDOW`.
     pub(super) fn is_stalled(&self) -> bool {
         let ends = self.samples.front().zip(self.samples.back());
         ends.is_some_and(|((since, before), (now, left))| since.after(WINDOW) <= *now && left >= before)

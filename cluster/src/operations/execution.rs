@@ -15,11 +15,12 @@ use super::scene::Scene;
 use super::survey::Survey;
 use crate::directory::{Liveness, Progress};
 
-/// The budget passed to `Planner::advance` in one step. That much planning takes a few milliseconds of the thread that
-/// also serves the sessions.
+/// The amount of work that `Planner::advance` may do in one step. It takes a few milliseconds, and must stay short
+/// because the same thread serves the sessions with other brokers.
 const PLANNING_BUDGET: usize = 50_000;
 
-/// If the metadata log decides nothing for this long after a proposal, the progress report names it as the cause.
+/// If the metadata log commits nothing for this long after a proposal, the progress report says that the operation
+/// waits for the metadata log.
 const LOG_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The inputs whose change makes a plan obsolete. Sizes and rates are not among them, since they change all the time.
@@ -56,8 +57,8 @@ pub(super) struct Execution {
     stage: Stage,
     /// The epoch of the image from which the last plan was made.
     planned_epoch: u64,
-    /// Whether a rebalance has carried out one plan that evens out the brokers' loads. Later plans contain only
-    /// necessary moves. Otherwise changing loads could keep the rebalance running for ever.
+    /// Whether a rebalance has already carried out a plan that evens out the brokers' loads. Later plans no longer even
+    /// out loads, because changing loads could otherwise keep the rebalance running for ever.
     is_level: bool,
     queue: Queue,
     /// The metadata epoch and the time at which a command was proposed. Cleared as soon as the epoch advances.
@@ -200,7 +201,7 @@ impl Execution {
         scene.report(number, Progress { executor: scene.me, partitions_left, bytes_left, time_left, waits_for }, out);
     }
 
-    /// Describes why the operation cannot advance; `None` if it can (L6).
+    /// Describes for the operator why the operation cannot advance; `None` if it can (L6).
     fn waits_for(&self, scene: Scene<'_>, own: &[Moving<'_>], unplaced: Option<TopicPartition>) -> Option<String> {
         if self.undecided.is_some_and(|(_, since)| since.after(LOG_PATIENCE) <= scene.now) {
             return Some("The metadata log decides nothing. It needs a majority of its acceptors.".to_owned());
@@ -241,8 +242,8 @@ fn has_returned(scene: Scene<'_>, kind: OperationKind) -> bool {
 /// Returns an operation that must finish before this one continues (membership P4). A rebalance waits until all leaving
 /// brokers are gone.
 ///
-/// A decommission or replacement waits for a heal (the replacement of a lost broker), but not for a stuck one: the
-/// operator may have started it to get that heal going again.
+/// A decommission or replacement waits for a heal (the automatic replacement of a lost broker). It does not wait for a
+/// heal that is stuck, because the operator may have started the new operation to unblock that heal.
 fn precedent<'a>(scene: Scene<'a>, operation: &Operation) -> Option<&'a Operation> {
     let mut others = scene.image.membership().operations.values();
     let advances =

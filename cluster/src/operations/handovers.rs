@@ -19,7 +19,8 @@ const MAX_HANDOVERS: usize = 16;
 pub(super) enum Goal {
     /// All of them. Handovers are retried for as long as an operation drains or removes this broker.
     All,
-    /// Those that have another preferred leader. Each is tried once, since that leader will also ask by itself.
+    /// Those whose preferred leader is another broker. Each handover is tried only once, since the preferred leader
+    /// also requests leadership by itself.
     Preferred,
 }
 

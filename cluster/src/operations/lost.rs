@@ -27,7 +27,7 @@ struct Absence {
     since: Instant,
     /// Identifies the broker's last registered process. If it changes, the broker has restarted and so is alive.
     start: Option<u64>,
-    /// Whether a heal of the broker is in progress.
+    /// Whether a heal (the automatic replacement of this lost broker) is in progress.
     is_healed: bool,
     /// The last cause that was logged for not healing the broker.
     logged: Option<String>,
@@ -81,8 +81,8 @@ impl Lost {
         self.reports.insert(from, (scene.now, missed.map(|(id, _)| *id).collect()));
     }
 
-    /// Once a broker has been unreachable for the timeout, reports that to the other brokers, and proposes a heal if
-    /// they agree. Returns when to be called again.
+    /// Once a broker has been unreachable for `lost_timeout`, reports that to the other brokers. If they cannot reach
+    /// it either, proposes a heal (its automatic replacement). Returns when to be called again.
     pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
         let Some(timeout) = scene.settings.lost_timeout else { return Instant::NEVER };
         let staying = |id: &BrokerId| !scene.image.membership().is_leaving(*id);
@@ -136,14 +136,17 @@ impl Lost {
     }
 }
 
-/// Whether a majority of the registered brokers cannot reach a broker. A minority may only have lost its own links.
+/// Whether the `agreeing` brokers, which cannot reach some broker, are a majority of the `registered` ones. If they are
+/// a minority, the fault may be in their own network links.
 #[mutation(HealOnOwnView => true)]
 fn is_majority(agreeing: usize, registered: usize) -> bool {
     agreeing > registered / 2
 }
 
-/// Describes why the absence of `broker` looks like a network partition; `None` if it does not. Healing would then copy
-/// much data from few brokers, and remove brokers that still live.
+/// Describes why the absence of `broker` looks like a network partition; `None` if it does not.
+///
+/// Replacing brokers during a partition would overload the few reachable ones with copying, and remove brokers that
+/// still run.
 #[mutation(HealInCut => None)]
 fn sign_of_cut(scene: Scene<'_>, broker: BrokerId, gone: &BTreeSet<BrokerId>) -> Option<&'static str> {
     let brokers = scene.image.brokers();

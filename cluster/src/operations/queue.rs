@@ -14,8 +14,8 @@ use super::scene::Scene;
 /// How much earlier a move may begin than the byte rate allows, so that a late timer costs no throughput.
 const BURST: Duration = Duration::from_millis(100);
 
-/// The most bytes by which finished moves can be ahead of the byte rate. The sessions apply the rate limit to every
-/// fetch of a move except the last one, so only that fetch can exceed it.
+/// The most bytes that finished moves can have copied in excess of the rate limit. The sessions throttle every fetch of
+/// a move except the last one, so the excess comes only from that last fetch.
 const UNLIMITED_BYTES: u64 = 8 << 20;
 
 /// The reason why a move cannot advance.
@@ -36,7 +36,7 @@ impl Hindrance {
         if !is_order && scene.directory.leader(&partition).is_none() {
             return Some(Self::NoLeader(partition));
         }
-        // A partition that loses replicas needs those that remain.
+        // The new replicas must be reachable. If the move lowers the replica count, so must all replicas that remain.
         let mut needed = to.iter().filter(|id| is_new(id) || to.len() < known.replicas.len());
         needed.find(|id| !scene.is_reachable(**id)).map(|id| Self::Unreachable(partition, *id))
     }
@@ -89,7 +89,7 @@ impl Queue {
         !self.proposed.is_empty()
     }
 
-    /// When the rate allows the next move; `NEVER` if no move waits for it.
+    /// When the byte rate allows the next move to begin; `NEVER` if the rate delays no move.
     pub(super) fn deadline(&self) -> Instant {
         if self.is_paced { earlier(self.paid_until, BURST) } else { Instant::NEVER }
     }
@@ -145,8 +145,8 @@ impl Queue {
 
     /// Drops the proposed moves that have begun, and counts the others in `traffic`.
     ///
-    /// A proposed move goes back to `waiting` if it has not begun in time, or if another executor's moves now fill its
-    /// brokers' limit of concurrent moves.
+    /// A proposed move goes back to `waiting` if it has not begun in time. It also goes back if another executor has
+    /// meanwhile begun so many moves that one of the brokers involved is at its limit of concurrent moves.
     fn settle(&mut self, scene: Scene<'_>, traffic: &mut Traffic) {
         for (planned, until) in std::mem::take(&mut self.proposed) {
             match still_due(scene, &planned.step) {

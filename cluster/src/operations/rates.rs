@@ -1,7 +1,7 @@
 //! Divides the byte rate of each operation among the pairs of brokers that copy for it (membership P4).
 //!
-//! The sessions limit the rate from one broker to another. Every broker knows the moves and their leaders, so each
-//! computes its own shares without a message.
+//! The sessions enforce one rate limit per pair of sending and receiving broker. Every broker knows the moving
+//! partitions and their leaders, so each computes its own limits without exchanging messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 

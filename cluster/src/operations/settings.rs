@@ -10,7 +10,8 @@ const RECEIVER_TIMEOUT: Duration = Duration::from_secs(600);
 /// The settings for executing operations, and for healing: the automatic replacement of lost brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OperationSettings {
-    /// `broker.lost.timeout.ms`: how long a broker must be unreachable to be healed. `None` turns healing off.
+    /// `broker.lost.timeout.ms`: how long a broker must be unreachable before it is replaced automatically. `None`
+    /// turns that off.
     pub lost_timeout: Option<Duration>,
     /// How long a broker must be unreachable before the unfinished moves to it are redirected to another broker.
     pub receiver_timeout: Duration,

@@ -24,7 +24,8 @@ const LIFE: Duration = Duration::from_secs(60);
 /// How long to wait for the answers about one page of partitions before asking about the next page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The token of `Ask` messages about moving partitions. Those about a page of all partitions have higher tokens.
+/// The token of the `Ask` messages about moving partitions. The `Ask` messages that page through all partitions use
+/// higher tokens.
 const MOVING: u64 = 0;
 
 /// The last answer about a partition.
@@ -39,7 +40,7 @@ struct Sample {
 #[derive(Debug)]
 struct Walk {
     topics: Vec<Arc<Topic>>,
-    /// The position of the next topic, and the number of its next partition.
+    /// The index in `topics` of the next topic, and the number of its next partition.
     next: (usize, i32),
     /// When the second pass may begin; `None` during the second pass.
     repeat_at: Option<Instant>,
@@ -88,7 +89,7 @@ impl Survey {
         known.adding().iter().map(|id| whole.saturating_sub(size(id).unwrap_or(0))).fold(0, u64::saturating_add)
     }
 
-    /// Whether the loads are recent enough for a plan. If not, a survey begins.
+    /// Whether the partitions' sizes and write rates are recent enough for a plan. If not, starts to collect them.
     pub(super) fn prepare(&mut self, scene: Scene<'_>) -> bool {
         if self.walk.is_none() && self.fresh_until <= scene.now {
             self.samples.clear();

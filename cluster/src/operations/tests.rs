@@ -83,7 +83,8 @@ fn a_dead_receiver_is_named_and_then_replaced() {
 #[test]
 fn moves_keep_to_the_rate_and_the_time_left_follows_from_it() {
     let mut world = World::new(&[""; 5], 30);
-    // In this test the executor has no logs of its own to measure. Let broker 2 lead, so that it reports all sizes.
+    // Only remote brokers report log sizes in this test, and the executor's own logs count as empty. So let broker 2
+    // lead its partitions: it is leaving and therefore not the executor.
     (world.partition_bytes, world.move_ms, world.leader) = (100 * MIB, 2_000, Some(BrokerId(2)));
     world.begin(decommission(2), Some(50 * MIB));
     world.run(5_000);
@@ -126,7 +127,8 @@ fn an_operation_that_cannot_advance_names_the_cause() {
     assert!(waits_for(&world, 1).starts_with("Broker 1 is still an acceptor"), "{}", waits_for(&world, 1));
 }
 
-/// Three brokers, of which broker 1 leads all 20 partitions. Broker 3 is in sync with all but the first.
+/// Three brokers, of which broker 1 leads all 20 partitions. Broker 3 is an in-sync replica of every partition except
+/// partition 0.
 fn led_by_one() -> (World, Vec<Arc<PartitionView>>) {
     let mut world = World::new(&[""; 3], 20);
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));

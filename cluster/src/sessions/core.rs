@@ -21,8 +21,8 @@ use crate::frame::Frame;
 #[derive(Debug)]
 pub struct Sessions {
     peers: BTreeMap<BrokerId, Peer>,
-    /// Brokers that have left. Their state is kept, so that a broker which returns with the same id is checked against
-    /// the stored process starts.
+    /// Brokers that have left the cluster. Their state is kept so that a returning broker is still checked for a copied
+    /// or restored disk.
     former: BTreeMap<BrokerId, Peer>,
     local: LocalBroker,
     /// The brokers of the cluster file.
@@ -209,7 +209,8 @@ impl Sessions {
     /// Whether this broker has neither a cluster file nor any metadata yet. It then cannot tell a member from a
     /// stranger.
     ///
-    /// So it closes connections without a refusal, which would raise a false alert on a real member.
+    /// Such a broker closes connections without sending a refusal. A refusal would raise a false alert if the other
+    /// broker is a real member.
     fn is_joining(&self) -> bool {
         self.listed.is_empty() && self.directory.image().cluster_id().is_empty()
     }
@@ -256,8 +257,9 @@ impl Core for Sessions {
             {
                 out.push(SocketEffect::Close { connection, why: "the broker was removed" }.into());
             }
-            // The broker has left while its process start was being written to the write-ahead log. Still record that
-            // the write is durable: if the broker returns, its session waits for this event, which comes only once.
+            // The peer left the cluster while this broker was writing the peer's incarnation to the write-ahead log.
+            // Still record that the write is durable. This event comes only once, and a new session with that peer
+            // would otherwise wait for it forever.
             SessionsEvent::Peer { broker, event: event @ PeerEvent::Remembered { .. } }
                 if !self.peers.contains_key(&broker) =>
             {

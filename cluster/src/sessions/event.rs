@@ -83,7 +83,7 @@ pub enum SessionsEvent {
 pub enum PeerEvent {
     /// A dial has succeeded.
     Connected {
-        /// The shard of the `Dial` effect.
+        /// The `shard` (connection number within the session) from the `Dial` effect.
         shard: u8,
         /// The attempt number of the `Dial` effect.
         attempt: u64,
@@ -92,7 +92,7 @@ pub enum PeerEvent {
     },
     /// A dial has failed.
     DialFailed {
-        /// The shard of the `Dial` effect.
+        /// The `shard` (connection number within the session) from the `Dial` effect.
         shard: u8,
         /// The attempt number of the `Dial` effect.
         attempt: u64,
@@ -106,8 +106,10 @@ pub enum PeerEvent {
         /// The frame, without its length prefix.
         frame: Bytes,
     },
-    /// Part of a frame or a keepalive has arrived, which shows that the peer is alive. The host may delay this report
-    /// until just before the next event. A connection's first keepalive must be delivered as a `Frame` instead.
+    /// Part of a frame, or a keepalive, has arrived, which shows that the peer is alive.
+    ///
+    /// The host may delay this report until just before the next event. A connection's first keepalive must be
+    /// delivered as a `Frame` instead.
     Progress {
         /// The connection.
         connection: LinkId,
@@ -182,9 +184,11 @@ pub enum SessionsEffect {
         /// The process start to store. It replaces the one stored for the same data directory.
         seen: Remembered,
     },
-    /// Append a note to the write-ahead log that a peer has stored this broker's current process start. After a
-    /// restart, hellos to the peer must still list this start. The note is written after all earlier writes; the core
-    /// does not wait for it.
+    /// Record in the write-ahead log that a peer has stored this broker's current process start (incarnation and
+    /// nonce).
+    ///
+    /// After a restart, this broker must still list that start in its hellos, or the peer refuses it. The record is
+    /// written after all earlier writes; the core does not wait for it.
     Reported {
         /// The peer.
         broker: BrokerId,
@@ -236,13 +240,13 @@ pub enum SocketEffect {
     Dial {
         /// The peer.
         broker: BrokerId,
-        /// The shard that will use the connection.
+        /// The number of the connection within the session with this peer.
         shard: u8,
         /// The number of the connection attempt.
         attempt: u64,
     },
-    /// Write the frame after all earlier frames, and report progress as `Written`. The core keeps the unwritten bytes
-    /// within the send window plus one frame.
+    /// Write the frame after all earlier frames, and report progress as `Written`. The bytes that wait to be written
+    /// never exceed `PeerSettings::window` plus one frame.
     Write {
         /// The connection.
         connection: LinkId,

@@ -40,8 +40,8 @@ impl LostLeaders {
         due
     }
 
-    /// Returns the `Down` notifications that are still held back for the followers of `broker`. Called when the broker
-    /// is reachable again.
+    /// Returns the `Down` notifications that the local followers of `broker` have not received yet, because their turn
+    /// to campaign had not come. Called when the broker is reachable again.
     pub(super) fn end(&mut self, broker: BrokerId) -> Vec<Notification> {
         let of_it =
             |(partition, (leader, _)): (&TopicPartition, &(BrokerId, _))| (*leader == broker).then_some(*partition);

@@ -18,17 +18,18 @@
 //!    [`SessionsEvent::Accepted`].
 //! 2. *Frames.* Check each length prefix with [`frame_size`], and deliver the complete frame. A frame may arrive
 //!    slowly, so report received bytes as [`PeerEvent::Progress`] before the next event; they need not wake the core.
-//!    That report may replace all keepalives but the first ([`is_keepalive`]). Drop nothing else: under overload, stop
-//!    reading.
-//! 3. *Writes.* Write the frames of a connection in order. Report all but the last [`UNREPORTED_BYTES`] promptly as
-//!    [`PeerEvent::Written`]. Keep little unsent data in the kernel, because an urgent message waits behind it.
+//!    A keepalive ([`is_keepalive`]) may be reported as `Progress` too, except for a connection's first one. Deliver
+//!    every other frame: under overload, stop reading instead of dropping frames.
+//! 3. *Writes.* Write the frames of a connection in order. Report written bytes as [`PeerEvent::Written`]; at most
+//!    [`UNREPORTED_BYTES`] may stay unreported. Keep little unsent data in the kernel, because an urgent message waits
+//!    behind it.
 //! 4. *Keepalives.* After [`SocketEffect::Keepalives`], write a [`keepalive_frame`] at once and then at each interval,
 //!    between two frames, until the connection closes. Use a thread that waits neither for a disk nor for the core.
-//! 5. *Starts.* Append [`SessionsEffect::Remember`] to the write-ahead log, whose records become durable in order. At
-//!    startup, pass the stored starts to [`Sessions::new`] as `seen`. Make this process's own start durable before the
-//!    first hello.
-//! 6. *Turns.* Deliver the messages that replicas send in one turn as [`SessionsEvent::Send`], followed by
-//!    [`SessionsEvent::TurnEnded`].
+//! 5. *Starts.* A start is the incarnation and nonce that identify one run of a broker. Append the peer's start from
+//!    [`SessionsEffect::Remember`] to the write-ahead log, whose records become durable in order. At startup, pass the
+//!    stored starts to [`Sessions::new`] as `seen`. Make this process's own start durable before the first hello.
+//! 6. *Turns.* Deliver the messages that replicas send in one turn of the event loop as [`SessionsEvent::Send`],
+//!    followed by [`SessionsEvent::TurnEnded`].
 //! 7. *Replicas.* Send [`SessionsEvent::Hosted`] before a replica's first message, and [`SessionsEvent::Unhosted`] when
 //!    it is removed. Send [`SessionsEvent::Leader`] after each change of the leader in its view. Pass
 //!    [`SessionsEffect::Notify`] and [`SessionsEffect::Deliver`] to each replica in the order of the effects.

@@ -112,8 +112,9 @@ impl LocalReplicas {
         }
     }
 
-    /// Tells the local replicas that follow `broker` to fetch again, in the partitions that `is_affected` selects. A
-    /// witness has no read view, so its leader is unknown here and it is assumed to follow `broker`.
+    /// Tells the local replicas that follow `broker` to fetch again, in the partitions that `is_affected` selects.
+    ///
+    /// A witness (a voter without records) does not publish its leader, so it is assumed to follow `broker`.
     pub(super) fn refetch(
         &self,
         broker: BrokerId,

@@ -7,8 +7,8 @@ use millrace_types::{BrokerId, DirectoryId};
 
 use super::codec::Start;
 
-/// The default number of partitions whose elections start together. Their votes share one frame, and one flush at each
-/// voter.
+/// The default number of partitions whose elections start together. Their vote requests share one frame, and each voter
+/// stores its votes for them with one flush.
 pub(crate) const SLICE: usize = 512;
 /// The default number of slices (groups of partitions that campaign together) that a broker runs at once.
 pub(crate) const SLICES_IN_FLIGHT: usize = 4;
@@ -27,15 +27,15 @@ pub struct LocalBroker {
     pub starts: Vec<Start>,
     /// For each peer, the newest process start of this data directory that the peer is known to have stored.
     pub reported: BTreeMap<BrokerId, Start>,
-    /// Generation of the metadata log.
+    /// The generation of the metadata log. A peer with a different one is refused.
     pub generation: u32,
 }
 
 /// Timeouts, size limits and rate limits of the session with a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSettings {
-    /// `num.replica.fetchers`: the number of shards in addition to the control and catch-up shards, 1 to 64. The value
-    /// of the dialing broker applies.
+    /// `num.replica.fetchers`: the number of connections (shards) per peer that carry records, 1 to 64. The control and
+    /// catch-up connections are extra. The value of the dialing broker applies.
     pub shards: u8,
     /// A connection is closed after receiving nothing for this long. Closing the control connection ends the session.
     pub session_timeout: Duration,
@@ -50,7 +50,8 @@ pub struct PeerSettings {
     pub backoff_max: Duration,
     /// The pause before dialing again after a refused hello. It is long because the cause usually persists.
     pub refused_pause: Duration,
-    /// `replica.catch.up.bytes.per.second`: bytes per second of the catch-up shard, 1 or more.
+    /// `replica.catch.up.bytes.per.second`: the rate limit of the connection for followers that are far behind, 1 or
+    /// more.
     pub catch_up_rate: u64,
     /// The limit of bytes passed to a socket but not yet written. Even the most urgent message waits behind these
     /// bytes.
@@ -65,7 +66,7 @@ pub struct PeerSettings {
     pub queue_bytes: usize,
     /// The number of partitions whose elections begin together when a peer becomes unreachable, at least 1.
     pub slice: usize,
-    /// The number of slices whose elections run at once, at least 1.
+    /// The number of slices (groups of `slice` partitions) whose elections run at once, at least 1.
     pub slices_in_flight: usize,
 }
 

@@ -182,8 +182,8 @@ impl Pair {
         }
     }
 
-    /// Advances the clock by `time`. A session survives only if `time` is below its timeout, because the test host
-    /// sends only one keepalive.
+    /// Advances the clock by `time`. The test host sends only one keepalive per connection, so a session ends if `time`
+    /// reaches the session timeout.
     fn pass(&mut self, time: Duration) {
         let until = self.now.instant.after(time);
         while let Some((&side, &at)) = self.timers.iter().min_by_key(|(_, at)| **at).filter(|(_, at)| **at <= until) {
@@ -286,7 +286,7 @@ fn followers_and_witnesses_fetch_again_after_a_loss() {
     let (mut pair, log) = (Pair::new(), log_view());
     pair.sides[&1].lead(tp(0), Some(2), 1, &log);
     pair.sides[&1].lead(tp(1), Some(1), 1, &log);
-    // The third replica is a witness: it has no log, and so no view.
+    // Partition 2 gets no read view. That makes its replica look like a witness: a voter without a log.
     (0..3).for_each(|number| pair.step(1, SessionsEvent::Hosted(tp(number))));
     pair.notified();
     // Close all connections but the first, which is the control connection.
@@ -347,7 +347,7 @@ fn replicas_learn_of_a_lost_leader_slice_by_slice() {
     pair.sides[&1].lead(tp(LED - 1), Some(1), 2, &log);
     pair.step(1, SessionsEvent::Leader(tp(LED - 1)));
     assert!(matches!(pair.notified().as_slice(), [(to, news)] if *to == [tp(LED - 1)] && is_down(*news)));
-    // When all elections of a slice finish, the next slice starts.
+    // When all elections of a slice (a group of `SLICE` partitions) finish, the next slice starts.
     for number in 0..SLICE {
         pair.sides[&1].lead(tp(number), None, 1, &log);
         pair.step(1, SessionsEvent::Leader(tp(number)));

@@ -1,4 +1,5 @@
-//! Five brokers that start at once, with late and lost knocks and power losses: the real cores on simulated disks.
+//! Five brokers start at once and must form one cluster, despite late or lost messages and power losses. The test runs
+//! the real cores on simulated disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +46,7 @@ struct World {
     events: BTreeMap<(u64, u64), (usize, Event)>,
     scheduled: u64,
     machines: Vec<Machine>,
-    /// The metadata of each cluster. All members share them, as if the log took no time.
+    /// The metadata of each cluster. All members share one image, as if the metadata log replicated instantly.
     images: BTreeMap<String, Image>,
     /// Each data directory that has ever joined or founded a cluster.
     bound: BTreeMap<DirectoryId, Member>,

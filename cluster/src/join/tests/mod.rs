@@ -37,7 +37,7 @@ fn registration(member: &Member) -> Change {
     Change::RegisterBroker(Broker { id, rack: None, endpoints, directory, incarnation, role, peer, feature_level })
 }
 
-/// The image of a finalized cluster that `founder` has founded alone.
+/// The metadata of a cluster that `founder` has founded alone, at the current feature level.
 fn founded(founder: &Member) -> Image {
     let genesis = Change::Genesis { cluster_id: founder.cluster_id.clone(), acceptors: Vec::new() };
     let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));

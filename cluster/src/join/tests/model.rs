@@ -25,7 +25,8 @@ pub(super) enum Node {
 }
 
 impl Node {
-    /// A blank broker with the directory id `id`. `place` is the number that serves as its address, as are the `seeds`.
+    /// A broker without a cluster, with the directory id `id`. Addresses are plain numbers here: `place` is this
+    /// broker's address, and `seeds` are those of its seeds.
     pub(super) fn new(place: usize, id: u128, seeds: impl IntoIterator<Item = usize>) -> Self {
         let (directory, seeds) = (directory(id), seeds.into_iter().map(address).collect());
         let (address, new_cluster_id) = (address(place), directory.to_string());
@@ -33,7 +34,7 @@ impl Node {
         Self::Blank { rules: Box::new(Blank::new(stored.clone())), stored: Box::new(stored) }
     }
 
-    /// The founder of the broker's cluster, if it is bound.
+    /// The founder of the broker's cluster; `None` if it has no cluster.
     pub(super) const fn founder(&self) -> Option<DirectoryId> {
         match self {
             Self::Blank { .. } => None,
@@ -41,7 +42,7 @@ impl Node {
         }
     }
 
-    /// The place of a blank broker.
+    /// The number that serves as the broker's address; `None` once the broker has a cluster.
     pub(super) fn place(&self) -> Option<usize> {
         match self {
             Self::Blank { stored, .. } => Some(stored.address.port.into()),

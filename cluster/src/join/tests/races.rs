@@ -1,4 +1,4 @@
-//! The races against which the rules of founding protect, one script each (membership J5 to J8).
+//! One scripted test for each race that could found two clusters without the founding rules (membership J5 to J8).
 
 use super::super::blank::Decision;
 use super::super::{Knock, Purpose, Wait};
@@ -6,8 +6,8 @@ use super::model::{Node, open_clusters};
 use super::{address, directory, member};
 use crate::mutation::{Mutation, assert_noticed};
 
-/// The brokers, indexed by their *place*, which serves as their address. A replaced broker keeps running at a new place
-/// at the end, which no broker has as a seed.
+/// The brokers, indexed by their *place*, which serves as their address. A replaced broker moves to the end of the list
+/// and keeps running there. No broker has that new place as a seed.
 struct Places(Vec<Node>);
 
 impl Places {
@@ -16,7 +16,8 @@ impl Places {
         Self((0..count).zip(1..).map(|(place, id)| Node::new(place, id * 10, 0..count)).collect())
     }
 
-    /// Lets the broker at `from` knock at the name `to`, where the brokers at `answering` answer.
+    /// Lets the broker at place `from` send a knock to the address `to`. The brokers at the places in `answering`
+    /// answer it, as if that address resolved to all of them.
     fn knock_by(&mut self, from: usize, to: usize, answering: &[usize]) {
         let Some(knock) = self.0[from].rules().map(|rules| rules.knock()) else { return };
         let answers: Vec<_> = answering.iter().map(|place| self.0[*place].answer(&knock)).collect();
@@ -103,10 +104,11 @@ fn with_a_founder_that_moved_away() -> Places {
     places
 }
 
-/// The first founder admits a broker, which crashes before it stores that. The other brokers then found a second
-/// cluster.
+/// The first founder admits a broker, but that broker crashes before it stores its admission. The three brokers without
+/// a cluster then found a second one.
 ///
-/// Only the second may open, so a cluster must count the brokers that have joined, not those it has admitted.
+/// Only the second cluster may open, that is, gain a majority of its founding brokers. So a cluster must count the
+/// brokers that have joined, not those it has admitted.
 #[test]
 fn a_founder_that_nobody_has_joined_may_be_followed_by_another() {
     let mut places = with_a_founder_that_moved_away();

@@ -16,7 +16,8 @@ use super::model::{Node, open_clusters};
 /// The directory ids to try for the new disk: below, between and above the ids of the original directories.
 const REPLACEMENTS: [u128; 3] = [5, 15, 45];
 
-/// The brokers by place, as indexes into [`Steps::nodes`]. The last place holds the replaced directory.
+/// The state of each broker, as an index into [`Steps::nodes`]. A broker's position in the array is its address. The
+/// last position holds the broker whose directory was replaced.
 type State = [u32; 4];
 
 const NOBODY: u32 = u32::MAX;
@@ -122,8 +123,8 @@ struct Found {
 fn successors(steps: &mut Steps, state: State, size: usize, spares: &[Vec<u32>]) -> Vec<State> {
     let mut next = Vec::new();
     for at in (0..state.len()).filter(|at| state[*at] != NOBODY) {
-        // Skip a broker's knock at its own address. For the replaced broker, that is its original address, where it has
-        // already found itself.
+        // Skip a broker's knock at its own address. For the replaced broker, skip its original address: it has already
+        // received its own answer from there.
         let own = steps.nodes[state[at] as usize].place();
         let knocks = (0..size).filter(|place| Some(*place) != own).map(|place| Step::Knock(place, state[place]));
         for step in [Step::Decide, Step::Crash].into_iter().chain(knocks) {

@@ -1,4 +1,5 @@
-//! The executors of several brokers, with a metadata log that decides at once and leaders that finish moves.
+//! Runs the executors of several brokers. The simulated metadata log commits each command at once, and a replica move
+//! finishes after a fixed time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -56,8 +57,10 @@ pub(super) struct World {
 }
 
 impl World {
-    /// One broker for each of `racks`, where an empty name is no rack. All partitions are on brokers 1, 2 and 3, with
-    /// the leaders taking turns. Broker 1 is the only voter (acceptor) of the metadata log.
+    /// Creates one broker for each entry of `racks`; an empty name means no rack.
+    ///
+    /// All partitions are on brokers 1, 2 and 3, which take turns as the leader. Broker 1 is the only voter (acceptor)
+    /// of the metadata log.
     pub(super) fn new(racks: &[&str], partitions: i32) -> Self {
         let broker = |(id, rack): (i32, &&str)| {
             Change::RegisterBroker(Broker {
@@ -134,7 +137,8 @@ impl World {
         self.sides.keys().any(|other| *other != broker && self.reaches(broker, *other))
     }
 
-    /// Gives all brokers the image, their sessions and the leaders. The first replica that is up leads.
+    /// Publishes the metadata, the reachable peers and the leaders to every broker. Each partition is led by its first
+    /// replica that is up, unless `self.leader` overrides that.
     fn publish(&mut self) {
         let image = Arc::new(self.image.clone());
         for (id, side) in &self.sides {

@@ -193,7 +193,7 @@ pub fn decode(frame: Bytes) -> Result<PeerFrame, PeerWireError> {
     }
 }
 
-/// Encodes a hello as a frame with its length prefix.
+/// Encodes a hello (the first frame of a connection) with its length prefix.
 #[must_use]
 pub fn hello_frame(hello: &Hello) -> Bytes {
     let mut out = begin(Kind::HELLO);

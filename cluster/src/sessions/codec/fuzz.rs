@@ -9,8 +9,8 @@ use super::{Batch, LENGTH_LEN, PeerFrame, decode, encode_message, hello_frame, k
 fn read(frame: Bytes) {
     let written = match decode(frame.clone()) {
         Ok(PeerFrame::Hello(hello)) => hello_frame(&hello),
-        // A refusal may encode to different bytes, so only check that it encodes. Decoding drops the protocol version,
-        // and also the incarnation field unless the reason for the refusal carries an incarnation.
+        // A refusal may encode to different bytes, so only check that it encodes. Decoding drops the protocol version.
+        // It also drops the incarnation, unless the reason is `Stale` or `History`.
         Ok(PeerFrame::HelloRefused(refusal)) => return assert!(!refused_frame(refusal).is_empty()),
         Ok(PeerFrame::Keepalive { tick }) => keepalive_frame(tick),
         Ok(PeerFrame::Messages(messages)) => {

@@ -38,12 +38,13 @@ pub struct Hello {
     /// The most recent process starts on the sender's data directory, oldest first. The last one is the sending
     /// process.
     pub starts: Vec<Start>,
-    /// Generation of the metadata log.
+    /// The generation of the sender's metadata log. A hello is refused if the receiver has a different one.
     pub generation: u32,
     /// The number of this connection (shard) within the session. Shard 0 is for control messages. The partition shards
     /// follow, and the last shard is for followers that catch up.
     pub shard: u8,
-    /// The number of partition shards, which excludes the control and catch-up shards. The dialing broker chooses it.
+    /// The number of connections (shards) that carry partitions, not counting the control and catch-up connections. The
+    /// dialing broker chooses it.
     pub shards: u8,
     /// The number of this connection attempt. The dialing process counts its attempts per shard, and the accepting
     /// broker echoes the number in its own hello.
@@ -73,7 +74,7 @@ pub enum Refusal {
         /// The incarnation of the process start that the hello does not list.
         known: Incarnation,
     },
-    /// Two processes claim to be the same start of the same directory: the disk was copied.
+    /// Two processes report the same data directory and incarnation, but different nonces: the disk was copied.
     Cloned,
     /// The broker id is in use by a process with a different data directory.
     Taken,

@@ -1,4 +1,4 @@
-//! Batches queued messages into frames. A connection has at most its send window plus one frame outstanding.
+//! Batches queued messages into frames. A connection's unwritten bytes never exceed its send window plus one frame.
 
 use millrace_mutation::mutation;
 use millrace_types::Instant;
@@ -10,7 +10,7 @@ use crate::sessions::codec::Batch;
 use crate::sessions::event::{LinkId, SocketEffect};
 
 impl Peer {
-    /// Writes queued messages of the shard, as far as its send window and rate limit allow.
+    /// Writes the queued messages of connection number `shard`, as far as its send window and rate limit allow.
     pub(super) fn write_queued(&mut self, now: Instant, shard: u8, out: &mut Output<'_>) {
         let timeout = self.settings.session_timeout;
         loop {

@@ -66,8 +66,10 @@ impl Peer {
         }
     }
 
-    /// Whether the shard has already seen the hello's attempt number or a higher one. An older connection must never
-    /// replace a newer one (rule P3 in `docs/peer_protocol.md`).
+    /// Whether an attempt with the same or a higher number has already connected for the hello's shard (connection
+    /// slot).
+    ///
+    /// An older connection must never replace a newer one (rule P3 in `docs/peer_protocol.md`).
     #[mutation(AcceptOldConnection => false)]
     fn has_later_connection(&self, hello: &Hello) -> bool {
         let latest = self.links.get(usize::from(hello.shard)).map_or(u64::MAX, |link| link.attempt);
@@ -127,8 +129,8 @@ impl Peer {
         Ok(())
     }
 
-    /// Checks the sender's identity against the stored process starts. A hello from a newer process ends the session
-    /// with the older one.
+    /// Checks that the sender is not an outdated process, and does not run on a copied or restored disk. A hello from a
+    /// restarted peer ends the session with its previous process.
     fn admit(&mut self, now: Instant, hello: &Hello, out: &mut Output<'_>) -> Result<Remote, Refusal> {
         let remote = Remote { directory: hello.directory, start: self.known_starts.verify(hello)? };
         let busy = self.links.iter().any(super::link::Link::is_greeted);
@@ -136,8 +138,8 @@ impl Peer {
             if busy && known.directory != remote.directory {
                 return Err(Refusal::Taken);
             }
-            // The dialing broker keeps its control connection if that is in mid-handshake, because the restarted peer's
-            // hello arrives on it.
+            // If this broker dials, it must keep a control connection that is in mid-handshake: the restarted peer's
+            // hello arrives on that connection.
             let keep = if self.dials() { Some(CONTROL) } else { None };
             self.end_session(now, "the peer has restarted", keep, out);
             if !self.dials() {

@@ -74,8 +74,10 @@ impl KnownStarts {
         }
     }
 
-    /// Whether the peer's process start is stored durably. No session may begin earlier: after a crash, this broker
-    /// would have forgotten the start, and would accept an older copy of the peer's disk.
+    /// Whether the peer's process start (incarnation and nonce) is stored durably.
+    ///
+    /// A session must wait for that. Otherwise a crash could make this broker forget the start, and then accept an
+    /// older copy of the peer's disk.
     #[mutation(UpBeforeDurable => true)]
     pub(crate) fn is_durable(&self, directory: DirectoryId, start: Start) -> bool {
         let durable = |known: &Known| known.start == start && known.pending.is_none();

@@ -15,8 +15,8 @@ pub(crate) enum LinkState {
     Dialing { until: Instant },
     /// The dialer has sent its hello, and waits for the peer's.
     Greeting { connection: LinkId, until: Instant },
-    /// The peer's hello is valid. The link waits until the peer's process start is stored durably. Shards other than
-    /// the control shard also wait for the session to be up.
+    /// The peer's hello is valid. The link waits until the peer's incarnation and nonce are stored durably. Every
+    /// connection except the control connection also waits for the session to be up.
     Waiting { connection: LinkId, until: Instant },
     /// The accepting broker has answered the hello. The next frame confirms that the dialer has accepted the answer.
     Confirming { connection: LinkId, until: Instant },

@@ -1,4 +1,4 @@
-//! Timing: the backoff between dials, the rate limit of the catch-up shard, and the session timeout.
+//! Timing: the backoff between dials, the rate limit for followers that catch up, and the session timeout.
 
 use std::time::Duration;
 
@@ -37,8 +37,9 @@ impl Jitter {
 /// How far a connection may run ahead of its rate limit, so that late timers do not cost throughput.
 const BURST: Duration = Duration::from_millis(100);
 
-/// A rate limiter, in bytes per second. Invariant: bytes sent in any interval of t seconds <= rate x (t + burst) + one
-/// frame.
+/// A rate limiter, in bytes per second.
+///
+/// Invariant: in any interval of `t` seconds, at most `rate * (t + BURST)` bytes plus one frame are sent.
 #[derive(Debug, Default)]
 pub(crate) struct Quota {
     /// The time at which sending all bytes so far would finish at exactly the rate limit. It lies in the future while
@@ -52,8 +53,8 @@ impl Quota {
         Instant::from_micros(self.paid.as_micros().saturating_sub(micros(BURST)))
     }
 
-    /// Changes the rate from `before` to `rate`. The wait for bytes that were already sent is recomputed at the new
-    /// rate, so a raised rate takes effect at once.
+    /// Changes the rate from `before` to `rate`. If the sender is ahead of the limit, its remaining pause is recomputed
+    /// at the new rate, so a raised rate takes effect at once.
     pub(crate) fn reprice(&mut self, now: Instant, before: u64, rate: u64) {
         if self.paid > now && before != rate {
             let ahead = u128::from(micros(self.paid.since(now))) * u128::from(before) / u128::from(rate.max(1));

@@ -1,8 +1,11 @@
-//! The send queue of a connection. The control shard sends metadata messages and leader hints first, then votes,
-//! fetches and acknowledgements. The other shards send responses with their records.
+//! The send queue of a connection.
 //!
-//! Two messages of a partition can therefore be reordered only if at least one is a response. Replicas tolerate this,
-//! because a response identifies its request: a fetch by position and epoch (rule R5), a repair by token.
+//! The control connection sends metadata messages and leader hints first, then votes, fetches and acknowledgements. The
+//! other connections send fetch and repair responses with their records.
+//!
+//! So two messages of a partition can be reordered only if at least one is a response. Replicas tolerate this, because
+//! each response identifies its request. A fetch response repeats the position and epoch of the fetch (rule R5), and a
+//! repair response repeats the token.
 
 use std::collections::VecDeque;
 
@@ -64,9 +67,10 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether `length` more bytes would exceed the queue's memory limit. An empty queue is never full. The message
-    /// count is not limited: every partition sends a message when a session begins, so with many partitions a count
-    /// limit would end each new session at once.
+    /// Whether `length` more bytes would exceed the queue's memory limit. An empty queue is never full.
+    ///
+    /// The message count is not limited. Every partition sends a message when a session begins. With many partitions,
+    /// those would exceed a count limit, and the overflow would end each new session at once.
     #[mutation(QueueWithoutBound => false)]
     #[mutation(BoundByNumber => self.len() >= 65_536)]
     fn is_full_for(&self, length: usize, settings: &PeerSettings) -> bool {

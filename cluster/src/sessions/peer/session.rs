@@ -15,7 +15,8 @@ use crate::sessions::codec::{PeerFrame, decode};
 use crate::sessions::event::{LinkId, SessionsEffect, SocketEffect};
 
 impl Peer {
-    /// Starts the dials that are due, and resumes each handshake in state `Waiting` that `may_answer` now allows.
+    /// Starts the dials that are due. Also resumes each handshake in state `Waiting` whose wait is over (see
+    /// `may_answer`).
     pub(super) fn proceed(&mut self, now: Instant, out: &mut Output<'_>) {
         for shard in 0..=self.catch_up_shard() {
             let Some(link) = self.links.get(usize::from(shard)) else { continue };
@@ -65,16 +66,18 @@ impl Peer {
         if shard == CONTROL {
             self.begin_session(now, out);
         }
-        // The control shard needs no loss report: replicas fetch again anyway when a session begins.
+        // Messages lost on the control connection need no report. Opening that connection begins a new session, and
+        // then all replicas fetch again anyway.
         if has_lost && shard != CONTROL {
             report_loss(self.broker, lost, out);
         }
         self.write_queued(now, shard, out);
     }
 
-    /// Notes in the write-ahead log that the peer has stored this broker's current process start, so that hellos after
-    /// a restart still list this start. Called when a session begins: a peer always stores the start before it
-    /// completes the handshake.
+    /// Notes in the write-ahead log that the peer has stored this broker's current process start (incarnation and
+    /// nonce). After a restart, the peer refuses any hello that does not list this start.
+    ///
+    /// Called when a session begins, since a peer always stores the start before it completes the handshake.
     fn record_reported_start(&mut self, out: &mut Output<'_>) {
         let Some(start) = self.local.starts.last().copied() else { return };
         if self.local.reported.insert(self.broker, start) != Some(start) {
@@ -106,7 +109,7 @@ impl Peer {
             out.push(SocketEffect::Close { connection, why }.into());
         }
         (link.unwritten, link.responses) = (0, Responses::default());
-        // A connection in `Confirming` can lose messages too: this broker has sent none yet, but the peer may have.
+        // Messages can be lost in state `Confirming` too: this broker has sent none yet, but the peer may have.
         link.lost |= matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
         if link.open().is_some() {
             self.counters.resets += 1;
@@ -137,7 +140,8 @@ impl Peer {
             }
             self.lose(now, shard, why, true, out);
             if let Some(link) = self.link(shard) {
-                // Drop the queued messages. Replicas need no loss report now: they fetch again in the next session.
+                // Drop the queued messages. Do not report the loss to the replicas now: they fetch again anyway when
+                // the next session begins.
                 link.lost |= !link.queue.is_empty();
                 link.responses = Responses::default();
                 let dropped = link.queue.clear() as u64;

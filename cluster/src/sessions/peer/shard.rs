@@ -2,14 +2,16 @@
 
 use millrace_types::TopicPartition;
 
-/// The maximum number of shards that carry partitions.
+/// The maximum number of shards (connections to one peer) that carry the records of partitions.
 pub const MAX_SHARDS: u8 = 64;
-/// The control shard. The session is up while its connection is open. It carries no records, so votes never wait behind
-/// them.
+/// The number of the control connection. The session is up while this connection is open. It carries no records, so
+/// votes never wait behind them.
 pub(crate) const CONTROL: u8 = 0;
 
-/// The shard for a partition's records: `1 + hash % shards`. The hash is 64-bit FNV-1a over the topic id and the
-/// big-endian partition number. It must be the same on both brokers, in every release.
+/// Returns the number of the connection (shard) that carries a partition's records: `1 + hash % shards`.
+///
+/// The hash is 64-bit FNV-1a over the topic id and the big-endian partition number. It must be the same on both
+/// brokers, in every release.
 #[must_use]
 pub fn shard_of(partition: TopicPartition, shards: u8) -> u8 {
     const BASIS: u64 = 0xcbf2_9ce4_8422_2325;

@@ -64,7 +64,7 @@ pub(crate) struct Peer {
     pub(super) links: Vec<Link>,
     /// The sender of the last accepted hello.
     pub(super) remote: Option<Remote>,
-    /// The newest protocol version of the sender of the last accepted hello.
+    /// The newest protocol version that the peer supports, according to its last accepted hello.
     pub(super) protocol: u16,
     /// Whether a session is up.
     pub(super) up: bool,
@@ -217,13 +217,14 @@ impl Peer {
         ReplicaInstance { key, incarnation: remote.start.incarnation }
     }
 
-    /// Queues a message on its shard. `catch_up` marks a response to a follower that is far behind.
+    /// Queues a message on the connection (shard) for its kind and partition. `catch_up` marks a response to a follower
+    /// that is far behind.
     pub(crate) fn send(&mut self, now: Instant, message: PeerMessage, catch_up: bool, out: &mut Output<'_>) {
         if !self.up {
             self.counters.dropped += 1;
             return;
         }
-        // Repair responses use the catch-up shard, because they are not urgent and may be large.
+        // Repair responses use the rate-limited catch-up connection, because they are not urgent and may be large.
         let catch_up = catch_up || matches!(message.message, Message::RepairResponse(_));
         let shard = if uses_control(&message.message) {
             CONTROL
@@ -334,8 +335,11 @@ fn uses_control(message: &Message) -> bool {
     !is_response(message)
 }
 
-/// Makes sure that `local.starts` includes the process start that the peer `broker` has stored for this broker. The
-/// list holds only recent starts, but the peer refuses a hello that omits the stored start, however old it is.
+/// Makes sure that `local.starts` includes the process start (incarnation and nonce) by which the peer `broker` last
+/// knew this broker.
+///
+/// The list holds only recent starts. But the peer treats a hello that omits its stored start as coming from a restored
+/// disk, and refuses it.
 fn prepend_reported_start(local: &mut LocalBroker, broker: BrokerId) {
     let oldest = local.starts.first().map_or(0, |start| start.incarnation);
     let reported = local.reported.get(&broker).filter(|reported| reported.incarnation < oldest);

@@ -35,8 +35,8 @@ pub(crate) fn partition(slot: usize) -> TopicPartition {
     TopicPartition::new(TopicId(Uuid::from_u128(0x70)), i32::try_from(slot / CLASSES).expect("small"))
 }
 
-/// Creates a sessions core that hosts all partitions of the test. The partitions have no read views and so no known
-/// leader. They are therefore notified at once when a session ends, without waiting for a turn to campaign.
+/// Creates a sessions core that hosts all partitions of the test. The core knows no leader for them. So when a session
+/// ends, it notifies them all at once, instead of staggering their elections.
 pub(crate) fn new_core(local: &LocalBroker, seen: &[Remembered], settings: &PeerSettings, seed: u64) -> Sessions {
     let image = Image::new(Local { broker: Some(local.broker), config: BrokerConfig::default() });
     let mut core = Sessions::new(local, [0, 1].map(broker), seen, settings, Arc::new(Directory::new(image)), seed);
@@ -63,7 +63,7 @@ pub(crate) fn send_event(side: usize, message: PeerMessage, catch_up: bool) -> S
     SessionsEvent::Send { partition, to, message, records: records.to_bytes(), catch_up }
 }
 
-/// Returns the shard that carries the messages of `slot`, which is one message class of one partition.
+/// Returns the number of the connection (shard) for the messages of `slot`: one message class of one partition.
 pub(crate) fn shard(slot: usize, shards: u8) -> u8 {
     match slot % CLASSES {
         CONTROL => 0,

@@ -1,4 +1,4 @@
-//! Seeded runs, and a check that they detect each mutation.
+//! Runs the simulation with many seeds, and checks that it detects each deliberately broken rule (mutation).
 
 use super::plan::{Plan, Profile};
 use super::world::{Violated, World};

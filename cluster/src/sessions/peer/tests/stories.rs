@@ -227,7 +227,8 @@ fn a_vote_does_not_wait_for_fetch_responses() {
     assert_eq!(story.core.peer().status().queued_messages, 40 - 3 - next.len());
 }
 
-/// For two seconds, one connection receives parts of a large frame, while the others receive keepalives.
+/// For two seconds, one connection receives only parts of a large frame, while the others receive keepalives. No
+/// connection may time out.
 fn a_long_frame_arrives_slowly() {
     let mut story = Story::accepted(PeerSettings::default());
     for _ in 0..20 {
@@ -245,7 +246,8 @@ fn a_slow_frame_does_not_time_out() {
     assert_noticed("a_slow_frame_does_not_time_out", &[(Mutation::IgnorePartialFrames, a_long_frame_arrives_slowly)]);
 }
 
-/// A follower repeats its fetch while the response is in flight, as it does after each reminder from its leader.
+/// A follower repeats its fetch while the response is still in flight. The duplicate response must be dropped until the
+/// first has been written and a session timeout has passed.
 fn a_response_is_in_flight() {
     let mut story = Story::accepted(PeerSettings { frame_bytes: 50_000, ..PeerSettings::default() });
     let connection = 10 + LinkId::from(shard_of(super::process::partition(0), 2));
@@ -295,7 +297,8 @@ fn a_lost_response_is_sent_again() {
     assert_eq!(frames(&story.step(SessionsEvent::TurnEnded)).len(), 1);
 }
 
-/// The host reports received bytes late: with the next event, or when the timer fires.
+/// The host reports received bytes only later, just before the timer fires. The session timeout must count from the
+/// arrival of the bytes, not from the report.
 #[test]
 fn the_timeout_counts_from_the_arrival_of_bytes_and_not_from_their_report() {
     let settings = PeerSettings::default();
@@ -356,7 +359,7 @@ fn a_full_queue_ends_the_connection_and_both_sides_ask_again() {
     assert_eq!(names(&story.keepalive(20)), ["keepalives", "refetch"]);
 }
 
-/// All partitions send a message as soon as a session begins.
+/// 100,000 partitions each send a message as soon as a session begins. The send queue must hold them all.
 fn a_hundred_thousand_partitions_send_at_once() {
     let mut story = Story::accepted(PeerSettings::default());
     (0..100_000).for_each(|serial| assert!(names(&story.send(0, serial, 0)).is_empty()));
@@ -372,7 +375,7 @@ fn a_session_begins_however_many_partitions_it_has() {
     );
 }
 
-/// Measures the session timeout for different lags of the local event loop.
+/// The peer falls silent. The session must end after 400 ms, or up to four times as late if the local event loop lags.
 fn silence_ends_the_session() {
     let timeout_ms = |lag: u64| {
         let mut story = Story::accepted(PeerSettings::default());

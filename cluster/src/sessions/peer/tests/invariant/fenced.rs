@@ -7,9 +7,11 @@ use crate::sessions::codec::PeerMessage;
 use crate::sessions::peer::tests::process::{broker, read};
 use crate::sessions::peer::tests::world::World;
 
-/// Checks that the peer `from`, with which `process` has just begun a session, is a process of the simulation and does
-/// not run on a rolled-back disk. If there was an earlier session with the same data directory, the peer's list of
-/// process starts must include the process of that session.
+/// Checks the peer `from`, with which `process` has just begun a session. The peer must be a process of the simulation,
+/// and must not run on a rolled-back disk.
+///
+/// So if an earlier session used the same data directory, the peer's history of process starts must include the process
+/// of that session.
 pub(crate) fn session(world: &mut World, process: usize, from: ReplicaInstance) {
     let (side, disk) = (world.processes[process].side, world.processes[process].disk);
     let accepted = world.disks[disk].accepted.get(&from.key.directory).copied();
