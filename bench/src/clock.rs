@@ -53,7 +53,7 @@ impl Window {
         Self { start, from, until: from.saturating_add(nanos(duration)) }
     }
 
-    /// Whether a moment belongs to the measurement window.
+    /// Whether `moment` is in the measured part of the run: after the warm-up, and before the load ends.
     pub(crate) fn contains(&self, moment: u64) -> bool {
         (self.from..self.until).contains(&moment)
     }

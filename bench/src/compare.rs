@@ -53,8 +53,8 @@ const fn b_first(round: u32) -> bool {
     round % 2 == 1
 }
 
-/// Runs the workload against both clusters. Returns the results, without warm-up runs, as A, B, A, B, ..., whichever
-/// cluster ran first in a round.
+/// Runs the workload against both clusters. Returns the results without the warm-up runs. They are always ordered A, B,
+/// A, B, ..., even for rounds in which B ran first.
 pub(crate) fn run(compare: &Compare) -> Result<Vec<RunResult>, BenchError> {
     let a = target(&compare.label_a, &compare.a, &compare.pid_a);
     let b = target(&compare.label_b, &compare.b, &compare.pid_b);

@@ -49,7 +49,7 @@ pub(crate) enum BenchError {
     /// A thread of the load generator panicked.
     #[error("a worker panicked")]
     Worker,
-    /// Some runs had errors. The report has already been written.
+    /// This number of runs had errors. The report has already been written.
     #[error("{0} runs had faults, so their figures do not count")]
     Faults(usize),
     /// The checker found anomalies in a history. They have already been printed.

@@ -13,8 +13,10 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Time between two checks whether a process has exited.
 const POLL: Duration = Duration::from_millis(2);
 
-/// The processes and folders that this tool must clean up. A child is reaped and removed from the set under this lock,
-/// so the set never holds a process id that the kernel has reused.
+/// The processes and folders that this tool must clean up.
+///
+/// Once a child is reaped, the kernel may reuse its process id. So a child is reaped and removed from the set while
+/// this lock is held, and the cleanup never kills an unrelated process.
 static OWNED: Mutex<Owned> = Mutex::new(Owned { processes: BTreeSet::new(), folders: BTreeSet::new() });
 static WATCH: Once = Once::new();
 

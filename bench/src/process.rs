@@ -84,15 +84,15 @@ impl Meter {
     /// Starts a measurement, and resets the peak of the resident memory if the system allows that.
     pub(crate) fn start(pids: &[u32]) -> Self {
         for pid in pids {
-            // Writing 5 to `clear_refs` resets the peak resident memory. That fails for another user's process, whose
-            // peak then covers its whole lifetime.
+            // Writing 5 to `clear_refs` resets the peak resident memory. The write fails if another user owns the
+            // process. The reported peak is then the highest since the process started.
             let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
         }
         Self { pids: pids.to_vec(), before: pids.iter().map(|pid| Usage::read(*pid)).collect() }
     }
 
-    /// Returns the total usage since `start`, leaving out processes that could not be read at the start or now. Returns
-    /// `None` if no process is left.
+    /// Returns the total usage since `start`. Only processes that could be read both then and now are counted. Returns
+    /// `None` if there is no such process.
     pub(crate) fn stop(self) -> Option<BrokerUse> {
         let mut sum = Usage::default();
         let mut pids = Vec::new();

@@ -21,8 +21,8 @@ pub(crate) use options::{Invocation, Single, Target};
 /// Time for the workers to connect before the load starts, in nanoseconds.
 const LEAD_NS: u64 = 200_000_000;
 
-/// The result of a run. Byte counts cover only record values, except that the raw client's `consume` counts whole
-/// batches.
+/// The result of a run. Byte counts cover only record values. The exception is `consume` with `--client raw`, which
+/// counts whole batches.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct RunResult {
     /// Name of the cluster.

@@ -107,8 +107,8 @@ pub struct Ghost {
     pub committed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
     /// The highest offset that the leader of each epoch has committed.
     pub commits: BTreeMap<LeaderEpoch, Offset>,
-    /// The batches that have been below a high watermark, by base offset. The value includes the epoch in which the
-    /// high watermark first moved past the batch.
+    /// The batches that a leader's high watermark has ever passed, by base offset. The value includes the epoch in
+    /// which the high watermark first moved past the batch.
     pub passed: BTreeMap<Offset, (Rec, LeaderEpoch)>,
     /// The maximum that the high watermark reached in each epoch.
     pub high_watermarks: BTreeMap<LeaderEpoch, Offset>,
@@ -125,12 +125,12 @@ pub struct Ghost {
 impl Ghost {
     /// Records the log position that replica `key` acknowledges.
     ///
-    /// The position counts as an acknowledgement in the current epoch only if it lies in that epoch (rule R4) and the
-    /// replica is not recovering lost records.
+    /// The position is added to `acks` only under two conditions. Its epoch must be the replica's current epoch (rule
+    /// R4), and the replica must not be recovering lost records.
     pub fn record_acknowledged(&mut self, key: ReplicaKey, mirror: &mut Mirror, status: &Status) {
         let Status { epoch, acknowledged: held, .. } = status;
-        // A replica that must delete all its records acknowledges its log start offset, although it may never have
-        // flushed the records below that offset. So treat an acknowledgement at the log start as covering no records.
+        // A replica that must delete all its records acknowledges its log start offset. It may never have flushed the
+        // records below that offset, so such an acknowledgement counts for no records.
         let held_records = if held.offset > status.log_start { held.offset } else { 0 };
         mirror.acknowledges(held_records, status.position.offset);
         if held.epoch == *epoch && !status.recovering {

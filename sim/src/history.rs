@@ -116,7 +116,8 @@ impl History {
         commits.len() - 1
     }
 
-    /// Records that the coordinator of `epoch` has acknowledged the offset commit `number`.
+    /// Records that the group's coordinator has acknowledged the offset commit `number`. `epoch` is an upper bound on
+    /// that coordinator's leader epoch.
     pub fn committed(&mut self, group: &str, part: &Part, number: usize, epoch: LeaderEpoch) {
         let tick = self.tick();
         self.acks += 1;

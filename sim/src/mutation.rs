@@ -39,7 +39,8 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// Returns the test that must detect the mutation in `profile`.
+    /// Returns the test that must detect the mutation, for runs of the kind `profile`. If such runs do not exercise the
+    /// rule, the result names the test or the other profile that does.
     #[must_use]
     pub fn catcher(&self, profile: Profile) -> Catcher {
         let is_other = (profile == Profile::Membership) != self.is_of_membership;
@@ -231,7 +232,7 @@ mod table {
         (Node::RetireOnce, RETIREMENT),
     ];
 
-    /// Mutations of membership changes and witnesses.
+    /// Mutations of the changes to a partition's voters, and of witnesses (voters without records).
     const MEMBERS: &[(Replica, Catcher)] = &[
         (Replica::KeepStrayLearner, STEPS),
         (Replica::VacateEarly, STEPS),

@@ -125,7 +125,7 @@ pub struct FaultOptions {
     pub blackout_ms: u64,
     /// Mean time between leadership transfers.
     pub transfer_ms: u64,
-    /// Mean time between the steps of a disk replacement.
+    /// Mean time between the steps of a disk replacement: an optional restore from an old copy, then a wipe.
     pub replace_ms: u64,
     /// Mean time between temporary disk hangs.
     pub hang_ms: u64,
@@ -142,7 +142,7 @@ pub struct Options {
     pub clients: [u64; 4],
     /// Maximum number of records that each producer sends during the faults.
     pub records: u64,
-    /// Largest padding of a value in bytes.
+    /// The maximum number of filler bytes that a producer appends to a record's value.
     pub padding: u64,
     /// `batch.size` of producers.
     pub batch_bytes: u64,
@@ -158,7 +158,7 @@ pub struct Options {
     pub mail_delay: u64,
     /// Shortest and longest duration of a flush in microseconds.
     pub flush_delay: (u64, u64),
-    /// A group flush of more files than this uses a single `syncfs`.
+    /// If more files than this must be flushed together, one `syncfs` call flushes them all.
     pub sync_all_above: usize,
     /// Percentage of writes after which the kernel writes a page back by itself.
     pub write_back_percent: u8,
@@ -343,7 +343,7 @@ impl Options {
         self.cluster.founded
     }
 
-    /// Number of machines, spare ones included.
+    /// The number of machines, including spare ones that run no broker. No partition can have more copies than this.
     #[must_use]
     pub const fn copies(&self) -> usize {
         self.cluster.brokers

@@ -25,7 +25,7 @@ pub fn seed() -> u64 {
 pub struct Sweep {
     /// The seeds to run.
     pub seeds: std::ops::Range<u64>,
-    /// The number of brokers.
+    /// The kind of run: a single broker, a fixed cluster, or a cluster whose brokers join and leave.
     pub profile: Profile,
     /// The kinds of faults to inject.
     pub kinds: Kinds,
@@ -35,7 +35,7 @@ pub struct Sweep {
     pub threads: usize,
     /// Whether to continue after a violation.
     pub go_on: bool,
-    /// The name of the mutation to enable.
+    /// The name of the mutation (a deliberately injected bug) to enable.
     pub mutation: Option<String>,
 }
 

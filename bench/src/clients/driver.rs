@@ -26,8 +26,8 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    /// Returns the drivers in `folder` that are listed in `names`, or all drivers if `names` is empty. Each driver is
-    /// built in its own subfolder of `build`.
+    /// Returns the test programs in `folder` that are listed in `names`, or all of them if `names` is empty. Each will
+    /// be built in its own subfolder of `build`.
     pub(super) fn find(folder: &Path, names: &[String], build: &Path) -> Result<Vec<Self>, BenchError> {
         let unreadable = |error| BenchError::Options(format!("--drivers {}: {error}", folder.display()));
         let mut all = Vec::new();

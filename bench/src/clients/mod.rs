@@ -21,7 +21,8 @@ use result::{Measured, Report, Trial};
 
 const BROKERS: u16 = 3;
 const TOPIC: &str = "clients";
-/// After the leader fails, a trial waits for this many seconds' worth of acks, in case the client stalls again.
+/// After the leader fails, a trial continues until the records of this many seconds of load are acknowledged. The first
+/// acknowledgement is not enough, because the client may stall again.
 const SECONDS_AFTER: u64 = 2;
 /// How long a trial continues after the failed broker is back and in sync again.
 const BACK: Duration = Duration::from_secs(1);
@@ -95,7 +96,7 @@ impl<'a> TestCluster<'a> {
         Ok(measured)
     }
 
-    /// Runs one trial with a new client process. A reused client would keep the longer backoffs of earlier trials.
+    /// Runs one trial with a new client process. A reused one would start with backoffs raised by earlier trials.
     fn trial(&mut self, driver: &Driver, action: Action) -> Result<(Trial, Outcomes), BenchError> {
         let options = self.options;
         let log = self.logs.join(format!("{}.log", driver.name));

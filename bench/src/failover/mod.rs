@@ -69,8 +69,8 @@ fn trial(options: &Failover, brokers: &mut Brokers, cluster: &Watched<'_>, load:
     let sent = load.begin();
     let begun = clock::now_ns();
     brokers.end(leader, options.action)?;
-    // The producer may stall again after its first acknowledgement. So keep measuring until one second's worth of
-    // records sent after the failure is acknowledged.
+    // The producer may stall again after its first acknowledgement. So keep measuring until the first `rate` records
+    // sent after the failure, one second of load, are all acknowledged.
     let enough = sent.saturating_add(options.rate);
     load.await_acknowledged(enough, PATIENCE)?;
     let longest_ms = load.longest().as_secs_f64() * 1e3;

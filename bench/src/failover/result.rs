@@ -14,8 +14,9 @@ use crate::stats::Spread;
 pub(super) struct Trial {
     /// The leader at the start of the trial.
     pub(super) leader: i32,
-    /// The baseline: the longest time without an acknowledgement during the undisturbed load before this failure. With
-    /// `--leaders`, the time to write one record to every partition before the failure.
+    /// The baseline: the longest time without an acknowledgement during the undisturbed load before this failure.
+    ///
+    /// With `--leaders`, it is instead the time that writing one record to every partition took before the failure.
     pub(super) steady_ms: f64,
     /// The longest time without an acknowledgement after the failure.
     pub(super) longest_ms: f64,

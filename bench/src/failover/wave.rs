@@ -90,7 +90,7 @@ pub(super) fn run(options: &Failover, partitions: i32, brokers: &mut Brokers) ->
     Summary::new(options, trials, failed).publish(options.json.as_deref())
 }
 
-/// Elects the broker as leader of all partitions, and waits until every replica is in sync.
+/// Requests preferred leader elections until `broker` leads all partitions, each with `replicas` in-sync replicas.
 fn lead_all(
     options: &Failover,
     cluster: &Watched<'_>,

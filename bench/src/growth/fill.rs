@@ -27,7 +27,7 @@ pub(super) fn batch(size: usize) -> Result<Bytes, BenchError> {
     seal(batch, Codec::None)
 }
 
-/// Sends the batch to each of the partitions. Returns how many refused it, and the first error code.
+/// Produces `batch` to each of `partitions`. Returns the number of refused requests, and the first error code.
 pub(super) fn write(
     connection: &mut Connection,
     topic: &str,
@@ -60,7 +60,7 @@ pub(super) fn write(
     Ok((refused, first))
 }
 
-/// Sends the batch to each of the partitions, and fails if one refuses it.
+/// Produces `batch` to each of `partitions`, and fails if the broker refuses any of the requests.
 pub(super) fn write_all(
     connection: &mut Connection,
     topic: &str,

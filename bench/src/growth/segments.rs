@@ -38,7 +38,8 @@ pub(super) fn remove(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchEr
     let created = fill::topic(&mut cluster, "new", 1, &[])
         .and_then(|()| fill::write_all(&mut connection, "new", 0..1, &fill::batch(1)?))
         .map(|()| creation.elapsed());
-    // The topic "first" loses `size` segments. Two segments are new: the active ones of the topics "first" and "new".
+    // The topic "first" loses `size` segments. Two segments are added: "first" rolls a new active segment, and the
+    // topic "new" has its first one.
     let left = all.saturating_sub(usize::try_from(size).unwrap_or(0)) + 2;
     let removed = await_segments(&broker, left).map(|()| begun.elapsed());
     let longest = load.longest();

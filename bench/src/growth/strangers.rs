@@ -13,8 +13,10 @@ use crate::failover::pause;
 
 /// How long the broker waits before it retries `accept` after running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// File descriptor limits that are too low to accept all clients. If a connection needs two descriptors, the broker can
-/// run out at the first or at the second. An even and an odd limit cover both cases.
+/// File descriptor limits that are too low to accept all clients.
+///
+/// If each connection needs two descriptors, the broker can fail to open either the first or the second one. Testing
+/// with an even and an odd limit covers both cases.
 const DESCRIPTORS: [u32; 2] = [256, 257];
 /// Number of client connections, enough to exceed both descriptor limits.
 const CONNECTIONS: usize = 300;
@@ -49,7 +51,8 @@ fn foreign(options: &Growth, size: u32) -> Result<usize, BenchError> {
     Ok(broker.warnings()? - before)
 }
 
-/// Counts the warnings that a broker without free file descriptors logs during `size` attempts to accept a client.
+/// Connects more clients than a broker limited to `descriptors` file descriptors can accept. Returns the number of
+/// warnings that the broker logs while it retries `accept` about `size` times.
 fn crowded(options: &Growth, size: u32, descriptors: u32) -> Result<usize, BenchError> {
     let broker = Broker::start(options, Setup { settings: &[], descriptors: Some(descriptors) })?;
     let before = broker.warnings()?;

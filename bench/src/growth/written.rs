@@ -1,4 +1,5 @@
-//! Measures writes to many partitions that defer their flushes, on a broker with fewer file descriptors than log files.
+//! Measures writes to many partitions on a broker that has fewer file descriptors than log files. The topic does not
+//! flush after each record.
 
 use std::time::Instant;
 

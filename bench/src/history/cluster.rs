@@ -47,7 +47,8 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Starts brokers 1 to `brokers` in `folder`, which is deleted at the end unless `keep` is set.
+    /// Starts brokers 1 to `brokers`, with their files in `folder`. Dropping the cluster deletes that folder, unless
+    /// `keep` is set.
     ///
     /// # Errors
     /// A file cannot be written, or the program does not run.
@@ -59,7 +60,8 @@ impl Cluster {
         brokers: Node,
     ) -> Result<Self, BenchError> {
         let settings = [
-            // Scrub at 32 MiB/s, fast enough to find the injected corruption before the run ends.
+            // Let the background scan for corruption (the scrub) read 32 MiB/s, so that it finds the injected
+            // corruption before the run ends.
             "log.scrub.bytes.per.second=33554432",
             "log.retention.check.interval.ms=1000",
             "offsets.topic.num.partitions=4",

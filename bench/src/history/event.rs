@@ -58,7 +58,7 @@ pub(crate) enum Op {
     },
     /// A request for the end offsets of partitions.
     Ends {
-        /// The first offset that cannot be read yet, by partition.
+        /// The high watermark of each partition; empty before the response.
         #[serde(default)]
         ends: BTreeMap<Key, i64>,
     },
@@ -95,7 +95,8 @@ pub(crate) enum Op {
         #[serde(default)]
         offsets: BTreeMap<Key, i64>,
     },
-    /// The process has dropped its clients without closing them, and created new ones.
+    /// A simulated client crash: the process has dropped its producer and consumer without closing them, and has
+    /// created new ones.
     Crash,
     /// An injected fault. The `Invoke` event marks its start, `Ok` marks its end, and `Info` events add details.
     Fault {

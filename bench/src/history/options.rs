@@ -9,8 +9,8 @@ use serde::Serialize;
 use super::faults::Kind;
 use super::network::NetworkKind;
 
-/// Default of `--stale`, in milliseconds. An isolated leader can report outdated offsets until it resigns, which takes
-/// 1.5 times `peer.session.timeout.ms` (400 by default).
+/// Default of `--stale`, in milliseconds. An isolated leader can report outdated offsets until it resigns. It resigns
+/// after 1.5 times `peer.session.timeout.ms`, which is 400 by default.
 const STALE_MS: &str = "600";
 
 /// Record histories of client processes under faults, and check them.

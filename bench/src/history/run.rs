@@ -30,7 +30,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The group's first join counts as complete once no assignment has changed for this long.
 const JOIN_SETTLED: Duration = Duration::from_secs(4);
 
-/// Process numbers in the history. Client processes are numbered from 0.
+/// The process numbers in the history of the first group member, of the client that queries offsets, and of the
+/// consumers that do the final reads. The ordinary client processes are numbered from 0.
 const MEMBERS: u32 = 100;
 const OBSERVER: u32 = 200;
 const READERS: [u32; 2] = [300, 301];
@@ -47,8 +48,8 @@ pub(crate) fn run(options: &Run) -> Result<(), BenchError> {
             () = interrupted() => Err(BenchError::Options("interrupted".to_owned())),
         }
     });
-    // Shutting down drops the remaining tasks, and with them the last reference to the cluster. That cleans up the
-    // cluster's processes, networks and files.
+    // Shutting down the runtime drops the remaining tasks, which hold the last references to the `Cluster`. Dropping
+    // the `Cluster` kills its brokers, and removes its network and files.
     runtime.shutdown_timeout(Duration::from_secs(5));
     let is_good = outcome?;
     if is_good { Ok(()) } else { Err(BenchError::Anomalies) }
@@ -173,7 +174,7 @@ impl<'a> Experiment<'a> {
         }
     }
 
-    /// Starts the clients and injects the faults.
+    /// Starts the clients and injects the faults. Returns the tasks of the clients, which are still running.
     async fn inject_faults(&self, group: &mut Clients) -> Result<Clients, BenchError> {
         let mut clients = Clients::new();
         for process in 0..self.options.processes {

@@ -9,7 +9,7 @@ use super::faults::inject::Tally;
 use super::options::Run;
 use crate::error::BenchError;
 
-/// Anomalies to print of each kind.
+/// The maximum number of anomalies to print for each kind.
 pub(crate) const SHOWN: usize = 10;
 
 /// All results of a run.
@@ -76,7 +76,7 @@ impl Verdict<'_> {
     }
 }
 
-/// Prints the result of the checker.
+/// Prints the result of the checker, with at most `show` anomalies of each kind.
 pub(crate) fn print_findings(findings: &Findings, show: usize) {
     let counts = &findings.counts;
     println!(

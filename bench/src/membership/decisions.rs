@@ -10,8 +10,8 @@ use crate::raw::Cluster;
 
 /// Kills each of three brokers in turn, and times the creation of a topic through a survivor right afterwards.
 ///
-/// The killed broker has made the previous metadata change, which gives it the right to propose the next one. So the
-/// survivor must first take that right over.
+/// This measures the slow case. In the metadata log, the broker that proposed the last change can propose the next one
+/// without a Paxos prepare round. Each trial kills that broker, so the survivor needs the extra round.
 pub(super) fn after_kills(options: &Membership, fleet: &mut Fleet) -> Result<Vec<(String, Duration)>, BenchError> {
     (1..=3).try_for_each(|n| fleet.start(n))?;
     let mut figures = Vec::new();

@@ -18,8 +18,10 @@ struct Run<'a> {
     fleet: &'a mut Fleet,
     producers: Vec<Load>,
     pauses: Vec<(String, Duration)>,
-    /// The number of records that a consumer group has read. The group resumes after each step, so this count is right
-    /// only if its committed offsets survive every step.
+    /// The number of records that a consumer group has read.
+    ///
+    /// After each step, the group resumes from its committed offsets. If a step loses them, the group reads records
+    /// twice, and this count exceeds the number of records sent.
     read: u64,
 }
 
@@ -98,7 +100,8 @@ impl<'a> Run<'a> {
         Ok(run)
     }
 
-    /// Carries out a step, and notes the longest time in which a partition got no acknowledgement.
+    /// Runs `work`, one change of the cluster, and records under `name` the longest time in which a partition got no
+    /// acknowledgement.
     fn step(&mut self, name: &str, work: impl FnOnce(&mut Fleet) -> Result<(), BenchError>) -> Result<(), BenchError> {
         for producer in &self.producers {
             producer.begin();

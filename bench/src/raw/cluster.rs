@@ -24,7 +24,7 @@ use crate::load::Load;
 const LEADERS_SECONDS: u64 = 60;
 const TOPIC_TIMEOUT_MS: i32 = 60_000;
 
-/// The partitions of a topic that one broker leads.
+/// One broker, and the partitions of a topic that it leads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Led {
     /// The broker's address.
@@ -151,8 +151,10 @@ impl Cluster {
         }
     }
 
-    /// Waits until each partition has a working leader, and returns the partitions grouped by leader. Each leader is
-    /// probed with ListOffsets, because the metadata may name a broker before that broker knows that it leads.
+    /// Waits until each partition has a working leader, and returns the partitions grouped by leader.
+    ///
+    /// The metadata may name a broker as leader before that broker knows that it leads. So each leader must also answer
+    /// a `ListOffsets` request.
     pub(crate) fn leaders(&mut self, name: &str) -> Result<Vec<Led>, BenchError> {
         let deadline = clock::now_ns() + LEADERS_SECONDS * 1_000_000_000;
         loop {

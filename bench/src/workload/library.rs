@@ -157,8 +157,8 @@ type Offsets = BTreeMap<TopicPartition, Offset>;
 async fn consumer(bench_topic: &BenchTopic, start: OffsetSpec) -> Result<(Consumer, Offsets, Offsets), BenchError> {
     let mut config = ConsumerConfig::new(&bench_topic.bootstrap);
     if start == OffsetSpec::Earliest {
-        // Keep the fetch wait short. The topic gets no new records, so a fetch at the end of a partition always waits
-        // for the full `fetch_max_wait`. Meanwhile it blocks the other fetches on its connection.
+        // The `consume` workload adds no records to the topic, so a fetch at the end of a partition always waits for
+        // the full `fetch_max_wait`. That fetch blocks the other fetches on its connection, so keep the wait short.
         config.fetch_max_wait = Duration::from_millis(1);
     }
     let consumer = Consumer::connect(config).await?;
@@ -216,7 +216,8 @@ async fn end_to_end(
     let (consumer, ..) = consumer(bench_topic, OffsetSpec::Latest).await?;
     let account = Arc::new(Account::default());
     let producer = Producer::connect(producer_config(load, &bench_topic.bootstrap)).await?;
-    // Give the producer a throwaway tally, so that the run's throughput counts only the records that were consumed.
+    // Give the producer its own throughput counters, which are never read. The run's throughput then counts only the
+    // records that were consumed.
     let sent = Arc::new(Tally::new(tally.window));
     let producing = produce(producer, load, Some(rate), bench_topic, sent, Arc::clone(&account));
     let (produced, consumed) = tokio::join!(

@@ -56,7 +56,7 @@ pub(crate) fn prepare(workload: &Workload, bench_topic: &BenchTopic, is_new: boo
     }
 }
 
-/// Runs a workload from the start to the end of the tally's window.
+/// Runs a workload for the period `tally.window`, and counts its records and bytes in `tally`.
 pub(crate) fn drive(workload: &Workload, bench_topic: &BenchTopic, tally: &Arc<Tally>) -> Result<Outcome, BenchError> {
     match (workload, workload.load().client) {
         (Workload::Produce(it), Client::Raw) => produce::run(it, bench_topic, tally),

@@ -90,7 +90,7 @@ pub struct Start<'a> {
     pub journal_room: u64,
     /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
     pub segment_divisor: u64,
-    /// A group flush of more files than this uses a single `syncfs`.
+    /// If more files than this must be flushed together, one `syncfs` call flushes them all.
     pub sync_all_above: usize,
     /// The random source.
     pub dice: Dice,
@@ -105,8 +105,8 @@ pub struct Cluster {
     pub witnesses: BTreeSet<BrokerId>,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
-    /// The limit on the bytes queued for one peer. Above it, responses to that peer's out-of-sync followers are
-    /// delayed.
+    /// If more bytes than this are queued for one peer broker, leaders delay their responses to the out-of-sync
+    /// followers on that broker.
     pub room: usize,
     /// The Raft timeouts.
     pub timing: millrace_raft::Settings,

@@ -20,7 +20,8 @@ use super::process::Process;
 /// The sender address of results from the storage threads.
 ///
 /// Messages stay in order only if they have the same sender and receiver. The metadata core sends the messages that
-/// start and stop the other cores. Storage results use the same sender, so that they cannot overtake those messages.
+/// start and stop the other cores. Storage results are sent under the metadata core's address too, so that they cannot
+/// overtake a start or stop message.
 const STORAGE: Address = Address::Metadata;
 
 impl Process {

@@ -30,7 +30,7 @@ struct Running<W, O> {
     outcome: Option<O>,
 }
 
-/// The flushes of a log that were requested before its last truncation or removal.
+/// Counts the unfinished flushes that were requested before their log was last truncated or removed.
 #[derive(Clone, Copy)]
 struct StaleFlushes {
     unfinished: usize,
@@ -55,7 +55,8 @@ pub(super) struct StorageThreads {
     /// and is not written to the WAL. If the log was removed, a failure of the flush is not recorded either.
     stale: BTreeMap<TopicPartition, StaleFlushes>,
     jobs: VecDeque<Job>,
-    /// The job in progress; `Some(None)` if it has already run and only its completion is pending.
+    /// The job in progress, or `None` if the thread is idle. `Some(None)` means that the job has already been applied
+    /// to the disk, but its simulated duration has not passed yet.
     working: Option<Option<Job>>,
     /// The results of the job in progress, which are delivered at its end.
     results: Arc<Mutex<Vec<Message>>>,

@@ -40,8 +40,8 @@ pub(super) struct Services {
     pub(super) has_offline_log: bool,
     /// Whether a log was closed with records that may not be durable.
     pub(super) has_unflushed_log: bool,
-    /// Whether another broker has refused this process, because it has seen the same incarnation number from a copy of
-    /// this disk.
+    /// Whether a peer has refused this process as a clone. That happens if the peer has already seen another process
+    /// with the same incarnation number, running on a copy of this disk.
     pub(super) is_cloned: bool,
     /// The current process of each peer broker with which this broker has a session.
     pub(super) reachable: BTreeMap<BrokerId, ReplicaInstance>,

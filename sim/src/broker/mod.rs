@@ -69,7 +69,8 @@ pub enum Notice {
         /// The replica's published read view.
         view: Arc<PartitionView>,
     },
-    /// A replica or a witness has stopped; its last step may have changed its configuration.
+    /// A replica or a witness (a voter without records) has stopped. Its last step may have changed its Raft
+    /// configuration.
     Left {
         /// The partition.
         partition: TopicPartition,
@@ -80,7 +81,8 @@ pub enum Notice {
     Removed {
         /// The partition.
         partition: TopicPartition,
-        /// The kind of member that has retired: data replica or witness. `None` if the topic was deleted.
+        /// If the partition was reassigned away from this broker: whether the broker had a data replica or a witness (a
+        /// voter without records). `None` if the topic was deleted.
         retired: Option<Part>,
     },
     /// A replica has acknowledged a batch.

@@ -131,7 +131,7 @@ pub struct Knocker {
     pub machine: usize,
     /// The process.
     pub process: u64,
-    /// The number of the knock on that machine.
+    /// The sequence number of this knock among those that the machine has sent.
     pub knock: u64,
 }
 
@@ -142,7 +142,8 @@ pub enum Knocking {
     Arrives(Knocker, Knock),
     /// The knock that this process sent under this number is answered or fails. Ignored if it has already ended.
     Ends(u64, Answers),
-    /// The join core's timer fires, unless the core has since set it to a different time.
+    /// The timer of the state machine that joins a cluster fires. Ignored if the timer has since been set to a
+    /// different time.
     Timer(Instant),
     /// A broker that belongs to a cluster checks whether it is time to knock at the members that it cannot reach.
     Greet,
@@ -160,7 +161,7 @@ pub enum Happening {
     Wire(Wire),
     /// An event for the process with this number that concerns a knock (a request between brokers without a session).
     Knocking(u64, Box<Knocking>),
-    /// A client wakes up.
+    /// The client with this index wakes up.
     Client(usize),
     /// The next fault of this kind is due.
     Fault(usize),

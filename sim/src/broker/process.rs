@@ -201,7 +201,7 @@ impl Process {
         peers.any(|(_, peer)| peer.session.is_some() && peer.missing > 0)
     }
 
-    /// Returns the views of the replicas, in the order of their partitions.
+    /// Returns the read view (the published log state) of each data replica, ordered by partition.
     pub fn views(&self) -> impl Iterator<Item = &Arc<PartitionView>> {
         self.partitions.values().filter_map(HostedPartition::view)
     }
@@ -213,13 +213,13 @@ impl Process {
     }
 
     /// Returns two iterators over this broker's partitions: first its data replicas (running or being opened), then its
-    /// witnesses.
+    /// witnesses (voters without records).
     pub fn hosted(&self) -> (impl Iterator<Item = TopicPartition> + '_, impl Iterator<Item = TopicPartition> + '_) {
         let replicas = self.views().map(|view| view.partition).chain(self.metadata.opening().iter().copied());
         (replicas, self.partitions.values().filter(|hosted| hosted.view().is_none()).map(HostedPartition::partition))
     }
 
-    /// Returns the view of a replica.
+    /// Returns the read view (the published log state) of this broker's data replica of `partition`, if it has one.
     #[must_use]
     pub fn view(&self, partition: TopicPartition) -> Option<&Arc<PartitionView>> {
         self.partitions.get(&partition)?.view()

@@ -20,7 +20,8 @@ impl Bindings {
     /// chosen the id with `node.id`.
     ///
     /// # Errors
-    /// The directory had another cluster or id before, or the id belonged to another directory.
+    /// The directory had another cluster or broker id before. Or the broker id belonged to another directory, and
+    /// `has_node_id` is not set.
     pub fn started(
         &mut self,
         directory: DirectoryId,

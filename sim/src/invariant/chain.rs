@@ -19,7 +19,7 @@ impl Chains {
     /// covers all entries that the broker has applied.
     ///
     /// # Errors
-    /// Another broker has a different hash at this epoch, or a different state (I15).
+    /// Another broker has a different hash at this epoch, or has the same hash but different metadata (I15).
     pub fn check(&mut self, broker: BrokerId, image: &Arc<Image>) -> Result<(), Violation> {
         let epoch = image.epoch();
         let slot = (image.cluster_id().to_owned(), epoch);

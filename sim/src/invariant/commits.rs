@@ -1,8 +1,8 @@
 //! A group's committed offset comes from the last acknowledged commit, or from a commit with an unknown outcome.
 //!
 //! A deposed coordinator can answer from stale state until it sees a later epoch or notices that it has no majority
-//! (rule R17). So a coordinator only has to return commits acknowledged in its own epoch or earlier. This exception
-//! applies only to reads: an acknowledged commit is in the log, so every later coordinator finds it.
+//! (rule R17). So its answer may miss the commits that were acknowledged in later epochs. But no acknowledged commit
+//! may be lost: it is in the log, so every later coordinator must find it.
 
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -27,8 +27,8 @@ pub fn check(
         .map(|commit| commit.invoked)
         .max();
     let explains = |commit: &Commit| match (commit.acked, last_begun) {
-        // `last_begun` is the send time of the newest commit that the coordinator must know. That commit overwrites
-        // every commit acknowledged before it was sent, so those cannot explain `found`.
+        // The newest commit that the coordinator must know was sent at `last_begun`. It has overwritten every commit
+        // that was acknowledged before that time. So `found` cannot come from one of those older commits.
         (Some(acked), Some(begun)) => acked >= begun || commit.invoked == begun,
         _ => true,
     };

@@ -5,8 +5,8 @@ use millrace_types::LeaderEpoch;
 
 use crate::ghost::{Ghost, Mirror};
 
-/// Checks that the new leader of `epoch` has every batch that was committed, or below the high watermark (I5), in an
-/// earlier epoch. `mirror` is the checkers' copy of the leader's log.
+/// Checks that the new leader of `epoch` has every batch that an earlier leader committed, or moved its high watermark
+/// past (I5). `mirror` is the checkers' copy of the leader's log.
 ///
 /// # Errors
 /// The leader lacks such a batch.

@@ -27,9 +27,10 @@ pub struct Copies<'a> {
 impl Copies<'_> {
     /// Counts the copies of the batch at `base` for the leader of `epoch`.
     ///
-    /// A voter can lose a batch right after acknowledging it: the batch was only in the page cache, or the disk is
-    /// replaced or corrupted. Its acknowledgement still counts as a copy. In the page cache case, the acknowledgement
-    /// must be from `epoch`, because a leader counts no acknowledgements from earlier epochs (rules R1 and R4).
+    /// A voter that has acknowledged the batch counts as a copy, even if it has lost the batch since. That can happen
+    /// if its disk was replaced or corrupted, or if the batch was only in its page cache. In the page cache case, the
+    /// voter must have acknowledged the batch in `epoch`, because a leader ignores acknowledgements from earlier epochs
+    /// (rules R1 and R4).
     fn of(&self, ghost: &Ghost, epoch: LeaderEpoch, base: Offset, batch: &Rec) -> usize {
         let holds = |mirror: &Mirror| {
             base < mirror.start || (mirror.batches.get(&base) == Some(batch) && batch.last < mirror.acknowledged)

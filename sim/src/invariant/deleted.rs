@@ -1,10 +1,11 @@
 //! Invariant I20: a replica's data is not deleted while the replica is in the newest configuration, unless its topic is
 //! deleted.
 //!
-//! There is one exception. A replica is removed and later added again as a learner or as a witness (a voter without
-//! records), but so far it has learned only of its removal. Deleting it is safe, because the leader does not count it
-//! until it reports the new configuration (the mutation `CountBeforeJoining` breaks this rule). The exception does not
-//! apply to a data voter, which always knows that it is a member.
+//! There is one exception. Suppose that a replica is removed, and later added again as a learner or as a witness (a
+//! voter without records). If the replica has so far learned only of its removal, its data may be deleted. That is
+//! safe, because the leader counts the replica only after the replica reports the new configuration. (The mutation
+//! `CountBeforeJoining` makes the leader count it earlier.) The exception does not apply to a data voter, which always
+//! knows that it is a member.
 //!
 //! A replica is also deleted when it learns that its broker is now the partition's witness. The witness inherits the
 //! replica's vote and needs no records.

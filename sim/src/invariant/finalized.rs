@@ -1,4 +1,5 @@
-//! An upgrade is finalized only when all brokers run this release (membership rule U4).
+//! An upgrade is finalized, which enables the features of this release, only when all brokers run this release
+//! (membership rule U4).
 //!
 //! Until then, the metadata log holds no membership state, because the previous release could not read it (rule U5).
 
@@ -11,7 +12,7 @@ use crate::observed::Violation;
 /// Checks one state of the metadata.
 ///
 /// # Errors
-/// The image has a feature that one of its brokers does not support.
+/// The metadata has membership state before the upgrade is finalized, or a broker is below the finalized feature level.
 pub fn check(image: &Image) -> Result<(), Violation> {
     let (membership, epoch) = (image.membership(), image.epoch());
     if !membership.is_finalized() && *membership != Membership::default() {

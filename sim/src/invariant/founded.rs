@@ -1,4 +1,5 @@
-//! Invariant I24: the brokers of a run open at most one cluster to clients. A cluster has no topics before it opens.
+//! Invariant I24: the brokers of a run may found several clusters, but at most one of them ever opens, that is, begins
+//! to serve clients. A cluster has no topics before it opens.
 
 use millrace_metadata::Image;
 

@@ -19,8 +19,10 @@ pub struct Found {
     pub epoch: u64,
     /// The high watermark.
     pub high_watermark: Offset,
-    /// The number of voters that had all records below the high watermark, less the number of voters by which the
-    /// reassignment shrinks the partition.
+    /// The number of voters that must keep all records below `high_watermark`.
+    ///
+    /// It is the number of voters that had these records when the move began. If the move lowers the replication
+    /// factor, this number is lowered by the same amount.
     pub copies: usize,
 }
 
@@ -54,8 +56,9 @@ pub fn check_target(
     kind: OperationKind,
 ) -> Result<(), String> {
     let from = before.target_replicas();
-    // If any decommission has `reduce_replicas`, every operation may reduce replicas, because all share the remaining
-    // brokers. The internal offsets topic needs no permission: its replicas follow the size of the cluster.
+    // A decommission with `reduce_replicas` may leave too few brokers for the replication factor. All operations choose
+    // among those same brokers, so each of them may then reduce replicas. The internal offsets topic needs no
+    // permission: its replicas follow the size of the cluster.
     let permits = |one: &Operation| matches!(one.kind, OperationKind::Decommission { reduce_replicas: true, .. });
     let may_reduce = topic.internal || image.membership().operations.values().any(permits);
     let fewest = if may_reduce { from.len().min(image.data_brokers().count()) } else { from.len() };
@@ -67,8 +70,8 @@ pub fn check_target(
     let racks = |brokers: &[BrokerId]| {
         brokers.iter().filter_map(|id| image.broker(*id)?.rack.as_deref()).collect::<BTreeSet<_>>().len()
     };
-    // Count only the racks of brokers that already have a replica. The destination of an unfinished reassignment may
-    // itself have been lost.
+    // Count only the racks of brokers that already have a replica. A broker that is still waiting for its replica from
+    // an unfinished reassignment may have been lost, so its rack need not be kept.
     let stays = |id: &BrokerId| before.replicas.contains(id) && !image.membership().is_leaving(*id);
     let staying: Vec<BrokerId> = from.iter().copied().filter(stays).collect();
     if matches!(kind, OperationKind::Rebalance { .. }) && racks(to) < racks(&staying) {

@@ -38,9 +38,9 @@ pub fn check(
     request: &LatestRequest,
     (latest, epoch): (Offset, LeaderEpoch),
 ) -> Result<(), Violation> {
-    // Skip the check if the log is corrupt, or if the disk of its only replica has failed. That replica serves only
-    // flushed records until it restarts, although it may have acknowledged more. (With several replicas, the failed one
-    // stops leading instead.)
+    // Skip the check if the log is corrupt. Also skip it if the topic acknowledges before it flushes, and the disk of
+    // the only replica has failed. That replica serves only flushed records until it restarts, so its latest offset can
+    // be below acknowledged records. (With several replicas, the failed one stops leading instead.)
     if partition.corrupt || (partition.limited && !partition.durable) {
         return Ok(());
     }

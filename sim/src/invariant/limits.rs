@@ -14,7 +14,7 @@ use crate::observed::Violation;
 
 const NAME: &str = "limits";
 
-/// The maximum number of partitions that operations may move into one broker at once. The same limit applies out of it.
+/// Operations may move at most this many partitions to one broker at once, and at most this many away from it.
 const MAX_MOVES: usize = 4;
 
 /// Checks the operations in one state of the metadata, and the reassignments that they have begun.

@@ -11,7 +11,8 @@ use millrace_replica::ReplyTo;
 use super::violation;
 use crate::observed::Violation;
 
-/// The commands that wait for an answer in one process, each with the newest epoch at the time of its request.
+/// The commands that one process has not answered yet. Each is stored with the highest metadata epoch that any broker
+/// had applied when the command arrived.
 #[derive(Debug, Default)]
 pub struct Asked(BTreeMap<ReplyTo, u64>);
 

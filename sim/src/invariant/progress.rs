@@ -9,7 +9,8 @@ use crate::queue::Micros;
 /// A state that may last only for a limited time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wait {
-    /// The metadata command with this token has no answer, although all voters of the metadata log are reachable (L2).
+    /// The metadata command with this token has no answer, although all voters of the metadata log are reachable
+    /// (liveness rule L2).
     Decision(u64),
     /// The broker on this machine has not applied this metadata epoch (L3).
     Epoch(usize, u64),

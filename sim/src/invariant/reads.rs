@@ -14,7 +14,7 @@ pub struct Position {
     pub losses: u64,
     /// Whether the first record may have any offset, because the consumer resumes from a committed offset.
     pub anywhere: bool,
-    /// The highest acknowledged log start offset when the consumer last read a record.
+    /// The offset below which a deletion of records had been acknowledged, as of this consumer's last read.
     pub trimmed: Offset,
 }
 

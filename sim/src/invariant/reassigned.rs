@@ -11,7 +11,7 @@ use millrace_types::{BrokerId, TopicPartition};
 pub struct Held {
     /// The partitions with a replica that is running or about to start.
     pub replicas: BTreeSet<TopicPartition>,
-    /// The partitions with a running witness.
+    /// The partitions for which the broker runs a witness, a voter without records.
     pub witnesses: BTreeSet<TopicPartition>,
     /// The partitions whose replica has records.
     pub written: BTreeSet<TopicPartition>,

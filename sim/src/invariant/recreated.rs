@@ -30,7 +30,8 @@ pub struct Recreated {
     pub deleted: u64,
 }
 
-/// The offset that a consumer expects next, for each topic id that its topic name has referred to.
+/// The offset that one consumer expects next in each log. A recreated topic keeps its name but gets a new topic id, so
+/// the consumer can meet several logs.
 ///
 /// The checker cannot always tell which of these logs the consumer reads: a value can be in several logs, and a broker
 /// with stale metadata can briefly serve a deleted topic.

@@ -7,8 +7,8 @@ use millrace_types::Offset;
 
 use crate::ghost::{Ghost, Mirror};
 
-/// Returns the base offset of the first committed batch that a unanimously elected `leader` lacks: its log has an older
-/// batch there, or none. Returns `Offset::MAX` if no batch is lost.
+/// Returns the base offset of the first committed batch that is not in `leader`, the log of a unanimously elected
+/// leader. Returns `Offset::MAX` if that log has all committed batches.
 #[must_use]
 pub fn end(ghost: &Ghost, leader: &Mirror) -> Offset {
     let required = [&ghost.committed, &ghost.passed].into_iter().flat_map(|required| required.range(leader.start..));

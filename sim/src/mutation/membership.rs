@@ -48,7 +48,8 @@ pub(super) const METADATA: &[(Metadata, Catcher)] = &[
     (Metadata::NoIndirectProbe, GOSSIP),
     (Metadata::CountOwnPause, GOSSIP),
     (Metadata::GossipOfRemoved, GOSSIP),
-    // These mutations of the metadata log are here because they take effect when its voters change or disks are wiped.
+    // The remaining mutations break the consensus of the metadata log. They are in this list because they take effect
+    // only when that log's voters change or disks are wiped.
     (Metadata::AcceptorsOfEarlierState, Simulator),
     (Metadata::CountWipedAcceptor, PAXOS),
     (Metadata::AnswerWithoutBarrier, Simulator),

@@ -31,7 +31,7 @@ pub struct ClusterOptions {
     pub founded: bool,
     /// Number of machines. Each has a broker, unless brokers join and leave.
     pub brokers: usize,
-    /// The indexes of the witness-only brokers.
+    /// The indexes of the witness-only brokers, which vote in elections but store no records.
     pub witnesses: Vec<usize>,
     /// `offsets.topic.replication.factor`.
     pub offsets_replicas: usize,
@@ -43,12 +43,13 @@ pub struct ClusterOptions {
     pub bandwidth: u64,
     /// Whether socket writes still complete while the route is blocked.
     pub sockets_take: bool,
-    /// The event loop lag that the sessions core is told of when its process resumes after a pause.
+    /// When a paused process resumes, the simulator tells its sessions core that the event loop was stalled for this
+    /// long.
     pub reported_lag: Duration,
     /// The settings of the sessions between brokers.
     pub sessions: PeerSettings,
-    /// The limit on the bytes queued for one peer. Above it, responses to that peer's out-of-sync followers are
-    /// delayed.
+    /// If more bytes than this are queued for one peer broker, leaders delay their responses to the out-of-sync
+    /// followers on that broker.
     pub room: usize,
     /// The Raft timeouts.
     pub timing: Settings,
@@ -192,9 +193,9 @@ impl Options {
 
     /// Enables the replacement of one disk, and ensures that no record depends on that disk alone.
     ///
-    /// The replicas on the replaced disk can no longer vote. So an election that needs the votes of all data voters
-    /// (rule R13) cannot succeed until the membership changes. Such an election is needed only if other replicas lose
-    /// acknowledged records too. To rule that out, topics flush every record, and flush failures are disabled.
+    /// If other replicas lost acknowledged records too, an election would need the votes of all data voters (rule R13).
+    /// The replicas on the replaced disk can no longer vote, so that election would be stuck until the membership
+    /// changes. To prevent such losses, topics flush every record, and flush failures are disabled.
     pub(super) fn replace_a_disk(&mut self, dice: &mut Dice) {
         self.cluster.replaced = Some(Replaced { restore: dice.chance(40) });
         self.faults.replace_ms = dice.pick(&[300, 1_000]);

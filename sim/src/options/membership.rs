@@ -79,7 +79,8 @@ pub struct MembershipOptions {
     pub action_ms: u64,
     /// The actions to draw from. A frequent action is listed several times.
     pub actions: Vec<Action>,
-    /// `broker.lost.timeout`; `None` for the default, which no run reaches.
+    /// `broker.lost.timeout`: how long a broker must be down before the cluster replaces it. `None` selects the
+    /// default, which is longer than any run.
     pub lost_timeout: Option<Duration>,
     /// The percentage of join requests (knocks) and gossip datagrams that are lost while faults are injected.
     pub loss_percent: u64,
@@ -183,7 +184,8 @@ fn actions(dice: &mut Dice, destroys: bool, is_calm: bool) -> Vec<Action> {
         (Action::Wipe, if destroys { &[1, 3, 6] } else { &[0] }),
         (Action::Lose, if destroys { &[0, 2, 5] } else { &[0] }),
         (Action::Clone, if is_calm { &[0] } else { &[0, 0, 3] }),
-        // Only without faults: a fault may make the id's owner unreachable, and then the cluster may give the id away.
+        // `Usurp` expects the cluster to refuse a request for a running broker's id. It runs only without faults,
+        // because the cluster may rightly give the id away if a fault makes that broker unreachable.
         (Action::Usurp, if is_calm && !destroys { &[0, 3] } else { &[0] }),
         (Action::Readdress, if is_calm { &[0] } else { &[0, 0, 1] }),
     ];

@@ -142,7 +142,8 @@ pub(super) fn consumer_config(name: &str, options: &Options, dice: &mut Dice) ->
     }
     config.fetch_max_bytes = i32::try_from(options.fetch_bytes).unwrap_or(1_000);
     config.max_partition_fetch_bytes = dice.pick(&[1, 300, 1 << 20]);
-    // A fetch whose minimum size exceeds its maximum size would always wait until its timeout.
+    // Raise `fetch_min_bytes` only if the maximum fetch size is larger. Otherwise no fetch could reach the minimum, and
+    // each would wait until its timeout.
     let roomy = config.max_partition_fetch_bytes.min(config.fetch_max_bytes) > 1_000;
     config.fetch_min_bytes = if roomy && dice.chance(50) { 1_000 } else { 1 };
     if options.cluster.racks > 0 && dice.chance(70) {

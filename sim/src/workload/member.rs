@@ -155,8 +155,8 @@ impl Client for Member {
     }
 
     fn missing(&mut self, ends: &BTreeMap<Part, Offset>) -> Option<String> {
-        // A member need not commit if all its assigned partitions are corrupt, or if it has none. A partition with a
-        // corrupt tail does not report its end offset, so the member may have no position to commit.
+        // A member need not commit if all its assigned partitions are corrupt, or if it has none. If the end of a log
+        // is corrupt, the broker does not report its end offset. The member may then have no position to commit.
         let is_intact = |partition: &millrace_client::TopicPartition| ends.contains_key(&part(partition));
         let idle = !self.core.assignment().iter().any(is_intact);
         let done = self.committing.is_none() && (self.settled || idle);

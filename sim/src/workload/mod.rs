@@ -90,7 +90,8 @@ pub struct Context<'a> {
     pub options: &'a Options,
     /// Whether the faults have ended, so that clients should finish their work.
     pub calm: bool,
-    /// The epochs in which the responding broker has coordinated the group, with their start times, oldest first.
+    /// While a response is delivered: the epochs in which the broker that sent it has coordinated the consumer group,
+    /// each with its start time, oldest first. Empty at other times.
     pub coordinated: &'a [(Instant, LeaderEpoch)],
 }
 

@@ -51,7 +51,8 @@ pub(super) struct Moves {
 impl Moves {
     pub(super) fn new(options: &Options) -> Self {
         let witnesses = &options.cluster.witnesses;
-        // If brokers join and leave, some of these ids are not registered, and the cluster refuses the request.
+        // In a run whose brokers join and leave, some of the broker ids chosen here may be unregistered. The cluster
+        // refuses a reassignment to such an id.
         let ids = options.membership.as_ref().map_or(options.cluster.brokers, |membership| membership.first + 1);
         let brokers = (0..ids).filter(|at| !witnesses.contains(at));
         let topic = |name: &str, partitions, replicas: usize| Topic {

@@ -61,8 +61,8 @@ impl CommittedOffsets {
         })
     }
 
-    /// Creates a client that fetches the committed offsets repeatedly. A single check at the end would miss a lost
-    /// commit that a later commit has overwritten.
+    /// Creates a client that fetches the committed offsets repeatedly. A single check at the end is not enough: if a
+    /// commit is lost, the next commit hides the loss.
     ///
     /// # Errors
     /// Fails like [`Self::new`] if the client configuration is invalid.

@@ -30,9 +30,9 @@ impl World {
         machine.power_armed = false;
         machine.off = power;
         machine.boot += u64::from(power);
-        // Drop the responses in flight after a power loss or a failed flush. After a failed flush, the next start
-        // truncates unflushed records, and the checkers write them off as lost. A late acknowledgement would make the
-        // checkers expect one of these records again.
+        // Drop the responses in flight after a power loss or a failed flush. After a failed flush, the restarted broker
+        // truncates its unflushed records, and the checkers stop expecting them. If a client then received a late
+        // acknowledgement of such a record, the checkers would wrongly expect it again.
         let silent = power || !machine.unflushable.is_empty();
         self.trace.line(self.micros(), format_args!("crash of {number} power={power}"));
         self.close_wires_of(at, number, power);
@@ -82,7 +82,7 @@ impl World {
     /// Starts process `number` of a broker that need not ask to join: its directory already belongs to a cluster, or it
     /// was started without `--join`.
     ///
-    /// If a member has just admitted the broker, `contacts` lists the brokers that it knows.
+    /// If the broker has just joined, `contacts` lists the brokers known to the member that admitted it.
     pub(super) fn start_bound(&mut self, at: usize, number: u64, contacts: Vec<Contact>) {
         let own = self.brokers[at].broker;
         let others: Vec<BrokerId> =
@@ -121,7 +121,8 @@ impl World {
     pub(super) fn start_failed(&mut self, at: usize, error: &str) {
         let machine = &self.brokers[at];
         let off = machine.power_went_off();
-        // An intruder is excused too: it may run on a copy of a disk, and the copy inherits the original's faults.
+        // An intruder (a broker that the cluster must refuse) may fail to start too. It may run on a copy of a member's
+        // disk, which inherits the faults of the original disk.
         let excused = off || machine.disk_is_limited() || machine.is_disk_at_fault() || machine.duty == Duty::Intruder;
         self.trace.line(self.micros(), format_args!("start {} failed: {error}", self.starts));
         if !excused {
@@ -154,8 +155,9 @@ impl World {
                 let boot = machine.boot;
                 let before = machine.opened_in.insert(*partition, boot);
                 let unflushable = machine.unflushable.remove(partition);
-                // The log may have legitimately lost unflushed records at the previous start. If the checkers have not
-                // inspected the log since that start, they notice the loss only now, and must still allow it.
+                // The log may have been allowed to lose unflushed records when it was last opened. If the broker
+                // crashed again before the checkers inspected the log, they see that loss only now. So carry the
+                // permission over to this opening.
                 let not_seen = machine.reopened.get(partition) == Some(&true);
                 let may_lose = unflushable || not_seen || before != Some(boot);
                 machine.reopened.insert(*partition, may_lose);

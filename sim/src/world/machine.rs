@@ -16,8 +16,10 @@ use crate::invariant::linearizable::Asked;
 use crate::invariant::watermark::Watermarks;
 use crate::queue::Micros;
 
-/// The maximum number of times that a broker may restart without contact with a peer. This must stay below 32: the
-/// handshake lists only the broker's last 32 starts, and the peer must recognize one of them.
+/// The maximum number of times that a broker may restart without contact with a peer.
+///
+/// In a handshake, a broker lists its last 32 process starts, and the peer must recognize one of them. So this limit
+/// must stay below 32.
 const MISSED_STARTS_MAX: u64 = 4;
 
 /// The placeholder broker id of a machine that is unused, or whose broker has not been given an id yet.
@@ -49,7 +51,7 @@ pub(super) struct Machine {
     pub(super) was_upgraded: bool,
     /// The cluster that the disk belongs to. `None` until a process has started on the current disk.
     pub(super) cluster_id: Option<String>,
-    /// The process of a broker that has not joined a cluster yet. It runs only the join core.
+    /// The process of a broker that has not joined a cluster yet. It runs only the state machine that joins a cluster.
     pub(super) blank: Option<Blank>,
     pub(super) door: Door,
     /// The durable metadata, as last seen.
@@ -132,8 +134,10 @@ impl Machine {
         }
     }
 
-    /// Whether a fault may restart this broker. Returns `false` once any peer has missed `MISSED_STARTS_MAX` of its
-    /// starts, because a peer that misses too many no longer recognizes the broker.
+    /// Whether a fault may restart this broker.
+    ///
+    /// Returns `false` once the broker has restarted `MISSED_STARTS_MAX` times without a session with some peer. After
+    /// too many such restarts, that peer would no longer recognize the broker.
     pub(super) fn may_restart(&self) -> bool {
         self.missed_starts.values().all(|starts| *starts < MISSED_STARTS_MAX)
     }
@@ -165,7 +169,8 @@ impl Machine {
     /// Caps the acknowledged offset of each log in `mirrors` at the replica's log end, in case the replica has just
     /// begun a truncation.
     ///
-    /// The checkers normally do this after each step, but they are skipped if the power fails during it.
+    /// The checkers normally do this after each step of a replica. They do not run if the power fails during the step,
+    /// so this function is called instead.
     pub(super) fn record_truncations(&mut self) {
         let Some(process) = self.process.as_deref() else { return };
         for (partition, mirror) in

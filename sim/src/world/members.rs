@@ -1,4 +1,4 @@
-//! Checks partition membership, witnesses, and the removal of replicas.
+//! Checks the Raft configurations of partitions, their witnesses (voters without records), and the removal of replicas.
 
 use std::path::Path;
 

@@ -9,7 +9,7 @@ use crate::broker::{Happening, Net, Sent};
 use crate::queue::Micros;
 use crate::trace::hash_on;
 
-/// A link number identifies a client connection. Its bits from this one upwards hold the index of the broker.
+/// Each client connection has a link number. Shifting that number right by this many bits gives the broker's index.
 const HOME_SHIFT: u32 = 48;
 
 /// Returns the index of the broker that `link` connects to.

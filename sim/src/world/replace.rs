@@ -1,8 +1,10 @@
 //! Disk replacement: a disk is wiped or restored from an old copy, and the broker restarts with its old id.
 //!
-//! A wiped disk gets a new directory id, so the broker's replicas have a new identity (rule R20). They are not voters
-//! and are not bound by earlier votes, and the broker has no vote in the metadata log. A restored disk keeps its id but
-//! has forgotten its latest votes, so other brokers reject the broker until the operator wipes the disk.
+//! A wiped disk gets a new directory id, so the broker's replicas have a new identity (rule R20). These replicas are
+//! not voters, and the votes of the old replicas do not bind them. The broker also loses its vote in the metadata log.
+//!
+//! A restored disk keeps its directory id, but has forgotten its latest votes. So the peers reject its broker until the
+//! operator wipes the disk.
 //!
 //! Other brokers detect a restore only if they have seen the broker start after the copy was taken. Any other restore
 //! looks like a crash, so the simulator does not inject it.

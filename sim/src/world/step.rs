@@ -193,8 +193,8 @@ impl World {
             }
             _ => None,
         };
-        // Check the membership only after events that can change it: a configuration takes effect when its write is
-        // durable, or when a starting replica loads it.
+        // Check the replica's Raft configuration only after the two events that can change it: a write has become
+        // durable, or the replica has started and loaded its stored configuration.
         let members =
             matches!(&event, Event::Message(Message::Replica(_, ReplicaEvent::Start | ReplicaEvent::WriteDone { .. })));
         self.with_process(at, |process, port| process.handle(port, event));

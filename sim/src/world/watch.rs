@@ -94,7 +94,8 @@ impl World {
         let mirror = machine.mirrors.entry(partition).or_default();
         let is_corrupted = machine.corrupted.contains(&partition);
         if is_corrupted {
-            // Treat a corrupted log as reopened, so that it is read again in full: any step may have repaired batches.
+            // Any step may have repaired batches of a corrupted log. Treat the log as reopened, so that the checkers
+            // read all of it again.
             reopened = Some(true);
         }
         let before = reopened.map(|lossy| (lossy, mirror.reopen()));
@@ -218,8 +219,8 @@ impl World {
         for part in intact.filter(|part| !leaders.contains_key(*part)) {
             self.leaderless.entry(part.clone()).or_insert(now);
         }
-        // A corrupt replica delays its candidacy by five seconds, to let an intact replica win. But the corrupt replica
-        // may be the only electable one, so runs with corruption get twice the time.
+        // A corrupt replica delays its candidacy by five seconds, to let an intact replica win. If no other replica can
+        // win, the partition has no leader during that delay. So runs with corruption get twice the time limit.
         let within = if self.options.cluster.corrupt_machine.is_some() { 2 * LEADER_WITHIN } else { LEADER_WITHIN };
         let missing = self.leaderless.iter().find(|(_, since)| now >= **since + within);
         if let Some(part) = missing.map(|(part, _)| part.clone()) {

@@ -21,15 +21,16 @@ use crate::trace::hash_on;
 struct End {
     at: usize,
     process: u64,
-    /// The broker id that the other end expects here. It can be wrong if another broker now has the dialed address.
+    /// The id of the broker that the other end believes it is connected to. It can be wrong if another broker now has
+    /// the dialed address.
     broker: BrokerId,
     /// Whether the process has this end open.
     open: bool,
-    /// Whether this end has received a frame, not counting the hello that opened the connection.
+    /// Whether this end has received a frame, not counting the dialer's first frame, which identifies the dialer.
     has_received: bool,
     /// The arrival time of the last message to this end.
     last: Micros,
-    /// The time at which the other end finishes transmitting its last byte.
+    /// The time at which the other end will have transmitted all bytes queued for this end, given the bandwidth limit.
     sent: Micros,
     /// The messages that wait until the route to this end is unblocked.
     held: VecDeque<Wire>,
@@ -369,7 +370,8 @@ impl World {
         }
         let clock = self.brokers[end.at].clock;
         let next = clock.moment(clock.now(self.micros()).instant.after(every));
-        // The host sends keepalives itself, so the sessions core gets no `Written` event for them.
+        // Keepalives are sent by the socket layer, not by the sessions core. So the core gets no `Written` event for
+        // them.
         self.put_on_wire(link, accepted, keepalive_frame(tick).slice(4..));
         self.queue.push(next, Happening::Wire(Wire::Keepalive { link, accepted, tick: tick + 1, every }));
     }

@@ -10,7 +10,8 @@ use super::{Anomaly, Kind, anomaly};
 /// Reports end offsets that are too low.
 ///
 /// An end offset must be above every offset acknowledged before the request, and at least as high as every end offset
-/// reported before the request. A response may ignore events in the last `stale` nanoseconds before its request.
+/// reported before the request. A response may be slightly out of date: it need not reflect what happened in the last
+/// `stale` nanoseconds before its request.
 pub(super) fn stale(events: &[Event], index: &Index, stale: u64, found: &mut Vec<Anomaly>) {
     let mut requested: BTreeMap<u32, u64> = BTreeMap::new();
     let mut reported: BTreeMap<Key, Vec<(u64, i64)>> = BTreeMap::new();

@@ -18,7 +18,7 @@ struct Groups<'a> {
     read: BTreeMap<Place<'a>, BTreeSet<i64>>,
     /// The known committed offsets as (time, offset), learned from acknowledged commits and from offset queries.
     known: BTreeMap<Place<'a>, Vec<(u64, i64)>>,
-    /// Commits without a response so far, by process.
+    /// The group and offsets of each commit that has no response yet, by the number of the client process.
     under_way: BTreeMap<u32, (&'a str, &'a BTreeMap<Key, i64>)>,
     /// Offsets of commits with an unknown outcome. Such a commit may reach the coordinator long after the member has
     /// stopped waiting for it.
@@ -30,7 +30,7 @@ struct Groups<'a> {
     stale: u64,
 }
 
-/// Reports two anomalies: a group's committed offset decreases, or it passes a record that no member has read.
+/// Reports two anomalies: a group's committed offset decreases, or it moves past a record that no member has read.
 ///
 /// A member commits the position after the last record that it read, and resumes from the committed offset after a
 /// rebalance. So committed offsets never decrease, as long as the coordinator rejects commits from former members.
@@ -97,8 +97,10 @@ impl<'a> Groups<'a> {
             || under_way.any(|(_, offsets)| offsets.get(key) == Some(&offset))
     }
 
-    /// Checks the committed `offsets` that a query by `process` returned. An offset below a commit known before the
-    /// query is reported, unless a delayed commit explains it.
+    /// Checks the committed `offsets` that a query by `process` returned.
+    ///
+    /// It is an anomaly if an offset is lower than one that was known to be committed before the query. The exception
+    /// is an offset from an unanswered commit, which may have reached the coordinator late.
     fn compare(&self, group: &str, offsets: &BTreeMap<Key, i64>, process: u32, found: &mut Vec<Anomaly>) {
         let Some(since) = self.requested.get(&process) else { return };
         for ((_, key), known) in self.known.iter().filter(|((of, _), _)| *of == group) {

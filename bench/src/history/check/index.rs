@@ -34,9 +34,11 @@ pub(super) struct SendOp {
 /// One partition.
 #[derive(Debug, Default)]
 pub(super) struct Partition {
-    /// Values by offset, from acknowledgements and polls.
+    /// The values that acknowledgements and polls have shown at each offset. A correct history has one value per
+    /// offset.
     pub(super) at: BTreeMap<i64, BTreeSet<u64>>,
-    /// Offsets by value, from acknowledgements and polls.
+    /// The offsets at which acknowledgements and polls have shown each value. A correct history has one offset per
+    /// value.
     pub(super) places: BTreeMap<u64, BTreeSet<i64>>,
     /// All values that consumers have read.
     pub(super) read: BTreeSet<u64>,
@@ -47,7 +49,7 @@ pub(super) struct Partition {
 }
 
 impl Partition {
-    /// Returns the offset of a known record between `low` and `high`, if there is one.
+    /// Returns the first offset strictly between `low` and `high` at which a record was acknowledged or read, if any.
     pub(super) fn between(&self, low: i64, high: i64) -> Option<i64> {
         if low + 1 >= high {
             return None;

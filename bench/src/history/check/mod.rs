@@ -1,9 +1,9 @@
 //! The checker: a pure function that returns the anomalies of a history.
 //!
-//! An acknowledgement contains the offset of its record, so the checker does not have to search for a possible order.
-//! Each rule compares the responses that clients have received. The rules cover the non-transactional anomalies of
-//! Jepsen's Kafka workload, plus real-time order, partition end offsets and committed group offsets.
-//! docs/internals/histories.md explains each anomaly.
+//! Each acknowledgement contains the offset of its record, so the order of the records is known. Unlike a general
+//! linearizability checker, this one does not have to search for a valid order. Each rule compares the responses that
+//! clients have received. The rules cover the non-transactional anomalies of Jepsen's Kafka workload, plus real-time
+//! order, partition end offsets and committed group offsets. docs/internals/histories.md explains each anomaly.
 
 mod ends;
 mod group;
@@ -30,7 +30,8 @@ pub(crate) enum Kind {
     Duplicate,
     /// No consumer has read an acknowledged record, although records above it were read.
     LostWrite,
-    /// An acknowledged record was never read, nor was any later record, although the final reads reached the log end.
+    /// An acknowledged record is above the highest offset that any consumer has read, although the final reads reached
+    /// the end of the log.
     Unseen,
     /// A consumer has read a record that the producer reported as not written.
     RefusedRead,

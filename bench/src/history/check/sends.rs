@@ -55,7 +55,7 @@ pub(super) fn realtime(index: &Index, found: &mut Vec<Anomaly>) {
     }
 }
 
-/// The highest known offset over time.
+/// Pairs of a time and the highest offset known up to that time, sorted by time.
 #[derive(Debug)]
 pub(super) struct Highest(Vec<(u64, i64)>);
 

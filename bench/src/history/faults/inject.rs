@@ -40,7 +40,7 @@ pub(crate) struct Tally {
     pub(crate) found: u64,
     /// Ranges that brokers have repaired, according to their metrics.
     pub(crate) repaired: u64,
-    /// Corruption that was not found or not repaired in time.
+    /// Describes each injected corruption that its broker failed to find and repair in time.
     pub(crate) unrepaired: Vec<String>,
     /// The longest time from corruption to repair, in milliseconds. If a segment was corrupted while its broker was
     /// down, the time counts from when the broker is ready again.
@@ -160,8 +160,8 @@ impl Injector {
         }
         self.cluster().launch(broker)?;
         self.await_ready(broker).await?;
-        // Do not wait for the repair of a zeroed tail, because the broker might never report it. Above the flushed
-        // offset, zeroed records look like records that were never written.
+        // If the end of a log was overwritten with zeros, do not wait for a repair. Above the flushed offset, zeroed
+        // records look like records that were never written, so the broker may never report corruption.
         if let Some(description) = corrupted.filter(|_| corruption != Some(Corruption::Tail)) {
             self.await_repair(broker, description, 0).await?;
         }
@@ -206,8 +206,10 @@ impl Injector {
         Ok(done)
     }
 
-    /// Waits until the broker has found more than `before` corrupt ranges, and has repaired all of them. A timeout is
-    /// not returned as an error. Instead, `description` is added to `Tally::unrepaired`.
+    /// Waits until the broker has found a new corrupt range, and has repaired all that it has found. `before` is the
+    /// number of ranges that it had found before the injection.
+    ///
+    /// A timeout is not returned as an error. Instead, `description` is added to `Tally::unrepaired`.
     async fn await_repair(&self, broker: Node, description: String, before: u64) -> Result<(), BenchError> {
         let begun = Instant::now();
         loop {
@@ -245,8 +247,8 @@ impl Injector {
     pub(crate) async fn await_ready(&self, broker: Node) -> Result<(), BenchError> {
         let begun = Instant::now();
         loop {
-            // Use the metric instead of `/health/ready`. That endpoint also requires a majority of the brokers, which a
-            // concurrent network fault may have made unreachable.
+            // Use the metric `millrace_broker_ready` instead of `/health/ready`. That endpoint also requires that the
+            // broker can reach a majority of the brokers, and a concurrent network fault may prevent that.
             let serves = |text: String| text.lines().any(|line| line == "millrace_broker_ready 1");
             if self.metrics(broker).await.is_some_and(serves) {
                 return Ok(());

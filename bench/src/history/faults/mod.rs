@@ -73,7 +73,8 @@ pub(crate) enum Target {
 /// A planned fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Planned {
-    /// Time since the start of the run. The fault starts later if the previous one takes longer than planned.
+    /// When the fault starts, measured from the start of fault injection. The fault starts later if the previous one
+    /// takes longer than planned.
     pub(crate) at: Duration,
     /// The fault's kind.
     pub(crate) kind: Kind,

@@ -85,8 +85,8 @@ impl Client {
 
     /// Sends several records, and waits for the outcome of each.
     async fn send(&mut self) -> Result<(), BenchError> {
-        // Six in ten operations are sends, so a send needs `mean` records on average to reach the configured rate. The
-        // actual count is random, from 50% to 150% of `mean`.
+        // Only six in ten operations are sends. `mean` is the average number of records that each send needs to reach
+        // the configured rate. The actual count is random, from 50% to 150% of `mean`.
         let mean = (self.load.rate * 10).div_ceil(OPERATIONS * 6).max(1);
         let count = self.draw.between(mean.div_ceil(2), mean + mean / 2 + 1);
         let partitions = u64::from(self.load.partitions.unsigned_abs());

@@ -35,7 +35,8 @@ impl RebalanceListener for Listener {
         Box::pin(std::future::ready(()))
     }
 
-    // Revocations are not recorded: an assignment follows each one, and that assignment is recorded.
+    // A revocation need not be recorded, because it is always followed by a call of `assigned`, which records the
+    // rebalance.
     fn revoked<'a>(&'a self, _: &'a Consumer, _: &'a [TopicPartition]) -> Handled<'a> {
         Box::pin(std::future::ready(()))
     }

@@ -93,8 +93,10 @@ impl Load {
     }
 }
 
-/// Groups `records` by partition, in order, as (offset, record number). The record number is parsed from the start of
-/// the value. An unparsable value becomes `u64::MAX`, which the checker reports as never sent.
+/// Groups `records` by partition, in order, as (offset, record number).
+///
+/// The record number is parsed from the start of the value. An unparsable value becomes `u64::MAX`, which the checker
+/// reports as never sent.
 fn places(records: &[ConsumerRecord]) -> BTreeMap<Key, Vec<(i64, u64)>> {
     let mut places: BTreeMap<Key, Vec<(i64, u64)>> = BTreeMap::new();
     for record in records {

@@ -12,8 +12,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const CLIENT_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 const ADMIN_PORT: u16 = 9644;
-/// Spaces the relay ports apart when all brokers share one IP address. The relay from broker `from` to broker `to`
-/// listens on `PEER_PORT + SHARED_PORT_STEP * from + to`.
+/// The distance between the relay port ranges of two sending brokers, when all brokers share one IP address.
+///
+/// The relay from broker `from` to broker `to` listens on `PEER_PORT + SHARED_PORT_STEP * from + to`.
 const SHARED_PORT_STEP: u16 = 1000;
 
 /// The addresses of a run.

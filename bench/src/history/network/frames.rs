@@ -21,11 +21,13 @@ use super::{Node, Routes};
 /// Size of the `struct virtio_net_hdr` that a tap device puts before each frame. This header describes offloaded work,
 /// such as checksums. The switch forwards it unchanged, so that the receiving device handles that work.
 const PREFIX_BYTES: usize = 10;
-/// Maximum size of a frame with its header. The kernel may pass on large frames and leave segmentation to the receiver.
+/// Maximum size of a frame with its header. It is far above the MTU, because the kernel may pass on large frames and
+/// leave their segmentation to the receiver.
 const FRAME_BYTES_MAX: usize = 128 << 10;
 /// The first five bytes of every node's (locally administered) MAC address. The sixth byte is the node's number.
 const HARDWARE: [u8; 5] = [0x02, 0x4d, 0x52, 0x00, 0x00];
-/// The capacity of the channel for delayed frames. When it is full, frames are dropped, as in a real switch.
+/// The capacity of the channel for delayed frames. When the channel is full, further frames are dropped, as in a real
+/// switch.
 const LATE_MAX: usize = 16 << 10;
 /// Interval at which the switch's threads check whether they should stop.
 const STOP_CHECK: Duration = Duration::from_millis(100);

@@ -1,7 +1,9 @@
 //! Gives each broker its own network namespace, connected by a veth pair to a switch in this process.
 //!
-//! The switch reads and writes frames through a tap device on its end of the veth pair. Neighbours' MAC addresses are
-//! configured statically: ARP needs both directions, so it would turn a one-way cut into a two-way cut.
+//! The switch reads and writes frames through a tap device on its end of the veth pair.
+//!
+//! The MAC addresses of the other nodes are configured statically, without ARP. An ARP lookup needs a request and a
+//! reply, so blocking one direction would make it fail, and would block the other direction too.
 
 use std::collections::BTreeMap;
 use std::fs::File;

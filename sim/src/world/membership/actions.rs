@@ -33,8 +33,8 @@ impl World {
 
     /// Whether faults are injected now, while the first brokers form the cluster.
     ///
-    /// Such faults last for `founding_ms` from the start of the run. Lost join requests can delay the founding beyond
-    /// that, so the period restarts at the founding.
+    /// Such faults last for `founding_ms` from the start of the run. If join requests are lost, the cluster may be
+    /// founded only after that time. So another period of `founding_ms` begins when the cluster is founded.
     pub(in crate::world) fn is_founding_disturbed(&self) -> bool {
         let length = self.options.membership.as_ref().map_or(0, |membership| membership.founding_ms);
         self.phase == Phase::Setup && self.micros() < BEGIN.max(self.operator.founded_at) + 1_000 * length
@@ -71,7 +71,8 @@ impl World {
         let is_allowed = self.options.membership.as_ref().is_some_and(|membership| membership.origin == Origin::Seeds);
         let bound = self.members_where(|machine| machine.key.is_some());
         let at = if let [founder] = bound[..] { founder } else { at };
-        // A run has only one such wipe. Usually skip a broker that has not joined, to save the wipe for the founder.
+        // A run wipes at most one disk during the founding, and the founder's disk is preferred. So a broker that has
+        // not joined is wiped with a chance of only 20%.
         let is_due = is_allowed && (bound == [at] || (!bound.contains(&at) && self.fault_dice.chance(20)));
         if !is_due || self.operator.has_wiped_founder {
             return;
@@ -91,7 +92,8 @@ impl World {
     fn operate(&mut self, action: Action) {
         let Some(image) = self.newest.clone() else { return };
         if self.has_intruder() {
-            // Take no action while an intruder runs: a broker that joined now could not tell a clone from its original.
+            // Take no action while an intruder (a broker that the cluster must refuse) runs. The intruder may run on a
+            // copy of a member's disk, and a broker that joined now could not tell it from that member.
             if self.fault_dice.chance(50) {
                 self.expel_intruders();
             }
@@ -214,9 +216,9 @@ impl World {
         let is_certain = !self.members_where(|machine| !machine.is_upgraded && !machine.was_upgraded).is_empty();
         let upgraded = self.members_where(|machine| machine.is_upgraded && machine.entry == Entry::File);
         let goes_back = is_certain && self.fault_dice.chance(15);
-        // To keep it certain, the last broker that never ran this release waits until all downgraded brokers are
-        // upgraded again. Otherwise a downgraded broker could meet a finalization. The real previous release stops
-        // there (membership U6), but the simulated one would continue.
+        // Upgrade the last broker that never ran this release only after all downgraded brokers are upgraded again.
+        // Otherwise the upgrade could be finalized while a broker is downgraded. A real broker of the previous release
+        // would then stop (membership U6), but the simulated one would keep running.
         let set_back = self.members_where(|machine| !machine.is_upgraded && machine.was_upgraded);
         let next = if old.len() == set_back.len() + 1 && !set_back.is_empty() { &set_back } else { &old };
         if let Some(at) = self.draw(if goes_back { &upgraded } else { next }) {

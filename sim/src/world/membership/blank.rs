@@ -1,5 +1,7 @@
-//! Runs a blank broker, whose data directory belongs to no cluster yet. It carries out the effects of the join core,
-//! and starts the full broker once the directory has a cluster and a broker id.
+//! Runs a blank broker, whose data directory belongs to no cluster yet.
+//!
+//! Such a broker runs only `Joiner`, the state machine that joins a cluster. This module carries out its effects, and
+//! starts the full broker once the directory has a cluster and a broker id.
 
 use millrace_cluster::join::{Binding, JoinEffect, JoinEvent, JoinOptions, Joiner, Wait};
 use millrace_metadata::membership::Founder;
@@ -114,8 +116,9 @@ impl World {
         let Binding { cluster_id, broker, founder, founders, contacts } = binding;
         self.trace.line(self.micros(), format_args!("machine {} is broker {broker} of {cluster_id}", at + 1));
         if self.brokers[at].duty == Duty::Intruder {
-            // An intruder has got the id that it asked for. Either the id's owner has left in the meantime, or
-            // `watch_intruders` has already reported the violation. So just switch the intruder off.
+            // This broker was started to ask for a running member's id, and has got it. If that member has left in the
+            // meantime, this is allowed. If not, `watch_intruders` has already reported the violation. In both cases,
+            // just switch this broker off.
             self.retire(at);
             return Ok(());
         }

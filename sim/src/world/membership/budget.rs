@@ -15,7 +15,8 @@ impl World {
         let Some(newest) = self.newest.as_deref().filter(|image| image.membership().is_finalized()) else {
             return false;
         };
-        // Check every broker's metadata: one that has not learned of the metadata log's new voters needs the old ones.
+        // Check every broker's metadata, not only the newest. A broker that has not learned of a change of the metadata
+        // log's voters still depends on the old voters.
         let mut images = self.members().filter_map(|machine| machine.image.as_deref()).chain([newest]);
         let is_gone = |broker, directory| self.gone.contains(&ReplicaKey { broker, directory });
         let has_acceptors = |image: &Image| {

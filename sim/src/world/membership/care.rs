@@ -19,7 +19,8 @@ impl World {
             return;
         }
         self.operator.next_care = self.micros() + CARE;
-        // Do this during the setup too: the cluster may take a slowly starting broker for lost, and remove it.
+        // Switch off removed brokers during the setup too. If a broker starts slowly, the cluster may declare it lost
+        // and remove it.
         self.retire_removed();
         let Some(image) = self.newest.clone().filter(|_| self.phase != Phase::Setup) else {
             return self.wipe_abandoned();
@@ -64,8 +65,10 @@ impl World {
         image.topic("__consumer_offsets").is_none() && (2..needed).contains(&staying)
     }
 
-    /// Adds a broker if too few would remain to take the replicas of the leaving brokers. This happens if a
-    /// decommission relied on an empty broker, and the operator has since unregistered that broker.
+    /// Adds a broker if too few would remain to take the replicas of the leaving brokers.
+    ///
+    /// This happens if a decommission was going to move replicas to an empty broker, and the operator has since
+    /// unregistered the empty broker.
     fn add_receiver(&mut self, image: &Image) {
         let permits = |one: &Operation| matches!(one.kind, OperationKind::Decommission { reduce_replicas: true, .. });
         let may_reduce = image.membership().operations.values().any(permits);
@@ -142,8 +145,8 @@ impl World {
 
     /// Whether the cluster is certain to replace a single lost broker by itself (membership P6).
     ///
-    /// In runs with racks, that depends on the lost broker's rack, so this returns `false` and the operator replaces
-    /// the broker.
+    /// In runs with racks, automatic replacement depends on the lost broker's rack, and is not certain. This function
+    /// then returns `false`, and the operator replaces the broker.
     fn heals_itself(&self, image: &Image) -> bool {
         let has_timeout = self.options.membership.as_ref().is_some_and(|one| one.lost_timeout.is_some());
         has_timeout && self.options.cluster.racks == 0 && image.brokers().len() > 3

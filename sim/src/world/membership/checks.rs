@@ -70,7 +70,7 @@ impl World {
     /// Checks a partition's reassignment if an operation has begun it since `before`, and records how many voters are
     /// in sync at that point (I27).
     ///
-    /// For an older reassignment, keeps `known`, the state recorded when it began.
+    /// If the reassignment began earlier, `known` is the state that was recorded then, and is kept unchanged.
     fn note_move(&mut self, (before, image): (&Image, &Image), (topic, number): (&Topic, i32), known: Option<Found>) {
         let partition = TopicPartition::new(topic.id, number);
         let Some(assignment) = topic.assignment(number) else { return };
@@ -89,8 +89,8 @@ impl World {
             let targets = (previous, assignment.target_replicas());
             self.judge("in_sync", partition, in_sync::check_target(image, topic, targets, operation.kind));
         }
-        // Do not count copies if a power loss or corruption can take records from a replica: the move would get the
-        // blame.
+        // Do not count copies if a replica can lose records through a power loss or corruption. The checker would
+        // wrongly attribute that loss to the reassignment.
         let keeps_records = self.is_durable(partition) && self.options.cluster.corrupt_machine.is_none();
         let Some(ghost) = self.ghosts.get(&partition).filter(|_| keeps_records || self.options.faults.is_calm()) else {
             return;
@@ -159,8 +159,8 @@ impl World {
         (applied < epoch).then(|| (Wait::Epoch(at, epoch), text())).into_iter().collect()
     }
 
-    /// Lists the members to which gossip reports another member as not alive (L7). The list is empty until all members
-    /// have sessions with each other.
+    /// Lists each member whose gossip state shows some other member as not alive (liveness rule L7). The list is empty
+    /// until all members have sessions with each other.
     pub(super) fn gossip_waits(&self) -> impl Iterator<Item = (Wait, String)> + '_ {
         let gossips =
             |machine: &Machine| machine.process.as_deref().is_some_and(|one| one.image().membership().is_finalized());

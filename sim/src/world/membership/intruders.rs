@@ -1,11 +1,12 @@
 //! Intruders, which are brokers that the cluster must refuse: a clone that runs on a copy of a member's disk, and a new
 //! broker that asks for a member's id.
 //!
-//! A broker detects a clone only if it has seen the original start after the copy was taken. So the clone starts only
-//! when all brokers have seen such a start, and no broker joins while the clone runs.
+//! A peer can detect a clone only if the original broker has restarted since the copy was taken, and the peer has met
+//! that new process. So the clone starts only when all brokers have met the original's current process. For the same
+//! reason, no broker joins while the clone runs.
 //!
-//! Clients cannot reach the clone. If the copy dates from a time when the original was the only broker, the clone would
-//! serve them on its own.
+//! The simulator keeps clients away from the clone. The copy may date from a time when the original was the only
+//! broker, and such a clone would serve clients on its own.
 
 use millrace_metadata::Image;
 use millrace_storage::CrashKind;

@@ -31,7 +31,8 @@ pub(in crate::world) struct Door {
     /// a cluster yet, or runs the previous release.
     bound: Option<(Member, Greeter)>,
     last_knock: u64,
-    /// The knocks in progress by their number, each with the join core's token and the address.
+    /// The unanswered knocks by their number. Each has its destination address, and the token by which `Joiner` matches
+    /// the answer to its request.
     knocks: BTreeMap<u64, (u64, PeerAddress)>,
     /// The brokers that have asked to join and wait for the metadata log's decision, by the token of the command.
     applicants: BTreeMap<u64, Knocker>,
@@ -79,7 +80,7 @@ impl World {
 
     pub(in crate::world) fn send_datagram(&mut self, at: usize, broker: BrokerId, payload: Bytes) {
         let Some(to) = self.address_of(at, broker) else { return };
-        // A real broker rejects datagrams that are sealed for another cluster, so deliver only within one cluster.
+        // A real broker rejects datagrams from another cluster, so deliver them only within one cluster.
         let cluster = |at: usize| self.brokers[at].process.as_deref().map(Process::cluster_id);
         if let (true, Some(delay)) = (cluster(at) == cluster(to), self.journey(at, to)) {
             let event = Event::Message(Message::Gossip(GossipInput::Datagram(payload)));
@@ -95,7 +96,7 @@ impl World {
         machine.door.knocks.insert(from.knock, (token, address));
         self.after(KNOCK_TIMEOUT, ends(from, Err("no answer in time".to_owned())));
         let Some(to) = to else { return };
-        // A connection needs both directions.
+        // A knock opens a TCP connection, so it is also lost if only the route back is blocked.
         let Some(delay) = self.journey(at, to).filter(|_| !self.wires.is_blocked(to, at)) else { return };
         match self.brokers[to].number() {
             0 if self.brokers[to].off => {}

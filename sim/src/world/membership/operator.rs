@@ -64,7 +64,7 @@ impl World {
         token
     }
 
-    /// Gives `command` to any broker that serves.
+    /// Gives `command` to a random broker that accepts client connections. Does nothing if there is none.
     pub(super) fn submit(&mut self, command: MembershipCommand) {
         let serving = self.members_where(|machine| machine.process.as_deref().is_some_and(|one| one.is_listening()));
         if let Some(at) = self.draw(&serving) {
@@ -85,8 +85,9 @@ impl World {
         self.trace.line(self.micros(), format_args!("command {} gets {result:?}", call.token));
         self.operator.pending.remove(&call.token);
         self.answer_applicant(at, call.token, result);
-        // If brokers keep only a few log entries in memory, a broker may catch up by a snapshot that covers its own
-        // proposal. It then cannot know whether its command took effect (M12), so a test command may fail.
+        // If brokers keep only a few metadata log entries in memory, a lagging broker may have to catch up from a
+        // snapshot. The snapshot does not show whether the broker's own proposed command took effect (M12). So in such
+        // runs, a test command is allowed to fail.
         let has_tail = self.cluster.log.tail_entries >= self.brokers.len();
         if self.operator.probes.remove(&call.token) && has_tail && matches!(result, CommandResult::Failed(_)) {
             let broker = self.brokers[at].broker;
