@@ -85,7 +85,7 @@ impl LogConfig {
         self.segment_bytes.clamp(1, Self::SEGMENT_MAX)
     }
 
-    /// Maximum number of entries of an offset index. A segment that would get one more is rolled.
+    /// Maximum number of entries of an offset index. A segment is rolled when its index would exceed this number.
     pub(crate) fn index_limit(&self) -> u64 {
         self.segment_index_bytes / Self::INDEX_ENTRY
     }

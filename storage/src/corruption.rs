@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use millrace_types::Offset;
 
-/// Bad or missing bytes in place of flushed records.
+/// Describes a place in a log where flushed records are corrupt or missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Corruption {
     /// The file.

@@ -35,9 +35,11 @@ impl EpochCache {
         true
     }
 
-    /// Returns the end of `epoch` as in Kafka's `OffsetForLeaderEpoch` (KIP-101, KIP-320): the latest known epoch at or
-    /// below `epoch`, and the next epoch's start offset, or `log_end` if none follows. An epoch older than all known
-    /// epochs ends where the first of them begins. For an epoch above the latest, returns `(-1, -1)`.
+    /// Returns the end of `epoch` as in Kafka's `OffsetForLeaderEpoch` (KIP-101, KIP-320).
+    ///
+    /// The result is the latest known epoch at or below `epoch`, and the offset at which that epoch ends. It ends where
+    /// the next epoch starts, or at `log_end` if none follows. An epoch older than all known epochs ends where the
+    /// first of them begins. For an epoch above the latest, returns `(-1, -1)`.
     #[must_use]
     pub fn end_offset(&self, epoch: LeaderEpoch, log_end: Offset) -> (LeaderEpoch, Offset) {
         let after = self.entries.partition_point(|entry| entry.0 <= epoch);

@@ -7,7 +7,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// A truncation is not durable before the next append (rule T1).
+    /// A truncation is not flushed before the next append, so a crash can bring removed records back (rule T1).
     NoDurableTruncation,
     /// Recovery does not finish a truncation that was begun.
     ForgetTruncation,
@@ -19,7 +19,7 @@ pub enum Mutation {
     NoTruncRecord,
     /// A recovery accepts a leader epoch that is lower than the previous one.
     AcceptDecreasingEpoch,
-    /// A recovery accepts any later leader epoch in a batch.
+    /// Recovery does not compare a batch's leader epoch with the epochs in the write-ahead log.
     AcceptAnyEpoch,
     /// A recovery accepts batches with a wrong checksum.
     SkipChecksum,
@@ -54,7 +54,7 @@ pub enum Mutation {
     SnapshotNameNotSynced,
     /// The write-ahead log keeps the leader epochs that a truncation has removed (rule T2).
     TruncVoidsNothing,
-    /// A process uses its incarnation number before the number is durable.
+    /// A process uses its incarnation number, which counts the broker's starts, before that number is durable.
     IncarnationNotFlushed,
 }
 

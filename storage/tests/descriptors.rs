@@ -1,6 +1,7 @@
-//! Tests logs under a low limit of open files. Even logs with unflushed records can share the available descriptors. If
-//! connections use up all descriptors, a log loses nothing: it still flushes, and rejects only appends that need
-//! another file.
+//! Tests logs under a low limit of open files.
+//!
+//! There may be more logs with unflushed records than descriptors. If connections use up all descriptors, a log loses
+//! nothing: it still flushes, and rejects only appends that need another file.
 
 #![allow(clippy::unwrap_used)]
 

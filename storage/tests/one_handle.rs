@@ -46,7 +46,8 @@ fn a_file_is_not_opened_again_while_space_is_allocated_for_it() {
     append(&mut log, 40_000);
     let ahead = log.prepare().expect("more than half is used");
 
-    // Only one segment may be open, so appending to another log tries to evict this log's segment.
+    // Only one segment may be open, so appending to `other` tries to close the segment of `log`. The job `ahead` still
+    // holds that file, so it must stay open and must not be opened a second time.
     (0..3).for_each(|_| append(&mut other, 10));
     append(&mut log, 10);
     assert_eq!(handles(&file), 1, "after the segment was idle");

@@ -1,7 +1,7 @@
 //! Types that every Millrace crate shares: identifiers, offsets, epochs, time and Kafka's error codes.
 //!
-//! The crate also has a random number generator with a seed, and the switch by which the crates' tests break rules on
-//! purpose. It has no clock, no entropy and no I/O. A type that only one crate needs belongs in that crate.
+//! The crate also has a seeded random number generator, and a macro with which tests switch on deliberate bugs. It has
+//! no clock, no entropy and no I/O. A type that only one crate needs belongs in that crate.
 
 #![forbid(unsafe_code)]
 

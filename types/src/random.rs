@@ -12,8 +12,9 @@ pub struct Random {
 impl Random {
     /// Creates a generator from `seed`.
     ///
-    /// Two seeds may give shifted copies of one sequence if they are close to each other, or a multiple of the
-    /// `SplitMix64` increment apart. A program that needs many sequences should make their seeds with [`Random::seed`].
+    /// Related seeds may give the same sequence, shifted by some steps. This can happen if they are close to each
+    /// other, or differ by a multiple of the `SplitMix64` increment. A program that needs many sequences should make
+    /// their seeds with [`Random::seed`].
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { state: seed }

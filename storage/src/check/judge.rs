@@ -10,7 +10,8 @@ use crate::corruption::Corruption;
 use crate::recovery::{Known, Recovery};
 use crate::segment::{FileKind, file_name};
 
-/// Adds a finding for each problem that `recovery` reports. `known` is the hard state that recovery was given.
+/// Adds a finding for each problem that `recovery` reports. `known` is recovery's input from the write-ahead log, such
+/// as the flushed offset.
 pub(super) fn recovery(check: &mut LogCheck, dir: &Path, known: &Known, recovery: &Recovery) {
     let end = check.end;
     for segment in &recovery.corrupt_segments {

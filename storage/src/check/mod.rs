@@ -25,7 +25,7 @@ pub enum Severity {
     Corruption,
 }
 
-/// A problem found by the check. Any deviation from the state of the files after a clean stop counts as one.
+/// A problem found by the check. Anything that a clean stop would not have left in the files counts as a problem.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// How serious the problem is.
@@ -60,8 +60,8 @@ pub struct LogCheck {
 /// Reads every file of the log in `dir`, runs recovery, and returns the findings.
 ///
 /// Recovery writes, so `disk` should be an overlay that keeps the changes in memory, such as the disk of
-/// [`DataDir::inspect`](crate::DataDir::inspect). `known` is the hard state that the broker would pass to recovery at
-/// startup.
+/// [`DataDir::inspect`](crate::DataDir::inspect). `known` is the log's state from the write-ahead log, such as its
+/// flushed offset, which the broker would pass to recovery at startup.
 ///
 /// # Errors
 /// The disk fails.

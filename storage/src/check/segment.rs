@@ -40,7 +40,7 @@ pub(super) enum Sidecar {
     Wrong(String),
 }
 
-/// Compares a sidecar with the batches one by one.
+/// Compares a segment's index file (sidecar) with the segment's batches, one batch at a time.
 struct Comparison {
     summary: Summary,
     index: Index,
@@ -116,7 +116,7 @@ pub(super) fn scan_segment(
             comparison.content.add(header);
         }
     });
-    // A corrupt segment gives nothing reliable to compare its sidecar with, so the sidecar counts as good then.
+    // A corrupt segment cannot show whether its index file (sidecar) is right, so the sidecar then counts as good.
     if let Some(comparison) = comparison {
         sidecar = if found.bad.is_some() { Sidecar::Good } else { comparison.verdict() };
     }

@@ -21,8 +21,8 @@ use rustix::process::{Resource, getrlimit};
 use super::mmap::OldDescription;
 use super::real::retry;
 
-/// An eviction pass examines at most twice as many files as it has to close, or this many if that is more. The limit
-/// keeps opening a file cheap even while many are in use.
+/// An eviction pass examines at most `max(2 * files to close, CHECKS_MIN)` files. This limit keeps opening a file cheap
+/// even when many cached files are in use and cannot be closed.
 const CHECKS_MIN: usize = 64;
 /// Number of files to close at once when the process runs out of file descriptors.
 const GIVE_UP: usize = 16;
@@ -44,7 +44,8 @@ pub(super) struct Descriptors {
     count: AtomicUsize,
     /// The disk's root directory, kept open so that `syncfs` works when the process is out of descriptors.
     ///
-    /// This `syncfs` hides no write-back error: the kernel still reports the error on the other descriptors.
+    /// A `syncfs` on this descriptor does not consume write-back errors: the kernel still reports them on the other
+    /// descriptors.
     root: fs::File,
     /// Whether the lack of descriptors was logged.
     reported: AtomicBool,
@@ -169,8 +170,10 @@ struct Slot {
     /// Device and inode number of the file, recorded when it is closed. Reopening compares them, so that it never uses
     /// another file that has taken the same name.
     identity: Option<(u64, u64)>,
-    /// Set when the cache closes the file with unflushed bytes. It keeps the oldest such open file description alive,
-    /// so that the next flush sees the write-back errors since then.
+    /// Set the first time since the last flush that the cache closes the file while it is dirty.
+    ///
+    /// It keeps the closed descriptor's open file description alive, so that the next flush still sees its write-back
+    /// errors.
     old: Option<OldDescription>,
 }
 
@@ -218,9 +221,9 @@ impl Descriptor {
     pub(super) fn change<T>(self: &Arc<Self>, operation: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
         let file = self.file()?;
         let result = operation(&file);
-        // Set `changed` only after the operation. A concurrent flush may cover just a part of the change, and would
-        // clear a flag that was set earlier. `file` is still held here, so the cache cannot close the file before the
-        // flag is set.
+        // Set `changed` only after the operation. If it were set before, a concurrent flush could clear it although
+        // that flush covered only a part of the change. `file` is still held here, so the cache cannot close the file
+        // before the flag is set.
         self.changed.store(true, Ordering::Release);
         result
     }
@@ -234,8 +237,8 @@ impl Descriptor {
             }
         }
         let file = match self.file() {
-            // Running out of descriptors loses no data, so it must not count as a failed flush, which would poison the
-            // log.
+            // Running out of descriptors loses no data, so it must not count as a failed flush: that would stop all
+            // writes to the log until a restart. Without a descriptor, the code below uses `syncfs` instead.
             Err(error) if lacks_descriptors(&error) => None,
             // A removed file need not be durable.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -256,7 +259,8 @@ impl Descriptor {
         // Use `try_lock`: this very thread may hold the lock, if it is freeing a descriptor in order to open this file.
         let Some(mut slot) = self.slot.try_lock() else { return false };
         let Slot { file, identity: known, old } = &mut *slot;
-        // References are only cloned from the slot, so a count of 1 cannot grow while the slot is locked.
+        // A reference count of 1 means that no operation uses the file. No operation can start meanwhile, because it
+        // must lock the slot to get a reference.
         let Some(open) = file.as_ref().filter(|open| Arc::strong_count(open) == 1) else { return false };
         if self.changed.load(Ordering::Acquire) && old.is_none() {
             *old = OldDescription::of(open).ok();

@@ -85,8 +85,8 @@ fn release(slot: usize) {
     let name = TABLE[slot].name.swap(std::ptr::null_mut(), Ordering::AcqRel);
     if !name.is_null() {
         // SAFETY: the pointer came from `Box::into_raw` in `register` and the swap took it out exactly once. The SIGBUS
-        // handler reads this name only while a thread reads through this slot's mapping. The mapping is then still
-        // alive, so its drop cannot be calling this function.
+        // handler reads this name only while a thread reads from this slot's mapping. No thread does that now, because
+        // this function runs only when the mapping is dropped.
         drop(unsafe { Box::from_raw(name) });
     }
     FREE.lock().push(slot);
@@ -258,8 +258,8 @@ extern "C" fn on_fault(signal: libc::c_int, info: *mut libc::siginfo_t, context:
         if start == 0 || address < start || address >= slot.end.load(Ordering::Relaxed) {
             continue;
         }
-        // SAFETY: the thread that faulted reads through this mapping, so its owner is alive and `release` has not run
-        // for the slot: the name, set before `start` was published, is valid.
+        // SAFETY: the faulting thread is reading from this mapping, so the mapping is alive and `release` has not run
+        // for its slot. The name is therefore valid: `register` stores it before it publishes `start`.
         if let Some(name) = unsafe { slot.name.load(Ordering::Acquire).as_ref() } {
             write_stderr(b"millrace: read fault (SIGBUS) in ");
             write_stderr(&name.bytes[..name.len]);

@@ -20,7 +20,7 @@ pub struct RealDisk {
     /// descriptor was opened or last synced.
     root_dir: fs::File,
     descriptors: Arc<Descriptors>,
-    /// Whether files are opened for reading alone.
+    /// Whether files are opened read-only.
     read_only: bool,
     /// Whether `syncfs` reports write-back errors.
     sync_all_reports: bool,

@@ -22,7 +22,7 @@ use super::{DiskError, File};
 
 /// Maximum number of slices in one `pwritev` (`UIO_MAXIOV`).
 const MAX_PARTS: usize = 1024;
-/// A buffer of zeros to write when the filesystem does not support allocating or zeroing a range.
+/// A buffer of zeros, used to zero small ranges and where the filesystem does not support `fallocate`.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 #[derive(Debug)]

@@ -17,7 +17,8 @@ use crate::disk::{Disk, DiskError, FileRef};
 
 /// Maximum number of jobs in one group; further ones wait for the next.
 const MAX_GROUP: usize = 16_384;
-/// Minimum interval at which the group commit requests a WAL flush, which makes the recorded flushed offsets durable.
+/// Minimum time between two WAL flushes that the group commit requests. After each group, it appends every partition's
+/// flushed offset to the WAL, and a WAL flush makes those offsets durable.
 ///
 /// A power loss may lose the offsets that were recorded after the last WAL flush. Recovery must then check more
 /// records. Flushing the WAL after every group would avoid that, but cost a second flush per group.
@@ -110,8 +111,8 @@ impl GroupCommit {
             Ok(()) => self.wal.record_flushed(recorded),
             Err(error) => self.wal.record_failed(&recorded, &error),
         }
-        // Decrement the counter only after the offsets are recorded. When it is 0, the WAL thread assumes that no flush
-        // job is about to record an offset.
+        // Decrement `flushes_waiting` only after the flushed offsets are recorded. When it is 0, the WAL thread assumes
+        // that no flush job is about to record an offset.
         self.stats.flushes_waiting.fetch_sub(jobs, Ordering::Release);
     }
 
@@ -121,8 +122,8 @@ impl GroupCommit {
         }
         StorageStats::add(&self.stats.whole_syncs, 1);
         self.disk.sync_all().inspect_err(|_| {
-            // The failure may concern files outside of this group, and the next `syncfs` would not report it again. A
-            // flush of the file itself does, so from here on files are flushed one by one.
+            // The failure may concern files outside of this group, and the next `syncfs` would not report it again.
+            // Flushing an affected file does report it, so from now on files are flushed one by one.
             self.sync_all_above = usize::MAX;
         })
     }

@@ -63,8 +63,8 @@ impl StorageHandle {
 
     /// Queues a durable write of `records` to the write-ahead log.
     ///
-    /// After a `Truncating`, `Truncated` or `Forget` record, flush jobs of that partition that were sent earlier no
-    /// longer record their flushed offsets.
+    /// A `Truncating`, `Truncated` or `Forget` record makes the partition's earlier flush jobs stale. When such a job
+    /// finishes, its flushed offset is not written to the write-ahead log.
     ///
     /// # Errors
     /// [`QueueFull`]: the records are dropped, `done` is not called.

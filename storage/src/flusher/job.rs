@@ -20,20 +20,21 @@ pub struct FlushWork {
     pub upto: Offset,
     /// The leader epoch when the flush was requested.
     pub epoch: LeaderEpoch,
-    /// Whether this is the startup flush of records that recovery has written again.
+    /// Whether this is the flush at startup. It covers the possibly unflushed records that recovery has rewritten in
+    /// place to make their pages dirty again.
     ///
-    /// If that flush fails, the log is not marked as [`Suspect`](crate::wal::Record::Suspect), which would make the
-    /// next recovery truncate it at the recorded flushed offset. That offset can lag behind the records that an earlier
-    /// process acknowledged, so those would be lost. The mark is not needed either: the next recovery writes the same
-    /// records again, so its flush covers their pages.
+    /// If this flush fails, the log is not marked as [`Suspect`](crate::wal::Record::Suspect). The next recovery would
+    /// truncate a suspect log at the flushed offset in the WAL. That offset can lag, so the truncation could remove
+    /// records that an earlier process acknowledged. The mark is also unnecessary: the next recovery rewrites and
+    /// flushes the same records again.
     pub rewritten: bool,
 }
 
 impl FlushWork {
     /// Flushes each file.
     ///
-    /// # Errors
-    /// The first failure. The files after it are not flushed; their log is poisoned in any case.
+    /// # Errors The first failure. The remaining files are not flushed, since one failure already stops all writes to
+    /// the log.
     pub fn run(&self) -> Result<(), DiskError> {
         self.files.iter().try_for_each(|file| file.flush())
     }

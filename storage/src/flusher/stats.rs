@@ -39,7 +39,7 @@ pub struct StatsSnapshot {
     pub largest_group: u64,
     /// Groups flushed by one `syncfs` instead of a flush of each file.
     pub whole_syncs: u64,
-    /// Groups that failed; every log in them is poisoned.
+    /// Group flushes that failed. Every log in such a group refuses writes until the process restarts.
     pub failed_groups: u64,
     /// Microseconds spent on flushes of groups.
     pub flush_micros: u64,

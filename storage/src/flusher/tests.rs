@@ -1,4 +1,4 @@
-//! Guarantees of the storage threads: groups, order, failures, bounds, and durability when a job is answered.
+//! Tests the storage threads: grouping, ordering, failures, queue limits, and that a completed job is durable.
 
 mod full_disk;
 
@@ -281,7 +281,7 @@ fn a_flushed_offset_is_durable_with_the_next_flush_of_the_write_ahead_log() {
         stage.flush(0, upto, stage.dirty_file(&upto.to_string()));
         stage.outcome().1.unwrap();
         // An unrelated WAL write forces a WAL flush, which makes the recorded flushed offsets durable. The group commit
-        // may not have recorded `upto` yet, so only `upto - 1` is guaranteed.
+        // records `upto` only after it has answered the job, so only `upto - 1` is guaranteed.
         stage.handle.write_wal(vec![wal::Record::Epoch { tp: tp(1), epoch: 1, start: 0 }], stage.done(0)).unwrap();
         stage.outcome().1.unwrap();
         assert!(stage.flushed(0).unwrap_or(0) >= upto - 1);

@@ -24,8 +24,8 @@ pub(super) const BACKGROUND_THREADS: usize = 2;
 /// Settings of the storage threads.
 #[derive(Debug, Clone)]
 pub struct StorageOptions {
-    /// Capacity of each queue. A partition has at most one flush and one write to the write-ahead log under way, so
-    /// this also bounds the partitions that can flush at the same time.
+    /// Capacity of each queue. Each partition has at most one flush and one WAL write in progress, so this also limits
+    /// how many partitions can flush at once.
     pub queue_capacity: usize,
     /// Number of threads that flush files, including the group commit thread; at least 1.
     pub flush_threads: usize,

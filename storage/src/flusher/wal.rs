@@ -33,7 +33,8 @@ struct Voided {
     removed: bool,
 }
 
-/// Flushed offsets not yet appended to the WAL, one per partition, each with the ticket of its flush job.
+/// Flushed offsets not yet appended to the WAL, one per partition, each with its flush job's ticket (submission
+/// number).
 type FlushedOffsets = BTreeMap<TopicPartition, (Offset, u64)>;
 
 fn flushed_records(offsets: &FlushedOffsets) -> Vec<Record> {
@@ -43,8 +44,8 @@ fn flushed_records(offsets: &FlushedOffsets) -> Vec<Record> {
 /// The write-ahead log, and the state that decides which flushed offsets are still valid to append.
 struct Inner {
     wal: Wal,
-    /// The latest truncation or removal of each partition. An entry is needed only while a flush that was requested
-    /// before it may be under way.
+    /// The latest truncation or removal of each partition. An entry is needed only until all flush jobs that were sent
+    /// before that truncation or removal have finished.
     voided: BTreeMap<TopicPartition, Voided>,
     /// The error of the first group flush that failed.
     failure: Option<DiskError>,
@@ -53,7 +54,7 @@ struct Inner {
 }
 
 impl Inner {
-    /// Whether a truncation or removal came after the flush job with this ticket.
+    /// Whether `tp` was truncated or removed after the flush job with submission number `ticket` was sent.
     fn is_void(&self, tp: &TopicPartition, ticket: u64) -> bool {
         self.voided.get(tp).is_some_and(|voided| voided.ticket > ticket)
     }
@@ -121,8 +122,9 @@ impl SharedWal {
         }
         if let Some(mut inner) = self.inner.try_lock() {
             self.append_flushed(&mut inner, self.take_flushed(|| false));
-            // Flush jobs arrive in ticket order, so every job up to `last_ticket` is done. Drop the truncations and
-            // removals in `voided` that could only invalidate those jobs.
+            // Flush jobs run in the order of their tickets (submission numbers), so every job up to `last_ticket` is
+            // done. An entry in `voided` only affects jobs with a lower ticket. Drop the entries that affect no later
+            // job.
             if self.flushed.lock().is_empty() {
                 inner.voided.retain(|_, voided| voided.ticket > last_ticket + 1);
             }
@@ -150,8 +152,10 @@ impl SharedWal {
         self.request_flush();
     }
 
-    /// Takes the flushed offsets that wait to be appended, then calls `waits`. If `waits` reports that an earlier WAL
-    /// write is still queued, puts the offsets back and returns none.
+    /// Takes the flushed offsets that wait to be appended.
+    ///
+    /// `waits` is then called to check whether an earlier WAL write is still queued. If so, the offsets must not
+    /// overtake it: they are put back, and the result is empty.
     fn take_flushed(&self, waits: impl FnOnce() -> bool) -> FlushedOffsets {
         let taken = std::mem::take(&mut *self.flushed.lock());
         if taken.is_empty() || !waits() {
@@ -183,8 +187,8 @@ impl SharedWal {
                 inner.warned_of_full_disk = false;
                 self.dirty.store(true, Ordering::Release);
             }
-            // Keep the offsets for a retry. Without them, recovery scans more of the log than necessary, and truncates
-            // more of it after a later failed flush.
+            // Keep the offsets for a retry. If they never reach the WAL, recovery starts from an older flushed offset.
+            // It then scans more of the log, and truncates more of it if a later flush has failed.
             Err(error) => {
                 if !std::mem::replace(&mut inner.warned_of_full_disk, true) {
                     tracing::warn!(%error, "cannot record flushed offsets in the write-ahead log; will retry");
@@ -207,10 +211,11 @@ impl SharedWal {
                 recv(woken) -> _ => {}
             }
             // Lock the WAL before taking the flushed offsets. Otherwise a later flush could fail and append its
-            // `Suspect` record first. The WAL ignores flushed offsets after that record, although these ones are valid.
+            // `Suspect` record ahead of them. The WAL ignores a partition's flushed offsets after that record, so these
+            // valid offsets would be lost.
             let inner = self.inner.lock();
-            // Take the flushed offsets before draining the queue. Then every WAL write that was sent before an offset
-            // was flushed is appended ahead of that offset.
+            // Take the flushed offsets before draining the queue. A WAL write that was sent before one of these flushes
+            // finished is then drained below, and is appended ahead of the offsets.
             let flushed = self.take_flushed(|| queue.len() >= MAX_WRITES);
             while writes.len() <= MAX_WRITES {
                 match queue.try_recv() {

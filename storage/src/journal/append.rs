@@ -132,7 +132,7 @@ impl Journal {
         }
     }
 
-    /// Flushes everything appended so far, then appends a mark that records the new durable position.
+    /// Flushes everything appended so far, then appends an empty frame that records how much of the file is durable.
     ///
     /// # Errors
     /// [`JournalError::Disk`]; the journal is then closed for writing.
@@ -141,7 +141,7 @@ impl Journal {
         self.mark()
     }
 
-    /// Appends a mark: an empty frame that records up to which position the file is durable.
+    /// Appends a mark: a frame without payload that records the position up to which the file is durable.
     ///
     /// If a record below that position is bad, recovery then knows that it is corruption and not a torn write. The mark
     /// itself is not flushed. On a full disk it is skipped, to leave the space to records.

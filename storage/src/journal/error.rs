@@ -11,11 +11,11 @@ use crate::disk::DiskError;
 pub struct JournalOptions {
     /// Bytes allocated for records after the snapshot.
     pub room: u64,
-    /// The file is grown in advance when fewer than this many allocated bytes remain.
+    /// The file is grown ahead of need when fewer than this many of its allocated bytes are still unused.
     pub reserve: u64,
     /// Maximum size of a record, in bytes.
     pub max_record: usize,
-    /// Whether a missing journal is created; otherwise it is an error.
+    /// Whether opening creates a missing journal. If `false`, a missing journal is an error.
     pub create: bool,
 }
 

@@ -14,7 +14,7 @@ use crate::disk::{Disk, DiskError, FileRef};
 const CHUNK_RECORDS: usize = 256;
 const PADDING: [u8; 8] = [0; 8];
 
-/// Appends frames to the file of a generation.
+/// Appends frames to one journal file. Each snapshot starts a new file, and `generation` is the file's number.
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) file: FileRef,

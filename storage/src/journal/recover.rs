@@ -52,7 +52,8 @@ impl Names {
         Ok(self.generations(disk)?.into_iter().max())
     }
 
-    /// Opens or creates the spare file and grows it to `wanted` bytes. On a full disk, `least` bytes are enough.
+    /// Opens or creates the spare file, which is preallocated for the next snapshot, and grows it to `wanted` bytes. On
+    /// a full disk, `least` bytes are enough.
     pub(super) fn spare(&self, disk: &dyn Disk, least: u64, wanted: u64) -> Result<FileRef, DiskError> {
         let path = self.spare_path();
         let file = match disk.open(&path, 0) {
@@ -159,8 +160,10 @@ impl Found {
         }
     }
 
-    /// Durably zeroes the intact records after the first bad one. A new record of the same length may overwrite the bad
-    /// one, and the next recovery would then read on into these stale records.
+    /// Durably zeroes the first bad record and the intact records after it.
+    ///
+    /// Otherwise a new record of the same length could overwrite the bad record, and the next recovery would accept the
+    /// stale records that follow.
     #[mutation(JournalTailNotZeroed => Ok(()))]
     fn zero_tail(&self) -> Result<(), DiskError> {
         let Some(end) = self.beyond.end else { return Ok(()) };
@@ -168,7 +171,7 @@ impl Found {
         self.file.flush()
     }
 
-    /// Rewrites the records that no frame marks as durable, so that the next flush covers them.
+    /// Rewrites in place the records that are not known to be durable, so that the next flush covers them.
     ///
     /// If a flush failed in the previous process, their pages may be marked clean in the page cache although they are
     /// missing on the disk. No flush would write them unless they are made dirty again (consensus rules, 2.2).
@@ -244,7 +247,7 @@ impl Scan {
     }
 }
 
-/// Complete frames after the first bad one.
+/// The result of searching the rest of a journal file for valid frames, after the first invalid frame.
 struct Beyond {
     /// The highest durable position recorded in a frame after the bad one; 0 if there is none.
     durable: u64,

@@ -288,7 +288,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Every record that was appended, and how many of them a successful call made durable.
+/// Every record that was appended, and how many of them a successful flush or snapshot has made durable.
 #[derive(Debug, Default)]
 struct Model {
     records: Vec<Vec<u8>>,
@@ -348,8 +348,8 @@ fn records_left_in_the_page_cache_by_a_failed_flush_are_written_again() {
         let (mut journal, _, _) = open(&disk).unwrap();
         journal.append(&[b"first"]).unwrap();
         journal.flush().unwrap();
-        // Span more than one page. Otherwise appending `last` after the restart would dirty the same page, and the test
-        // would pass without the rewrite.
+        // These records span more than one page. If they fit into one, appending `last` after the restart would make
+        // that page dirty again. The test would then pass even if recovery did not rewrite the records.
         journal.append(&[&record(1, 3900), &record(2, 3900)]).unwrap();
         disk.inject(Fault::new(Operation::Flush, 1).on("j/"));
         journal.flush().unwrap_err();

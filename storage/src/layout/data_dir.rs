@@ -167,8 +167,8 @@ impl DataDir {
         Ok(Self { _lock: Some(lock), ..Self::open_on(disk, new, boot_id)? })
     }
 
-    /// Opens `disk` as a data directory, without a lock, for simulations. `boot_id` is the identity of the simulated
-    /// operating system's boot.
+    /// Opens `disk` as a data directory, without a lock, for simulations. `boot_id` identifies the current boot of the
+    /// simulated machine.
     ///
     /// # Errors
     /// [`DataDirError`].
@@ -197,8 +197,10 @@ impl DataDir {
         self.clean
     }
 
-    /// Identity of the operating system's boot and of the filesystem. If two broker processes see the same value,
-    /// everything written in between is still in the page cache or on the disk.
+    /// Identifies the current boot of the operating system, and the filesystem.
+    ///
+    /// If this value is the same as in the previous broker process, the page cache has survived the restart. All writes
+    /// of that process are then still in the page cache or on the disk.
     #[must_use]
     pub fn boot_id(&self) -> &str {
         &self.boot_id

@@ -13,7 +13,7 @@ use crate::disk::{Disk, DiskError};
 pub(super) const IDENTITY: &str = "directory.json";
 pub(super) const CLEAN: &str = "clean";
 pub(super) const VERSION: u64 = 1;
-/// The format version of an identity that contains [`Joined`].
+/// The format version of a `directory.json` that contains [`Joined`], which means that its broker uses `--join`.
 ///
 /// The first release of Millrace cannot join a cluster, and would found a new one in such a directory. The higher
 /// version makes it refuse the directory.

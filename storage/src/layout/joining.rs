@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A blank directory has an id but no cluster; a bound one belongs to a cluster. In a false start, a broker has founded
-//! a cluster alone and then finds another one to join. Its directory gives up the first cluster and is blank again.
+//! a cluster alone and then finds another cluster to join. It then deletes the first cluster's data, and its directory
+//! is blank again.
 //!
 //! Each step takes effect with the atomic write of one file. [`standing`] completes a step that a crash has
 //! interrupted.
@@ -28,7 +29,8 @@ const REMOVED: &str = "removed.json";
 pub struct Blank {
     /// Identity of the directory.
     pub directory_id: DirectoryId,
-    /// The directory of the broker that this broker has chosen to found the cluster. `None` until it has chosen.
+    /// This broker's vote for the founder, the broker that will create the cluster. The value is the founder's
+    /// directory id, or `None` until this broker has chosen.
     pub names: Option<DirectoryId>,
 }
 
@@ -37,8 +39,8 @@ pub struct Blank {
 pub struct Joined {
     /// The broker id.
     pub broker_id: BrokerId,
-    /// The directory of the broker that was chosen to found the cluster; nil if the cluster began with one broker or a
-    /// cluster file.
+    /// The directory id of the broker that was chosen to create the cluster. It is nil if no such choice was made,
+    /// because the cluster began with one broker or from a cluster file.
     pub founder: DirectoryId,
     /// The brokers that form the new cluster together. Only the founder stores this list, and needs it until it has
     /// written the first entry of the metadata log.
@@ -75,7 +77,8 @@ struct JoiningFile {
     format_version: u64,
     #[serde(flatten)]
     blank: Blank,
-    /// Set when the directory gives up its cluster: the id that it had in that cluster.
+    /// Set when the directory leaves its cluster to join another one. Holds the directory id that it had in the old
+    /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replaces: Option<DirectoryId>,
 }
@@ -93,7 +96,8 @@ struct RemovedFile {
 pub fn standing(disk: &dyn Disk) -> Result<Standing, DataDirError> {
     let joining: Option<JoiningFile> = identity::load(disk, JOINING, VERSION)?;
     if joining.is_some() {
-        // A killed process may have left its last step in the page cache only.
+        // A killed process may have renamed a file without syncing the directory. Make that change durable before
+        // acting on it.
         disk.sync_dir(Path::new(""))?;
     }
     let Some(identity) = identity::load_identity(disk)? else {
@@ -133,8 +137,8 @@ pub fn bind(disk: &dyn Disk, directory_id: DirectoryId, cluster_id: String, join
     remove(disk, JOINING)
 }
 
-/// Takes the directory with the id `old` out of its cluster: removes all its data, and gives it the id `new`. No
-/// journal may be open.
+/// Takes the directory with the id `old` out of its cluster: removes all its data, and gives it the id `new`. The
+/// write-ahead log and the metadata log must be closed.
 ///
 /// # Errors
 /// [`DiskError`].
@@ -152,8 +156,8 @@ pub fn mark_removed(disk: &dyn Disk, directory_id: DirectoryId) -> Result<(), Di
     identity::write(disk, REMOVED, &RemovedFile { format_version: VERSION, directory_id })
 }
 
-/// Removes all data of the cluster. The identity file goes last: after a crash midway, a broker would refuse a
-/// directory that has journals but no identity.
+/// Removes all data of the cluster. The identity file is removed last. Otherwise a crash midway could leave journals
+/// without an identity, and the broker would refuse that directory.
 fn remove_cluster(disk: &dyn Disk) -> Result<(), DiskError> {
     for dir in [names::WAL_DIR, names::METADATA_DIR, names::TOPICS_DIR] {
         match disk.remove_dir_all(Path::new(dir)) {

@@ -17,8 +17,8 @@ use crate::segment::{Home, SPARE, Segment, remove_if_there};
 /// A log that fills its active segment within this time counts as fast-growing, and its next segment file is
 /// preallocated.
 pub(super) const SOON: Duration = Duration::from_secs(60);
-/// Number of appended bytes between two early write-backs. Only logs that do not flush after every append use early
-/// write-back.
+/// After this many appended bytes, the log asks the kernel to start writing them to disk (early write-back). Logs that
+/// flush after every append skip this.
 pub(super) const WRITE_BACK: u64 = 4 << 20;
 /// The time over which a log's growth is measured.
 const WINDOW: Duration = Duration::from_millis(100);
@@ -67,7 +67,8 @@ fn per_second(bytes: u64, time: Duration) -> u64 {
     bytes.saturating_mul(1_000_000) / micros
 }
 
-/// A job for a storage thread that grows the active segment in advance and starts early write-back.
+/// A job for a storage thread. It grows the active segment's file in advance, and asks the kernel to start writing
+/// appended bytes to disk.
 #[derive(Debug)]
 pub(super) struct Allocation {
     /// The active segment, and the length it grows to.

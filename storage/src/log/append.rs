@@ -1,4 +1,6 @@
-//! Appends batches to a log. The header gets its offset and epoch in a copy on the stack. One vectored write stores
+//! Appends batches to a log.
+//!
+//! The offset and epoch are set in a copy of the batch header, so the payload is not copied. One vectored write stores
 //! header and payload, and then the in-memory state is updated.
 
 use bytes::Bytes;
@@ -130,7 +132,8 @@ impl Log {
         Ok(checked)
     }
 
-    /// Gives an empty log a first segment at `base`, for a fetched batch that begins below the log start offset.
+    /// Gives an empty log a first segment at offset `base`. This is needed when the first fetched batch begins below
+    /// the log start offset.
     fn begin_at(&mut self, base: Offset, now: Now) {
         let content = Content::new(base, self.config.index_interval_bytes);
         self.active = Segment::new(&self.home, content, self.config.segment_limit(), false, now.wall);
@@ -148,7 +151,7 @@ impl Log {
     }
 
     /// Writes `size` bytes after the last batch, into allocated space. A failed write leaves unknown contents in the
-    /// page cache, so it poisons the log.
+    /// page cache, so the log then refuses all writes (it is poisoned).
     ///
     /// The log stays usable in two cases: the file could not be opened, or the disk was full and zeroing the partial
     /// write succeeded.

@@ -24,8 +24,10 @@ pub(super) struct FlushState {
     since_take: Option<Instant>,
     /// Segments with bytes above `flushed`.
     dirty: Vec<Arc<Segment>>,
-    /// Segments whose directory entry may not be durable, by base offset. The `Option` holds the end offset of the
-    /// first flush that also syncs the entry, or `None` until such a flush has started.
+    /// Segments whose directory entry may not be durable, by base offset.
+    ///
+    /// The next flush of such a segment also syncs its directory. The `Option` holds the offset up to which that flush
+    /// makes the log durable, or `None` until it has started.
     unnamed: BTreeMap<Offset, (Arc<Segment>, Option<Offset>)>,
 }
 
@@ -40,8 +42,8 @@ impl FlushState {
     pub(super) fn recovered(&mut self, segments: &[Arc<Segment>], now: Instant) {
         let flushed = self.flushed;
         for segment in segments.iter().filter(|segment| segment.is_created()) {
-            // An empty file was created by an append that never got to write. No flush has covered the file, so its
-            // directory entry may not be durable.
+            // If the file is empty, an append created it but never wrote to it. No flush has covered such a file, so
+            // its directory entry may not be durable.
             if segment.used() == 0 || segment.next() > flushed {
                 self.created(segment);
             }
@@ -90,8 +92,9 @@ impl FlushState {
             });
         }
         self.taken = end;
-        // `since_take` is the time of the first append that no flush covers. If records above `end` remain, their
-        // append times are unknown, so keep the old value: it is no later than any of them.
+        // `since_take` is the time of the first append that no flush covers. Clear it only if this flush covers
+        // everything. Otherwise the append times of the remaining records are unknown, and the old value is a safe
+        // lower bound.
         if self.dirty.last().is_none_or(|last| last.next() <= end) {
             self.since_take = None;
         }
@@ -162,8 +165,8 @@ impl Log {
 
     /// Returns the work that flushes all sealed segments, or `None` if they are already durable or being flushed.
     ///
-    /// As in Kafka, a rolled segment is flushed even if no request waits for it: until it is flushed, it has to stay
-    /// open and mapped.
+    /// As in Kafka, a rolled segment is flushed even if no request waits for it. The reason is that a segment has to
+    /// stay open and mapped until it is flushed.
     pub fn take_rolled_flush(&mut self) -> Option<FlushWork> {
         self.take_flush_below(self.active.base())
     }

@@ -58,8 +58,8 @@ pub struct Log {
     flush: FlushState,
     poison: Poison,
     ahead: Ahead,
-    /// The log end offset when the log was opened or last truncated. Records below it were not appended since then, so
-    /// their bytes may come from the disk and not from the page cache.
+    /// The log end offset when the log was opened or last truncated. Records below it were not written recently, so a
+    /// read may get them from the disk instead of the page cache.
     grown_from: Offset,
     /// How far the scrub, the background check for corruption, has read this log.
     scrub_at: upkeep::ScrubAt,

@@ -30,8 +30,8 @@ struct Seal {
 #[derive(Debug, Default)]
 struct Backlog {
     seals: Mutex<Vec<Seal>>,
-    /// Held while a job writes files. A truncation increments the generation under this lock, so that older jobs write
-    /// no sidecar or snapshot for truncated records.
+    /// Counts truncations. A job holds this lock while it writes files, and skips work that was queued under an older
+    /// count. It therefore writes no index file or producer snapshot for truncated records.
     generation: Mutex<u64>,
     /// Whether preallocation has failed. It is not retried or logged again until an append finds free space.
     refused: AtomicBool,
@@ -46,8 +46,8 @@ pub(super) struct Ahead {
     backlog: Arc<Backlog>,
     /// The current job generation. A truncation increments it to invalidate older jobs.
     generation: u64,
-    /// Tells whether a job to grow the active segment is under way, so that no second one starts. The job and then its
-    /// result hold the strong reference.
+    /// Prevents two concurrent jobs that grow the active segment. The job holds the matching `Arc` and passes it to its
+    /// result, so this `Weak` is alive until the result is applied or dropped.
     allocating: Weak<()>,
     /// As `allocating`, for the job that preallocates the next segment's file.
     making: Weak<()>,
@@ -229,8 +229,7 @@ impl Log {
         is_some.then_some(PrepareJob { home, backlog, allocation, spare, seals })
     }
 
-    /// Applies the result of a prepare job. This drops the job's tokens, so that another job of the same kind can
-    /// start.
+    /// Applies the result of a prepare job. After this call, another job of the same kind can start.
     pub fn prepared(&mut self, prepared: Prepared) {
         self.ahead.spare = prepared.spare.or(self.ahead.spare);
     }

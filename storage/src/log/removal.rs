@@ -18,7 +18,7 @@ use crate::segment::{FileKind, Home, Segment, file_name, remove_if_there};
 struct Due {
     segments: VecDeque<Arc<Segment>>,
     /// Offset of the producer snapshot that recovery loaded, if it is not at a segment boundary. The snapshot is
-    /// removed along with the records before it.
+    /// removed together with the segment that contains this offset.
     odd_snapshot: Option<Offset>,
 }
 

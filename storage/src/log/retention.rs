@@ -16,7 +16,7 @@ const CHECK_MAX: Duration = Duration::from_secs(300);
 /// Minimum interval between two checks for expired producers.
 const CHECK_MIN: Duration = Duration::from_secs(1);
 
-/// Tasks that the maintenance of a log leaves to the caller.
+/// The result of a log's periodic maintenance: the work that the caller still has to do.
 #[derive(Debug, Default)]
 pub struct Maintenance {
     /// Jobs for a storage thread, such as the removal of files.
@@ -89,8 +89,8 @@ impl Log {
 
     /// Raises the log start offset to `start`. The WAL record for it must already be durable.
     ///
-    /// Otherwise a crash could lower the log start offset again. A reader that begins at the log start would then get
-    /// records that it has read already.
+    /// If the record were not durable, a crash could lower the log start offset again. A reader that begins at the log
+    /// start would then get records that it has read already.
     pub fn raise_start(&mut self, start: Offset, now: Instant) {
         if start > self.log_start() {
             self.published.set_start(start);

@@ -25,8 +25,8 @@ pub struct Truncation {
     /// start offset.
     pub to: Offset,
     epoch: LeaderEpoch,
-    /// `Some` if all records are dropped and the log restarts at `to`. The inner value is the epoch that precedes `to`,
-    /// with its start offset, if there is one.
+    /// `Some` for a reset, which drops all records and restarts the log at `to`. The inner value is the last leader
+    /// epoch that began before `to`, with its start offset, if there is one.
     reset: Option<Option<(LeaderEpoch, Offset)>>,
     /// Whether the log is truncated at its first corrupt offset. Recovery stopped loading segments there, so the
     /// directory may hold later segment files that the log does not know.
@@ -61,9 +61,10 @@ impl Log {
         Ok(Truncation { records: vec![record], to, epoch, reset: None, to_corruption: false })
     }
 
-    /// Plans a reset, which drops all records and restarts the log at `start`, above or below its current end. `below`
-    /// is the epoch that precedes `start`, with its start offset (rule R6). As after [`Log::truncate_to`], make the WAL
-    /// records durable and then call [`Log::apply_truncation`].
+    /// Plans a reset, which drops all records and restarts the log at `start`, above or below its current end.
+    ///
+    /// `below` is the last leader epoch that began before `start`, with its start offset (rule R6). As after
+    /// [`Log::truncate_to`], make the WAL records durable and then call [`Log::apply_truncation`].
     ///
     /// # Errors
     /// When the log is corrupt or poisoned.
@@ -81,7 +82,8 @@ impl Log {
     /// other replicas. `None` when the log is not corrupt.
     ///
     /// Before calling [`Log::apply_truncation`], make a `Recovering` record durable along with the truncation's WAL
-    /// records. Otherwise, after a crash, the log would look as if it had never held the missing records.
+    /// records. That record says that the replica may lack acknowledged records. Without it, after a crash, the log
+    /// would look as if it had never held them.
     pub fn truncate_to_corruption(&mut self) -> Option<Truncation> {
         self.published.corruption.load().as_ref()?;
         let (tp, to, epoch) = (self.partition, self.log_end(), self.latest_epoch);
@@ -133,8 +135,8 @@ impl Log {
         let to = truncation.to;
         self.ahead.void();
         // If `known` is `Some`, the job removes every segment file that is not in that list. For a corrupt log, the
-        // list holds the current segments, so the files that recovery did not load are removed. For a reset, the list
-        // is empty: leftover files of deleted segments must go too, since their names may be used again.
+        // list holds the current segments, so the job removes the files that recovery did not load. For a reset, the
+        // list is empty. This also removes leftover files of deleted segments, whose names new segments may reuse.
         let current = || self.segments().iter().map(|segment| segment.base()).collect();
         let known = if truncation.reset.is_some() { Some(Vec::new()) } else { truncation.to_corruption.then(current) };
         if truncation.reset.is_some() {
@@ -142,8 +144,8 @@ impl Log {
         }
         self.published.set_end(if truncation.reset.is_some() { self.log_start() } else { to });
         let mut kept = self.segments();
-        // A reset or a truncation to the log start offset leaves no record, so all segments are dropped. Truncating the
-        // first segment would not do: the log start offset may lie inside a batch.
+        // A reset or a truncation to the log start offset leaves no record, so all segments are dropped. The first
+        // segment cannot simply be truncated, because the log start offset may lie inside a batch.
         let keeps_none = to == self.log_start() || truncation.reset.is_some();
         let keeps = if keeps_none { 0 } else { kept.iter().take_while(|s| s.base() < to).count() };
         let later = kept.split_off(keeps);
@@ -223,7 +225,7 @@ pub struct TruncationJob {
     /// Base offsets of the log's own segments. Set only if the directory may hold other segment files, which must be
     /// removed.
     known: Option<Vec<Offset>>,
-    /// The last segment that stays, if it is sealed and ends at the truncation.
+    /// The last segment that stays, if it is sealed and ends exactly at the truncation offset.
     sealed: Option<Arc<Segment>>,
     /// Whether the last segment of `kept` is a new, empty one, so that no existing file has to be truncated.
     has_new_segment: bool,

@@ -10,7 +10,7 @@ use super::Log;
 use crate::segment::Segment;
 use crate::upkeep::{CorruptRange, Cursor, ScrubPosition, SegmentRepair, Upkeep, UpkeepJob};
 
-/// Whether the segment that holds an offset can be checked.
+/// The result of `Log::check_from`: whether the segment with the given offset can be checked for corruption now.
 #[derive(Debug)]
 pub enum SegmentCheck {
     /// The segment can be checked now, by running this job.
@@ -22,14 +22,16 @@ pub enum SegmentCheck {
 }
 
 impl Log {
-    /// The scrub's rate and statistics, shared by all logs of the broker.
+    /// The rate limit and statistics of the background corruption check (the scrub). All logs of the broker share them.
     #[must_use]
     pub const fn upkeep(&self) -> &Upkeep {
         &self.config.upkeep
     }
 
-    /// Returns the job for the next scrub step, or `None` if no record is flushed. After the last flushed record, the
-    /// scrub starts over from the first segment.
+    /// Returns the job for the next step of the background corruption check (the scrub), or `None` if no record is
+    /// flushed.
+    ///
+    /// After the last flushed record, the scrub starts over from the first segment.
     pub fn scrub(&mut self) -> Option<UpkeepJob> {
         let (segments, cursor) = (self.published.segments.load(), self.scrub_at);
         let at = cursor.map_or(0, |cursor| segments.partition_point(|segment| segment.base() < cursor.segment));
@@ -69,7 +71,7 @@ impl Log {
         SegmentCheck::Ready(self.check(segment, at, offset..segment.next()))
     }
 
-    /// Records that the scrub has reached `next`.
+    /// Records that the background corruption check (the scrub) has read this log up to `next`.
     pub fn scrubbed(&mut self, next: &ScrubPosition) {
         let ScrubPosition(cursor) = next;
         self.scrub_at = Some(*cursor);
@@ -78,8 +80,8 @@ impl Log {
     /// Number of steps that the scrub takes in this log before it turns to the next one; 0 when there is nothing to
     /// check.
     ///
-    /// The scrub's rate limit charges even the smallest log one whole step. Otherwise the scrub would move through
-    /// small logs in quick succession, and keep waking an idle broker.
+    /// A step reads a fixed number of bytes. Even a smaller log counts as one whole step against the rate limit.
+    /// Otherwise the scrub would move through small logs in quick succession, and keep waking an idle broker.
     #[must_use]
     pub fn scrub_steps(&self) -> u32 {
         let has_flushed = self.flushed_offset() > self.log_start();
@@ -102,7 +104,8 @@ impl Log {
         corrupt.segment == self.active.base()
     }
 
-    /// The part of a corrupt range that the log still holds after a truncation or deletion.
+    /// Returns the offsets of `corrupt` that the log still holds, or `None` if truncation or deletion has removed them
+    /// all.
     #[must_use]
     pub fn remaining(&self, corrupt: &CorruptRange) -> Option<Range<Offset>> {
         let rest = corrupt.from.max(self.log_start())..corrupt.to.min(self.log_end());
@@ -147,7 +150,8 @@ impl Log {
     }
 }
 
-/// Maximum scrub steps in one log's turn, so that a large log cannot keep a new log waiting for hours.
+/// The scrub visits the logs in turn, and takes at most this many steps in one log before it moves on. Otherwise a
+/// large log could delay the check of a new log for hours.
 const MAX_STEPS: u64 = 1024;
 
 /// The position of the scrub in a log.

@@ -21,7 +21,7 @@ pub(crate) use rebuild::{has_snapshot, list_snapshots, rebuild};
 pub(crate) use snapshot::{decode_snapshot, encode_snapshot};
 pub use summary::ProducerSummary;
 
-/// Eviction examines this many of the longest-idle producers to find one without an open transaction.
+/// To evict a producer, the log searches this many of the longest-idle ones for one without an open transaction.
 const EVICTION_ROUNDS: usize = 64;
 
 /// Whether a batch continues the sequence of its producer.

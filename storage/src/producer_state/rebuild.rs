@@ -31,7 +31,7 @@ pub(crate) fn rebuild(
         let mut walk = segment.walk()?;
         while let Some(walked) = walk.next()? {
             if walked.header.base_offset >= from {
-                // Only the marker that ends a transaction has a payload that matters.
+                // Only a transaction marker's payload is needed, since it holds the coordinator epoch.
                 let payload = if walked.header.is_control() { walk.payload(&walked)? } else { &[] };
                 state.update(&walked.header, payload, max_producers);
             }

@@ -22,8 +22,8 @@ impl<'a> Epochs<'a> {
     /// records for that offset.
     ///
     /// The exception is an unflushed batch at or after the start of the last recorded epoch. It may have a newer epoch,
-    /// up to the replica's current one. The reason is that an epoch's first batch is appended before the WAL records
-    /// the epoch's start, so a crash can come in between. The start is always recorded before that batch is
+    /// up to the replica's current one. An epoch's first batch is appended before the WAL records the epoch's start, so
+    /// a crash in between leaves such a batch. The epoch's start always reaches the WAL before that batch is
     /// acknowledged or recorded as flushed.
     #[mutation(AcceptAnyEpoch => true)]
     pub(crate) fn allow(&self, offset: Offset, epoch: LeaderEpoch) -> bool {

@@ -22,7 +22,8 @@ pub(crate) use open::open;
 pub(crate) use scan::{Bad, Expected, scan};
 pub(crate) use truncate::{flush_truncated, sync_removed, zero_from};
 
-/// The input of a log's recovery besides its files: its hard state, and whether unflushed writes may have been lost.
+/// The inputs of a log's recovery other than its files: the log's state from the write-ahead log, and whether unflushed
+/// writes may have been lost.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Known {
     /// Every record below this offset was made durable; bad bytes there are corruption, not a torn tail.
@@ -42,8 +43,8 @@ pub struct Known {
     /// Whether all writes of the previous process can still be read. Either it stopped cleanly and flushed them, or
     /// only the process crashed and the page cache survived.
     pub clean: bool,
-    /// Whether a flush failed in this boot of the operating system. Then the log ends at its flushed offset, whatever
-    /// the page cache shows (consensus rules, 2.2).
+    /// Whether a flush of this log has failed since the machine booted. If so, recovery truncates the log at its
+    /// flushed offset: later records may be in the page cache only (consensus rules, 2.2).
     pub suspect: bool,
 }
 

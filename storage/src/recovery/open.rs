@@ -20,8 +20,10 @@ use crate::producer_state::{ProducerState, rebuild};
 use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::wal;
 
-/// Recovery writes unflushed records again, in case a failed flush has skipped their pages. It does so only if they
-/// take at most this many bytes.
+/// Maximum bytes of unflushed records that recovery rewrites in place.
+///
+/// A failed flush may have marked their pages clean without writing them, and rewriting makes the pages dirty again. If
+/// there are more bytes, nothing is rewritten.
 const REWRITE_MAX: u64 = 64 << 20;
 
 /// The reason reported when a valid batch is truncated because a flush failed.
@@ -40,7 +42,7 @@ pub(crate) struct Opened {
     pub(crate) flushed: Offset,
     /// Sealed segments without a sidecar.
     pub(crate) unfinished: Vec<Arc<Segment>>,
-    /// Whether all records above the flushed offset were written again.
+    /// Whether recovery rewrote all records above the flushed offset in place, so that the next flush covers them.
     pub(crate) rewritten: bool,
     /// Offset of the producer snapshot that recovery loaded, if it is not at a segment boundary.
     pub(crate) odd_snapshot: Option<Offset>,
@@ -164,8 +166,8 @@ impl Opening<'_> {
         self.lost_unflushed() || (self.known.volatile && (!self.known.clean || self.known.suspect))
     }
 
-    /// Whether records above the recorded flushed offset were truncated after a failed flush. Some of them may have
-    /// been acknowledged.
+    /// Whether recovery truncated records above the WAL's flushed offset because a flush had failed. That offset can
+    /// lag, so some of these records may have been acknowledged.
     #[mutation(TrustFlushedNote => false)]
     fn lost_unflushed(&self) -> bool {
         self.bound().1 == UNFLUSHED && self.tail.as_ref().is_some_and(|tail| tail.bad.extent > 0)
@@ -239,9 +241,9 @@ impl Opening<'_> {
         }
         self.segments.push(segment);
         let Some(bad) = scan.bad else { return Ok(true) };
-        // If the next segment continues the log, the trailing bytes are a torn batch from an earlier crash. An earlier
-        // recovery zeroed it, but the zeros were not flushed yet when the log rolled. The bytes go away when the sealed
-        // segment's file is shrunk to its used length.
+        // If the next segment continues the log, the invalid bytes at the end of this segment are harmless. They are a
+        // torn batch that an earlier recovery zeroed, but the zeros were lost because they were not flushed. The bytes
+        // go away when the sealed segment's file is shrunk to its used length.
         if following == Some(scan.next) {
             return Ok(true);
         }
@@ -251,8 +253,8 @@ impl Opening<'_> {
         Ok(false)
     }
 
-    /// Whether the last batch before `end` needs its checksum verified, because the scan skipped checksums and then
-    /// stopped at corruption.
+    /// Whether the last batch before `end` must still have its checksum verified. This is the case if the scan skipped
+    /// the checksums of flushed batches and then stopped at corruption.
     ///
     /// The corruption may begin inside that batch's header and falsify its last offset. The log would then end in the
     /// middle of one of the leader's batches, and this replica could never append the records that it fetches.

@@ -17,7 +17,7 @@ pub(crate) struct Expected<'a> {
     pub(crate) epoch: LeaderEpoch,
     /// The known leader epochs.
     pub(crate) epochs: Epochs<'a>,
-    /// Batches up to this offset are known to be flushed to this disk, so their checksums are skipped.
+    /// Batches below this offset are known to be flushed, so the scan does not verify their checksums.
     pub(crate) trusted_below: Offset,
     /// Whether to check that all bytes after the last batch are zero. A power loss can leave data after a gap of zeros.
     pub(crate) whole_tail: bool,
@@ -30,14 +30,16 @@ pub(crate) struct Expected<'a> {
 }
 
 impl Expected<'_> {
-    /// Whether the device can read `rest`, the bytes from `position` on.
+    /// Whether the device can read the bytes `rest`, which begin at file position `position`.
     fn delivers(&self, position: usize, rest: &[u8]) -> bool {
         let range = position as u64..(position + rest.len()) as u64;
         self.file.is_none_or(|file| file.delivers(range))
     }
 
-    /// Describes `rest`, the invalid bytes from `position` on; `claimed` is the batch size that their header states.
-    /// Trailing zeros are not counted, unless the device cannot read `rest`.
+    /// Describes the invalid bytes `rest`, which begin at file position `position`.
+    ///
+    /// `claimed` is the batch size in their header, or 0 if unknown. The reported size leaves out trailing zeros,
+    /// unless the device cannot read `rest`.
     fn bad(&self, position: usize, rest: &[u8], reason: String, claimed: usize) -> Bad {
         let last = if self.delivers(position, rest) {
             rest.iter().rposition(|byte| *byte != 0)

@@ -38,8 +38,8 @@ impl Opening<'_> {
     /// Loads a sealed, fully flushed segment with the offsets `base..next` from its sidecar, and returns whether it
     /// succeeded.
     ///
-    /// A corrupt segment is accepted too, for later repair, if a snapshot at `next` supplies the producer state without
-    /// reading it.
+    /// A corrupt segment is accepted too, and repaired later, if a producer snapshot exists at `next`. Recovery can
+    /// then rebuild the producer state without reading the segment.
     pub(super) fn accept_sealed(&mut self, base: Offset, next: Offset) -> bool {
         let len = self.lens.get(&base).copied().unwrap_or(0);
         let Some(sidecar) = sidecar_head(&self.home.disk, &self.home.dir, base) else { return false };
@@ -84,7 +84,8 @@ impl Opening<'_> {
 struct Ends {
     /// The greatest timestamp in the checked batches. Set only if the sidecar's max timestamp may be too low.
     ///
-    /// Earlier versions of Millrace left out the batches whose headers have no max timestamp.
+    /// Earlier versions of Millrace computed the sidecar's max timestamp without the batches whose headers have no max
+    /// timestamp.
     uncounted: Option<Timestamp>,
 }
 

@@ -54,9 +54,9 @@ impl Opening<'_> {
             segment.set_sealed(false);
             let file = segment.file()?;
             zero_from(&file, tail.position)?;
-            // If only the process crashed, a torn batch was never fully written, not even to the page cache. So it
-            // cannot reappear as a valid batch if the zeros are lost. That saves a flush, which would wait for all
-            // dirty pages of the file.
+            // The zeros need no flush if only the process crashed and they replace a single torn batch. That batch was
+            // never fully written, not even to the page cache, so it is still invalid if the zeros are lost. Skipping
+            // the flush avoids waiting for all dirty pages of the file.
             let harmless = self.known.clean && !in_doubt && later.is_empty() && tail.bad.one_torn_batch;
             if !harmless {
                 flush_truncated(&file)?;

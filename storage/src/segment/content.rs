@@ -16,8 +16,10 @@ pub(crate) struct Content {
     interval: u32,
     /// The greatest timestamp of the first batch. Time-based rolling measures the segment's age from it.
     first_timestamp: Option<Timestamp>,
-    /// The greatest timestamp that recovery saw in the segment. Set only for an index file from an earlier version of
-    /// Millrace, which leaves out the batches whose headers have no max timestamp.
+    /// The greatest timestamp that recovery saw in the segment.
+    ///
+    /// Set only if an earlier version of Millrace wrote the index file. The timestamps in such a file ignore batches
+    /// whose headers have no max timestamp.
     uncounted: Option<Timestamp>,
 }
 
@@ -114,8 +116,8 @@ impl Content {
         self.uncounted.is_none()
     }
 
-    /// Takes the timestamps from `rebuilt`, the result of rescanning the segment. If it is `None`, keeps the known
-    /// timestamps.
+    /// Replaces the index and the max timestamp with those of `rebuilt`, the result of rescanning the segment. If
+    /// `rebuilt` is `None`, keeps the current ones.
     pub(crate) fn count_all(&mut self, rebuilt: Option<Self>) {
         if let Some(rebuilt) = rebuilt {
             self.summary.max_timestamp = rebuilt.summary.max_timestamp;

@@ -55,8 +55,8 @@ pub(crate) struct Segment {
     warm_failure: Mutex<Option<DiskError>>,
     /// Locked while the index is read from a file or written to one.
     indexing: Mutex<()>,
-    /// Counts truncations and removals of the file, to detect outdated repairs. A repair holds the lock while it swaps
-    /// in the repaired file.
+    /// Counts truncations and removals of the file. A repair of corrupt records is abandoned if the count has changed
+    /// since it began. The repair holds this lock while it swaps in the repaired file.
     life: Mutex<u64>,
     /// The wall-clock time at which the segment was created or opened. It determines the segment's age if the records
     /// have no timestamps.

@@ -23,7 +23,7 @@ impl FileKind {
     }
 }
 
-/// The file that the next segment will use.
+/// Name of the preallocated spare file. When the log rolls, it is renamed and becomes the new segment's file.
 pub(crate) const SPARE: &str = "next.tmp";
 
 /// Builds a file name: `offset` padded to twenty digits, so that names sort by offset, plus the extension for `kind`.

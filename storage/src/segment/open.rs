@@ -90,8 +90,8 @@ impl Segment {
     ///
     /// A file that is referenced elsewhere must stay in the slot, or the next use would open a second handle. Each
     /// handle caches the file's length, and truncates the file to that length after a failed allocation. That could
-    /// destroy the other handle's writes. References are only cloned from the slot, so a count of 1 cannot grow while
-    /// the slot is locked.
+    /// destroy the other handle's writes. The reference count cannot grow during this check, because a new reference
+    /// can only be cloned from the locked slot.
     fn close_if_idle(&self) -> bool {
         if self.touched.swap(false, Ordering::Relaxed) || self.pinned.load(Ordering::Acquire) {
             return false;

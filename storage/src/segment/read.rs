@@ -58,7 +58,8 @@ impl Segment {
         Ok(Found::Batches { bytes: bytes.slice(first.position..end), first: first.header.base_offset, next })
     }
 
-    /// Whether the page at `position` may have left the page cache, so that a read must check its residency first.
+    /// Whether the page at `position` may have left the page cache. If so, a read must first check that it is in
+    /// memory.
     pub(crate) fn may_be_cold(&self, position: u64) -> bool {
         self.is_sealed() || self.used().saturating_sub(position) > WARM_TAIL
     }
@@ -119,7 +120,7 @@ impl Segment {
             (end, next) = (position, offset);
         }
         for walked in Walk::from(bytes, end) {
-            // Stop before using the next header: a batch beyond `range.upto` may be corrupt.
+            // Once the read has reached `range.upto`, ignore the next header: that batch may be corrupt.
             if next >= range.upto {
                 break;
             }

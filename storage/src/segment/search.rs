@@ -47,8 +47,10 @@ pub(crate) struct Sought {
     pub(crate) upto: Offset,
 }
 
-/// How many batches before the first matching header a search also decompresses. Only batches whose headers have no max
-/// timestamp need this, since they may hide a matching record.
+/// Maximum number of earlier batches that a search also decompresses when it finds a header with a matching timestamp.
+///
+/// Only batches without a max timestamp in their header are candidates, since they may hold a matching record although
+/// the header does not show it.
 ///
 /// The value is sized for the number of producers that write to one partition concurrently.
 const MAX_DOUBTED: usize = 8;
@@ -90,8 +92,8 @@ impl Segment {
             let back = if content.is_estimated() { MAX_DOUBTED } else { 0 };
             content.index().map_or(0, |index| u64::from(index.before_timestamp(sought.timestamp, back).position))
         };
-        // Candidate batches to decompress. If a header has no max timestamp, it shows only the time of the batch's
-        // first record. A later record of that batch may still match.
+        // `doubted` holds the batches that may contain the record and must be decompressed. This includes batches whose
+        // header has no max timestamp: such a header shows only the first record's time, and a later record may match.
         let mut doubted: VecDeque<Bytes> = VecDeque::new();
         // Scan one index interval at a time. The record is in the first interval, unless the header timestamps are
         // wrong.

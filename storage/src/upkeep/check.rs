@@ -42,9 +42,11 @@ pub(crate) struct Checked {
     pub(crate) corrupt: Option<CorruptRange>,
 }
 
-/// Validates the first batch in `bytes` and returns its header. The batch must be complete, start at offset `due`, lie
-/// below `end`, and match `epochs` and its checksum. Base offset and epoch need their own checks because the checksum
-/// does not cover them.
+/// Validates the first batch in `bytes` and returns its header.
+///
+/// The batch must be complete, start at offset `due`, and end below offset `end`. Its checksum must be valid, and its
+/// leader epoch must match `epochs`. Base offset and epoch need their own checks because the checksum does not cover
+/// them.
 pub(crate) fn verify(bytes: &[u8], due: Offset, end: Offset, epochs: &EpochCache) -> Result<BatchHeader, String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     let Some(batch) = bytes.get(..header.size()) else {
@@ -128,7 +130,8 @@ pub(crate) fn check(
 /// Finds the end of the corruption that begins at position `from`. Returns the position and offset of the next good
 /// batch that has an index entry, or `end` if there is none.
 ///
-/// Everything in between counts as one corrupt range, since each separate repair would copy the whole segment.
+/// Everything up to that batch counts as one corrupt range, even if some batches in it are good. Every repair copies
+/// the whole segment, so one large repair is cheaper than several small ones.
 fn end_of_corruption(
     segment: &Segment,
     from: u64,
@@ -142,8 +145,10 @@ fn end_of_corruption(
     at
 }
 
-/// Returns the length of the valid prefix of `records`, up to the first incomplete batch or checksum mismatch. Also
-/// returns the offset after the prefix, or `from` if it is empty.
+/// Returns the length in bytes of the valid prefix of `records`, and the offset after that prefix.
+///
+/// The prefix ends at the first batch that is incomplete, out of sequence, or fails its checksum. If the prefix is
+/// empty, the returned offset is `from`.
 #[must_use]
 pub fn intact_prefix(records: &[u8], from: Offset) -> (usize, Offset) {
     let (mut end, mut next) = (0, from);

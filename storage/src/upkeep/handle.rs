@@ -15,7 +15,7 @@ use super::check::STEP;
 pub enum DetectedBy {
     /// When the log was opened.
     Start,
-    /// By the scrub.
+    /// By the scrub, the background search for corruption.
     Scrub,
     /// When the records were read for another replica.
     Replication,
@@ -58,7 +58,8 @@ impl Tally {
 struct Inner {
     /// The scrub rate in bytes per second; 0 disables scrubbing.
     rate: u64,
-    /// Logs take turns at the scrub. This is the time at which the last turn reserved so far ends.
+    /// The time at which the last reserved turn ends. Logs are scrubbed one after the other, so the next log's turn
+    /// cannot begin earlier.
     reserved: Mutex<Instant>,
     scrubbed: AtomicU64,
     found: [Tally; DetectedBy::ALL.len()],
@@ -76,16 +77,17 @@ pub struct Upkeep(Arc<Inner>);
 pub struct UpkeepSnapshot {
     /// Bytes whose checksums were verified.
     pub scrubbed_bytes: u64,
-    /// Number and bytes of corrupt ranges, by how they were found.
+    /// The number of corrupt ranges found and their total bytes, indexed by `DetectedBy`.
     pub found: [(u64, u64); DetectedBy::ALL.len()],
-    /// Number and bytes of corrupt ranges that were repaired.
+    /// The number of repaired ranges and their total bytes, indexed by `DetectedBy`.
     pub repaired: [(u64, u64); DetectedBy::ALL.len()],
-    /// Number of corrupt ranges that were deleted or truncated before their repair, or that no replica could repair any
-    /// more.
+    /// The number of corrupt ranges whose repair was given up, indexed by `DetectedBy`. Either the range was deleted or
+    /// truncated first, or no replica could repair it any more.
     pub given_up: [u64; DetectedBy::ALL.len()],
 }
 
-/// One log's turn at the scrub: a number of steps, spaced to keep to the rate limit. Each step checks about 1 MiB.
+/// The period in which one log is scrubbed (checked for corruption). It consists of steps that check about 1 MiB each,
+/// with pauses in between to stay within the rate limit.
 #[derive(Debug)]
 pub struct ScrubTurn {
     last: Instant,

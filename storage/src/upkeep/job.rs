@@ -14,7 +14,8 @@ use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
 use crate::view::{LogView, Slice};
 
-/// Maximum bytes per read for another replica's repair. A single larger batch is still returned whole.
+/// Maximum bytes to read at once for another replica that is repairing its copy. A single larger batch is still
+/// returned whole.
 const LEND: usize = 1 << 20;
 /// Maximum attempts to load a range into memory. Its pages may be evicted again before they are read.
 const MAX_WARM_ROUNDS: usize = 2;
@@ -101,8 +102,10 @@ impl ScrubPosition {
 }
 
 impl UpkeepJob {
-    /// Creates a job that checks `segment` towards the end of `range`. `at` is the position and offset to resume from;
-    /// if `None`, the check starts at the last indexed batch at or below `range.start`.
+    /// Creates a job that checks about 1 MiB of `segment`, stopping at offset `range.end` at the latest.
+    ///
+    /// `at` is the file position and offset to resume from. If it is `None`, the check starts at the last indexed batch
+    /// at or below `range.start`.
     pub(crate) fn check(
         segment: Arc<Segment>,
         at: Option<(u64, Offset)>,
@@ -119,7 +122,8 @@ impl UpkeepJob {
         Self(Task::Fill { repair: repair.clone(), at, records })
     }
 
-    /// Creates a job that reads complete batches between the offsets `from` and `upto` for another replica's repair.
+    /// Creates a job that reads complete batches between the offsets `from` and `upto`, so that another replica can
+    /// repair its copy. `id` is returned in the result, to identify the request.
     #[must_use]
     pub fn lend(id: u64, view: LogView, from: Offset, upto: Offset) -> Self {
         Self(Task::Lend { id, view, from, upto })
@@ -143,9 +147,9 @@ fn lend(view: &LogView, from: Offset, upto: Offset) -> (Bytes, Option<Offset>) {
     for _ in 0..=MAX_WARM_ROUNDS {
         match view.read_kept((from, upto), LEND, true) {
             Ok(Slice { cold: Some(job), .. }) => job.run(),
-            // The first batch may begin below `from` if the other replica's log starts mid-batch. A batch without
-            // records is not sent: an earlier repair wrote it as a placeholder for records that this replica has
-            // deleted.
+            // The first batch may begin below `from`, if the requesting replica's log start offset lies inside that
+            // batch. If the first batch has no records, send nothing. Such a batch is a placeholder that an earlier
+            // repair wrote in place of deleted records.
             Ok(slice)
                 if slice.first <= from && BatchHeader::parse(&slice.bytes).is_ok_and(|first| first.records > 0) =>
             {

@@ -136,8 +136,9 @@ impl Inner {
     /// Checks that `records` can fill the corrupt range from `at` on. The batches must be consecutive, match the known
     /// epochs and their checksums, and stay within the range. Returns the position and offset after the last batch.
     ///
-    /// All replicas store identical bytes for a given offset and epoch. The last batch must therefore end exactly where
-    /// the corrupt range ends, unless deleted records were skipped.
+    /// All replicas store identical bytes for a given offset and epoch. The batch that completes the range must
+    /// therefore end exactly at the range's end position. The exception is a repair that skips deleted records: it must
+    /// leave room for the header of a placeholder batch.
     #[mutation(TakeAnyRepair => Ok(self.unverified_end(at, records)))]
     fn verify(&self, at: (u64, Offset), records: &Bytes) -> Result<(u64, Offset), String> {
         let (mut position, mut offset) = at;
@@ -217,8 +218,10 @@ impl Inner {
         Ok(file)
     }
 
-    /// Moves the fetched records, which end at `position`, to the end of the corrupt range. Fills the gap before them
-    /// with an empty placeholder batch. Returns the segment's updated summary and index.
+    /// Completes a repair that did not fetch the deleted records at the start of the corrupt range.
+    ///
+    /// Moves the fetched records, which end at file position `position`, to the end of the range. Fills the gap before
+    /// them with an empty placeholder batch. Returns the segment's updated summary and index.
     fn skip(&self, file: &FileRef, position: u64) -> Result<Content, DiskError> {
         let (start, skipped) = (self.corrupt.position, self.end() - position);
         let mut end = position;

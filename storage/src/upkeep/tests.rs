@@ -107,8 +107,8 @@ fn scrub(log: &mut Log) -> Option<CorruptRange> {
     None
 }
 
-/// Returns the records that another replica would send for `corrupt`, in up to two pieces: the first batch and the
-/// rest.
+/// Returns the records that another replica would send to repair `corrupt`, cut from the intact segment `good`. They
+/// come in up to two pieces: the first batch, and the rest.
 fn lent(good: &Bytes, corrupt: &CorruptRange) -> Vec<Bytes> {
     let start = usize::try_from(corrupt.position).unwrap();
     let range = good.slice(start..start + usize::try_from(corrupt.len).unwrap());

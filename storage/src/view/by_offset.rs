@@ -68,8 +68,8 @@ impl LogView {
         let Some(segment) = containing(&segments, from) else { return Ok(empty) };
         let range = ReadRange { from, upto, max_bytes, at_least_one };
         match segment.read(range)? {
-            // The first batch claims to begin after `from`, but a log has no gaps. So its base offset, which the
-            // checksum does not cover, is corrupt. Refuse the read rather than skip records.
+            // The first batch claims to begin after `from`. A log has no gaps, so the batch's base offset must be
+            // corrupt; the checksum does not cover that field. Refuse the read rather than skip records.
             Found::Batches { bytes, first, .. } if first > from && !bytes.is_empty() => {
                 Err(ReadError::Quarantined { from, to: first })
             }

@@ -108,7 +108,8 @@ impl LogView {
     }
 }
 
-/// The assumed maximum spread of timestamps within a batch whose header has no max timestamp, in milliseconds.
+/// If a batch header has no max timestamp, the batch's records are assumed to be at most this many milliseconds newer
+/// than its first record.
 const SPREAD: Timestamp = 60_000;
 
 /// Whether a segment may hold the sought record, judging by the segment's summary.

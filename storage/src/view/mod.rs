@@ -1,4 +1,4 @@
-//! Read access to a log from any thread, without a message to its owner.
+//! Lets any thread read a log directly, without sending a message to the replica that owns the log.
 
 mod by_offset;
 mod by_time;
@@ -63,10 +63,10 @@ impl LogView {
         self.published.first_undecided().min(self.high_watermark())
     }
 
-    /// The greatest timestamp of the last two segments, in milliseconds since 1970; below 0 if they have none.
+    /// The greatest record timestamp in the last two segments, in milliseconds since 1970. Negative if they have none.
     #[must_use]
     pub fn newest_timestamp(&self) -> Timestamp {
-        // The last segment may still be empty.
+        // Look at two segments, because the last one may still be empty.
         let segments = self.published.segments.load();
         let last = segments.iter().rev().take(2).map(|segment| segment.content().read().max_timestamp());
         last.max().unwrap_or(-1)

@@ -121,7 +121,8 @@ impl PublishedLog {
         });
     }
 
-    /// Allows reads of `range` again. A truncation may have shortened the quarantined range in the meantime.
+    /// Allows reads of `range` again. This also removes a quarantined range with the same start and a lower end, since
+    /// a truncation may have shortened it.
     pub(crate) fn release(&self, range: Range<Offset>) {
         self.change_quarantined(|ranges| ranges.retain(|one| one.start != range.start || one.end > range.end));
     }

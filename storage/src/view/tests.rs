@@ -126,7 +126,9 @@ fn a_search_by_time_returns_the_first_record_and_its_timestamp() {
     assert_eq!(found(view.max_timestamp(0)), None);
 }
 
-/// Copies the log built by [`log`], setting the max timestamp in the headers of the batches in `offsets` to `left_out`.
+/// Copies the log built by [`log`]. Each batch whose base offset is in `offsets` gets the wrong max timestamp
+/// `left_out` in its header.
+///
 /// Leaders no longer store such headers, but logs written by earlier versions contain them.
 fn log_without_greatest(disk: &SimDisk, left_out: Timestamp, offsets: &Range<Offset>) -> Log {
     let (original, mut copy) = (log(), open(disk, &Known::default(), Now::default()));
@@ -209,7 +211,7 @@ fn sidecars_with_wrong_timestamps_are_corrected_at_the_first_search() {
     }
 }
 
-/// Writes the sidecar that an earlier version would have written, with the greatest timestamps of the headers.
+/// Writes the index file (sidecar) as an earlier version would have: it trusts the max timestamp in each batch header.
 fn write_old_sidecar(disk: &SimDisk, segment: &Segment) {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let mut content = Content::new(segment.base(), 400);

@@ -21,7 +21,8 @@ const NAME: &str = "qstate";
 /// WAL records are packed into journal records of about this many bytes.
 const CHUNK: usize = 1 << 20;
 
-/// A process start that has not been assigned its incarnation number yet.
+/// Describes the current start of the broker's process. `Wal::open` adds the incarnation number, which counts the
+/// starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewStart {
     /// Identity of the data directory; a WAL from another directory is refused.
@@ -99,8 +100,8 @@ pub struct Wal {
     pub(super) state: State,
     starts: ProcessStarts,
     report: JournalReport,
-    /// Partitions whose failed flush is not yet recorded (by a `Suspect` record), because the disk was full. The value
-    /// is the flushed offset from before the failure.
+    /// Partitions that had a failed flush, but whose `Suspect` record could not be written yet because the disk was
+    /// full. The value is the flushed offset from before the failure.
     unrecorded_suspects: BTreeMap<TopicPartition, Option<Offset>>,
 }
 
@@ -161,8 +162,9 @@ impl Wal {
         all.extend_from_slice(records);
         match self.append(&all) {
             Ok(()) => self.unrecorded_suspects.clear(),
-            // If the pending `Suspect` records do not fit, try without them, so that they do not block votes of other
-            // partitions.
+            // If the disk is too full for the pending `Suspect` records, write `records` alone, so that other
+            // partitions can still record votes. This is allowed only if none of `records` belongs to a partition with
+            // a pending `Suspect` record.
             Err(error) => {
                 let must_wait = records.is_empty() || records.iter().any(|record| self.follows_suspect(record));
                 if must_wait || !error.is_full() {
@@ -179,11 +181,12 @@ impl Wal {
         record.partition().is_some_and(|partition| self.unrecorded_suspects.contains_key(&partition))
     }
 
-    /// Writes each partition's last good flushed offset, followed by a `Suspect` record for its failed flush.
+    /// Records failed flushes. `suspects` lists each affected partition with its flushed offset from before the
+    /// failure. That offset, if given, is written first, followed by a `Suspect` record.
     ///
     /// If the disk is full, these records are kept and written ahead of the partition's later records. That order
-    /// matters: a later truncation or removal clears the `suspect` flag, and a delayed `Suspect` record would set it
-    /// again.
+    /// matters, because a later truncation or removal clears the `suspect` flag. A `Suspect` record written after it
+    /// would wrongly set the flag again.
     ///
     /// # Errors
     /// As for [`Wal::write`].

@@ -54,8 +54,8 @@ pub struct ProcessStart {
 
 /// The latest process start of a peer that this broker has seen.
 ///
-/// This broker then refuses that data directory if it reports an earlier start, or a different start with the same
-/// number. Either means that the directory was restored or copied (consensus rules, 2.5).
+/// If the peer later reports an earlier start, or the same start number with another nonce, this broker refuses it.
+/// Either case means that the peer's data directory was restored or copied (consensus rules, 2.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeenStart {
     /// The other broker.
@@ -94,7 +94,8 @@ pub enum Record {
         /// The candidate that got the vote.
         voted_for: Option<(BrokerId, DirectoryId)>,
     },
-    /// A leader epoch begins at an offset. The log itself holds no record of that (consensus rules, 1.4).
+    /// A leader epoch begins at an offset. This is stored here because a new leader writes no control record to the
+    /// partition's log (consensus rules, 1.4).
     Epoch {
         /// The partition.
         tp: TopicPartition,
@@ -133,7 +134,8 @@ pub enum Record {
         /// The configuration.
         configuration: Configuration,
     },
-    /// Whether records may have been acknowledged that were never flushed (consensus rules, 2.4).
+    /// Whether the replica may have acknowledged records before flushing them. If so, a power loss can lose
+    /// acknowledged records (consensus rules, 2.4).
     Volatile {
         /// The partition.
         tp: TopicPartition,
@@ -173,8 +175,8 @@ pub enum Record {
         /// The new log start offset.
         offset: Offset,
     },
-    /// The log end offset that a witness, a voter that stores no records, compares with a candidate's in elections
-    /// (rule R14).
+    /// The log end offset of a witness, which is a voter that stores no records. In an election, the witness compares
+    /// this offset with the candidate's log end offset (rule R14).
     WitnessEnd {
         /// The partition.
         tp: TopicPartition,
@@ -192,8 +194,9 @@ pub enum Record {
     Seen(SeenStart),
     /// A peer has recorded a process start of this broker. Nothing waits for this record to be durable.
     ///
-    /// To be accepted by the peer, this broker must list that start when it connects. If this record is lost, the
-    /// broker forgets the start after 32 restarts, so the peer must reconnect before then.
+    /// To be accepted by the peer, this broker must list that start when it connects. The broker always lists its last
+    /// 32 starts, and this record preserves an older one. So losing this record matters only if the broker restarts 32
+    /// times without connecting to the peer.
     Reported(ReportedStart),
 }
 

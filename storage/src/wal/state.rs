@@ -9,8 +9,8 @@ use super::record::{Configuration, ProcessStart, Record, ReportedStart, SeenStar
 
 /// Number of recent process starts to keep.
 ///
-/// A broker sends them to each peer, together with the start that this peer has recorded. The peer can then detect a
-/// data directory that was restored or copied (consensus rules, 2.5).
+/// When it connects to a peer, a broker sends these starts, plus the one that the peer last recorded. The peer can then
+/// detect a data directory that was restored or copied (consensus rules, 2.5).
 pub(super) const STARTS_KEPT: usize = 32;
 
 /// The hard state of one partition.
@@ -22,15 +22,17 @@ pub struct HardState {
     pub voted_for: Option<(BrokerId, DirectoryId)>,
     /// Leader epochs and their first offsets. Invariant: epochs strictly increase, and offsets never decrease.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The log end offset and last epoch after the latest truncation. Cleared once records above that offset are
-    /// flushed, because the truncation was durable before they were appended (consensus rules, 1.7).
+    /// The log end offset and last epoch after the latest truncation.
+    ///
+    /// Cleared once records above that offset are flushed. They were appended only after the truncation was durable, so
+    /// it need not be remembered any longer (consensus rules, 1.7).
     pub truncated: Option<(Offset, LeaderEpoch)>,
     /// The target log end offset and last epoch of a truncation that was begun but may not have finished.
     pub truncating: Option<(Offset, LeaderEpoch)>,
     /// All records below this offset are flushed; the true flushed offset may be higher. `None` if no flush is
     /// recorded.
     pub flushed: Option<Offset>,
-    /// Whether records may have been acknowledged that were never flushed.
+    /// Whether the replica may have acknowledged records before flushing them.
     pub volatile: bool,
     /// Whether acknowledged records may be lost and have not been fetched again.
     pub recovering: bool,
@@ -40,9 +42,11 @@ pub struct HardState {
     /// Whether the machine has rebooted, losing the page cache, since the log was last opened. An `Epoch` or
     /// `Recovering` record clears the flag, since it shows that the log was opened.
     pub(super) lost_cache: bool,
-    /// Whether a reboot before the previous process lost the page cache, and no process has opened the log since.
+    /// Whether the machine rebooted before the previous process started, and no process has opened the log since that
+    /// reboot.
     ///
-    /// The log may then lack records, even if the previous process ran in the same boot as this one.
+    /// The reboot lost the page cache, and no recovery has handled that yet. So the log may lack records, even if there
+    /// was no reboot between the previous process and this one.
     pub missed_loss: bool,
     /// The log start offset, or `None` if none is recorded and the log starts with its first segment.
     pub log_start: Option<Offset>,
@@ -124,9 +128,10 @@ impl State {
 
     /// Returns the records that rebuild this state from scratch.
     ///
-    /// The `lost_cache` flag has no record: replay sets it for all partitions that precede a process start with a new
-    /// boot id. So partitions with that flag are written before the start that followed the last reboot. Once the kept
-    /// starts no longer show that reboot, the flag is lost too.
+    /// The `lost_cache` flag has no record of its own. Replay sets it on all partitions known so far when it reaches a
+    /// `ProcessStart` record with a new boot id. To reproduce the flag, the partitions that have it are written before
+    /// the first `ProcessStart` of the latest boot, and the others after it. If all kept process starts belong to one
+    /// boot, the flag cannot be reproduced and is lost.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let differ = |pair: &[ProcessStart]| matches!(pair, [a, b] if a.boot_id != b.boot_id);
         let reboot = self.starts.windows(2).rposition(differ);
@@ -169,7 +174,8 @@ impl HardState {
             Record::Volatile { volatile, .. } => self.volatile = *volatile,
             Record::Recovering { recovering, .. } => {
                 self.recovering = *recovering;
-                // From here on, `recovering` tracks the possible data loss, so clear the page cache flags.
+                // The `recovering` flag now says whether records may be lost. It replaces the two flags that track a
+                // lost page cache, so clear them.
                 (self.lost_cache, self.missed_loss) = (false, false);
             }
             // Ignore flushed offsets that follow a failed flush: the kernel then reports success even for pages that it

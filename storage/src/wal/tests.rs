@@ -251,7 +251,8 @@ fn a_lost_page_cache_is_recorded_until_the_log_has_been_opened() {
     let missed = |starts: &[Record]| {
         let mut state = State::default();
         [&[start_in("a"), epoch(1, 0)], starts].concat().iter().for_each(|record| state.apply(record));
-        // The next process must reach the same result when it reads a snapshot instead.
+        // Rebuild the state from a WAL snapshot. After one more process start, `missed_loss` must be the same as
+        // without the snapshot.
         let mut read = State::default();
         state.records().for_each(|record| read.apply(&record));
         let last = start_in(&read.starts.last().unwrap().boot_id);

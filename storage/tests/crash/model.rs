@@ -25,8 +25,8 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    /// The log end offset. After a truncation to a log start inside a batch, no batch is left, and the log ends at its
-    /// start.
+    /// The log end offset, which is never below the log start offset. This matters after a truncation to a log start
+    /// offset that lies inside a batch: the model then drops that whole batch.
     pub(crate) fn end(&self) -> Offset {
         self.batches.last().map_or(0, |batch| batch.next).max(self.start)
     }

@@ -24,8 +24,8 @@ impl WalModel {
     /// Simulates a power loss that keeps the durable records and the first `more` unflushed records.
     pub(crate) fn lose_power(&mut self, more: usize) {
         self.records.truncate(self.durable + more);
-        // A reboot voids `Suspect` records: the page cache is empty, so all data that reads back is on the disk. The
-        // flushed offset stays valid, since none was recorded after the failed flush.
+        // A `Suspect` record marks a failed flush, and a reboot cancels it: the page cache is empty, so all data that
+        // reads back is on the disk. The flushed offset stays valid, since none was recorded after the failed flush.
         self.records.retain(|record| !matches!(record, wal::Record::Suspect { .. }));
         self.durable = self.records.len();
     }

@@ -60,8 +60,8 @@ struct World {
     retention: bool,
 }
 
-/// Why a step ended early: a simulated disk failure, which is followed by a crash (`Disk`), or a failed check
-/// (`Wrong`).
+/// Why a step ended early. `Disk` is a simulated disk failure, after which the process crashes. `Wrong` is a failed
+/// check.
 enum Stop {
     Disk,
     Wrong(String),

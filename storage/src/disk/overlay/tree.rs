@@ -38,7 +38,8 @@ struct Named {
 }
 
 impl Names {
-    /// Whether the base disk is visible at `path`.
+    /// Whether the base disk is visible at `path`. It is hidden if the overlay has removed `path` or a parent
+    /// directory.
     fn shows_base(&self, path: &Path) -> bool {
         !path.ancestors().any(|dir| self.removed.contains(dir))
     }
@@ -60,8 +61,8 @@ impl OverlayDisk {
         if self.has_dir(names, parent) { Ok(()) } else { Err(not_found(path)) }
     }
 
-    /// Looks up the overlay file at `path` and opens its base file. The base file, which is the underlying file on the
-    /// base disk, never grows. So it is mapped at its current length.
+    /// Looks up the overlay file at `path`, and opens the underlying file on the base disk if there is one. That file
+    /// never grows, so it is mapped at its current length.
     fn find(&self, names: &mut Names, path: &Path) -> Result<(Named, Option<FileRef>), DiskError> {
         match names.files.get(path) {
             Some(None) => return Err(not_found(path)),

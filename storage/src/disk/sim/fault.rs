@@ -69,12 +69,12 @@ impl Operation {
     }
 }
 
-/// An injected fault: fails the `nth` call of one operation on a path that contains a given substring. Calls are
-/// counted from the injection.
+/// An injected fault: fails the `nth` call of one operation on a path that contains a given substring. Counting starts
+/// when the fault is injected.
 ///
-/// A failed flush writes only some dirty pages but marks all of them clean. It may leave out changes of the file's
-/// length too, but the next flush makes those durable. A failed write writes a prefix of its bytes. Any other failed
-/// call has no effect.
+/// A failed flush writes only some dirty pages but marks all of them clean. It may also fail to persist changes of the
+/// file's length, but the next flush persists them. A failed write writes a prefix of its bytes. Any other failed call
+/// has no effect.
 #[derive(Debug, Clone)]
 pub struct Fault {
     operation: Operation,

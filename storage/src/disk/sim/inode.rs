@@ -23,7 +23,7 @@ pub(super) struct Inode {
     /// The file's length changes since the last successful flush, oldest first. As on a journalling filesystem, a power
     /// loss keeps only a prefix of this list.
     lengths: Vec<u64>,
-    /// Whether a write-back failed in a sync of the whole disk. The next flush of the file reports it, once.
+    /// Whether `sync_all` failed to write back this file. The next flush of the file reports that error, once.
     unreported: bool,
     /// Link count: the number of directory entries for this file that processes can see.
     pub(super) links: u32,

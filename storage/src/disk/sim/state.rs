@@ -23,7 +23,8 @@ pub(super) struct State {
     next_id: u64,
     /// Bytes allocated by files that have a directory entry or an open handle.
     used: u64,
-    /// Whether any deleted and closed files are still kept, because a power loss could bring them back.
+    /// Whether `inodes` still holds files that are deleted and closed. They are kept while a power loss could undo the
+    /// deletion.
     unnamed: bool,
     /// Number of calls of each operation.
     pub(super) calls: BTreeMap<Operation, u64>,
@@ -48,8 +49,10 @@ impl State {
         }
     }
 
-    /// Counts a call and decides whether it fails. `Ok(None)`: the call succeeds. `Ok(Some(error))`: it takes effect,
-    /// but returns the error. `Err`: it fails without an effect.
+    /// Counts a call and decides whether it fails.
+    ///
+    /// `Ok(None)` means that the call succeeds. With `Ok(Some(error))` the call takes effect but still returns the
+    /// error. With `Err` it fails and has no effect.
     pub(super) fn admit(&mut self, operation: Operation, path: &Path) -> Result<Option<DiskError>, DiskError> {
         *self.calls.entry(operation).or_default() += 1;
         if matches!(operation, Operation::Flush | Operation::SyncAll | Operation::SyncDir) {
