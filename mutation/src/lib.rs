@@ -18,7 +18,8 @@ use proc_macro::{Delimiter, Group, TokenStream, TokenTree};
 /// ```
 ///
 /// The value is an expression that may use the function's parameters. A function may have several of these attributes.
-/// The name `_` matches every mutation. Invariant checks use `_`, so they are skipped while any mutation is active.
+/// The name `_` matches every mutation. Functions that check invariants use `_`: a mutation may violate an invariant,
+/// so the checks are skipped while any mutation is active.
 ///
 /// The calling crate declares the enum `Mutation` in `crate::mutation`, with `millrace_types::mutation_switch!`.
 /// Outside of tests, and without the feature `mutations`, the attribute changes nothing.

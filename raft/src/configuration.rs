@@ -1,5 +1,5 @@
-//! The members of a partition. Configurations are stored beside the log, are ordered, and change by one voter at a time
-//! (rule R15).
+//! The members of a partition. Configurations are stored outside the log, and ordered by their ids. Each change adds or
+//! removes at most one voter (rule R15).
 
 use millrace_types::LeaderEpoch;
 
@@ -10,7 +10,8 @@ use crate::quorum;
 /// `g * EPOCHS_PER_GENERATION`.
 ///
 /// A new generation begins when an operator forces a configuration after losing a majority. Nobody knows which epochs
-/// the lost voters have used, so the rest of the old range is skipped. No generation uses up its range.
+/// the lost voters have used, so the unused epochs of the old generation are skipped. The number is large enough that
+/// elections never use up a generation's epochs.
 pub(crate) const EPOCHS_PER_GENERATION: LeaderEpoch = 1 << 20;
 
 /// The role of a voter: with or without records.
@@ -18,7 +19,8 @@ pub(crate) const EPOCHS_PER_GENERATION: LeaderEpoch = 1 << 20;
 pub enum VoterRole {
     /// Stores the log.
     Data,
-    /// Stores epochs and offsets only. It votes for a candidate whose log is long enough, and never leads (rule R14).
+    /// Stores epochs and offsets only. A witness votes only for a candidate whose log is at least as up to date as its
+    /// own stored position. It never leads (rule R14).
     Witness,
 }
 
@@ -69,7 +71,7 @@ pub enum Change {
 impl Configuration {
     /// Creates the configuration of a new partition. Empty `voters` means that they are not known yet.
     ///
-    /// Such a configuration is older than any other, and a replica that holds it never asks for votes.
+    /// A configuration without voters is older than any other. A replica that holds it never asks for votes.
     #[must_use]
     pub const fn first(voters: Vec<Voter>) -> Self {
         let version = if voters.is_empty() { 0 } else { 1 };
@@ -144,8 +146,8 @@ impl Configuration {
         has_data.then_some(next)
     }
 
-    /// Whether the replica may become a voter: a data voter has to be a learner first, and a partition has at most one
-    /// witness.
+    /// Whether the replica may become a voter. A replica that stores records must be a learner first. A witness (a
+    /// voter without records) may be added only if the partition has no witness yet.
     fn may_vote(&self, voter: Voter) -> bool {
         match voter.role {
             VoterRole::Data => self.learners.contains(&voter.key),

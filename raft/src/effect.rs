@@ -23,10 +23,10 @@ pub enum Record {
     Truncated {
         /// The log end offset.
         to: Offset,
-        /// The last epoch.
+        /// The last epoch that remains in the log.
         epoch: LeaderEpoch,
     },
-    /// The log is emptied and begins at `start`. Every earlier `Epoch` record is void.
+    /// The log is emptied and begins at `start`. This cancels all earlier `Epoch` records.
     Reset {
         /// The log start offset and log end offset.
         start: Offset,
@@ -72,8 +72,8 @@ pub enum Effect {
         /// The response.
         response: FetchResponse,
     },
-    /// Append the records of the fetch response that is being delivered, at once. The next event is
-    /// [`crate::Event::Appended`] or [`crate::Event::AppendRefused`].
+    /// Immediately append the records of the fetch response that the host has just delivered. The host's next event
+    /// must be [`crate::Event::Appended`] or [`crate::Event::AppendRefused`].
     Append {
         /// The log end offset before the append.
         from: Offset,
@@ -121,7 +121,9 @@ pub enum Effect {
         /// The intended new leader.
         to: ReplicaKey,
     },
-    /// The replica is no longer recovering, so its votes and acknowledgements count again. Either it has refetched all
-    /// records that it may have lost, or an election has given those records up.
+    /// The replica is no longer recovering, so its votes and acknowledgements count again.
+    ///
+    /// Either it has refetched all records that it may have lost, or an unclean recovery has elected a leader and
+    /// accepted their loss.
     Recovered,
 }

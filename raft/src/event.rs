@@ -27,8 +27,8 @@ pub enum Event {
     },
     /// An [`crate::Effect::Append`] failed because the disk is full. The log is unchanged.
     AppendRefused,
-    /// All records below `upto` are flushed. Once a truncation is done, the host must not report a flush that began
-    /// before it.
+    /// All records below `upto` are flushed. If a flush began before a truncation, the host must not report that flush
+    /// after the truncation is done.
     Flushed {
         /// The flushed offset.
         upto: Offset,

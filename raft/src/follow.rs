@@ -58,8 +58,9 @@ impl Raft {
 
     /// Stops following `refusing`, which has answered "not leader", and follows the `leader` that it named, if any.
     ///
-    /// A follower otherwise notices a lost leader only when the session between the brokers ends. Here that session
-    /// stays up, so the partition could stay leaderless (rules R5, R17).
+    /// Normally a follower notices a lost leader when the session between their brokers ends. After a refusal that
+    /// session stays up. If the follower ignored the refusal, it would never start an election, and the partition could
+    /// stay leaderless (rules R5, R17).
     #[mutation(DoubtRefusal)]
     fn leave_refusing_leader(&mut self, refusing: ReplicaKey, leader: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         let leader = leader.filter(|leader| *leader != refusing);
@@ -115,8 +116,9 @@ impl State {
     ///
     /// The response is then meant for the data replica that will replace it on this broker.
     ///
-    /// The witness must not apply the response's offsets. The change may be abandoned, and the witness could then be
-    /// ahead of the data replicas and refuse to vote for them (rule R14).
+    /// The witness must not apply the response's offsets, since the leader sends a data replica even those that no
+    /// other follower holds. If the replacement were then abandoned, the witness could be ahead of the data replicas,
+    /// and would refuse to vote for them (rule R14).
     #[mutation(LearnAsWitness => false)]
     fn is_for_successor(&self, response: &FetchResponse) -> bool {
         let known = response.configuration.as_ref().unwrap_or_else(|| self.configuration());

@@ -78,8 +78,8 @@ impl Raft {
 
     /// Called when `broker` becomes reachable or unreachable.
     ///
-    /// In a new partition, the election delay depends on whether the preferred leader is reachable. So the delay
-    /// restarts if `broker` hosts that leader.
+    /// In a new partition, a replica waits longer before an election while the preferred leader is reachable. So if
+    /// `broker` hosts the preferred leader, the wait starts again with a newly computed delay.
     fn reconsider_first_election(&mut self, broker: BrokerId) {
         if self.state.first_to_lead().is_some_and(|first| first.broker == broker)
             && let Role::Unattached(unattached) = &mut self.role

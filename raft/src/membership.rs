@@ -18,8 +18,8 @@ impl Raft {
         }
     }
 
-    /// Adopts a configuration that an operator has forced after the loss of a majority. A greater generation overrules
-    /// every configuration of a lower one.
+    /// Adopts a configuration that an operator has forced after the loss of a majority. It is ignored unless its
+    /// generation number is higher than that of the current configuration.
     pub(crate) fn force(&mut self, configuration: Configuration, out: &mut Vec<Effect>) {
         if configuration.id.generation > self.state.configuration().id.generation {
             self.adopt(configuration, out);

@@ -41,7 +41,8 @@ pub enum Message {
     FetchResponse(FetchResponse),
     /// A follower reports its durable position between two fetches.
     Ack(Ack),
-    /// Asks for committed records that are corrupt in the sender's log. Only hosts send and handle it.
+    /// Asks for committed records that are corrupt in the sender's log. The hosts of the replicas exchange this message
+    /// themselves, and the Raft state machine ignores it.
     Repair(RepairRequest),
     /// Answers a [`RepairRequest`]. The records are sent alongside the message, if the replica has them.
     RepairResponse(RepairResponse),
@@ -195,7 +196,9 @@ pub struct FetchResponse {
     /// R12).
     pub commit: Option<Offset>,
     /// Whether the leader won a unanimous election in which this follower voted, and the follower has not restarted
-    /// since. Such an election is held when too many voters may have lost records (rule R13).
+    /// since.
+    ///
+    /// In such an election all data voters must vote, because too many voters may have lost records (rule R13).
     pub unanimous: bool,
     /// The leader's configuration, if the follower's is older.
     pub configuration: Option<Configuration>,
@@ -210,8 +213,8 @@ pub enum FetchBody {
     NotLeader,
     /// The records after the follower's position.
     Records {
-        /// The records end at or below this offset; the leader chooses how many to send. A witness gets no records and
-        /// uses this offset as its log end offset.
+        /// The records end at or below this offset; the leader chooses how many to send. A witness (a voter without a
+        /// log) gets no records and uses this offset as its log end offset.
         upto: Offset,
         /// Epochs that begin within the response, those without records included.
         markers: Vec<EpochStart>,
@@ -257,7 +260,7 @@ impl FetchResponse {
         }
     }
 
-    /// Strips all log information from the response, but keeps the configuration.
+    /// Removes the records, epoch starts and leader's offsets from the response, but keeps the configuration.
     pub(crate) fn with_members_alone(self) -> Self {
         let body = FetchBody::Records { upto: self.position.offset, markers: Vec::new(), spans: Vec::new() };
         Self { body, ..self.without_log() }

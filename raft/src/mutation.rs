@@ -63,7 +63,7 @@ pub enum Mutation {
     KeepLagging,
     /// R10: a replica that is recovering stays in sync.
     KeepRecovering,
-    /// R11: a replica that may have lost records votes like any other.
+    /// R11: a replica that may have lost records does not say so in its vote, so the vote counts like any other.
     CleanVoteWhileRecovering,
     /// R11: the leader counts acknowledgements of a recovering replica.
     CountRecovering,
@@ -77,7 +77,7 @@ pub enum Mutation {
     UncleanMajority,
     /// R13: a unanimous election does not clear the recovering flag of the replicas that voted in it.
     UnanimousRecoversNone,
-    /// R13: a unanimous election requires the vote of the witness as well as those of all data voters.
+    /// R13: an unclean recovery needs the vote of the witness (a voter without records), not only of all data voters.
     UnanimousAsksWitness,
     /// R13: a unanimous election takes place although the topic requires a manual unclean recovery.
     AskNoOperator,
@@ -85,7 +85,7 @@ pub enum Mutation {
     UnanimousRecoversLater,
     /// R13: a leader does not resign although it can commit nothing, because too many voters are recovering.
     StayUncommittable,
-    /// R14: the witness learns of records before the in-sync replicas hold them.
+    /// R14: the leader sends offsets to the witness (a voter without records) before the in-sync replicas hold them.
     WitnessAtOnce,
     /// R14: the leader sends earlier epochs to the witness before the in-sync replicas acknowledge the current one.
     WitnessEarlierEpochs,
@@ -116,7 +116,7 @@ pub enum Mutation {
     CountBeforeJoining,
     /// R15: a new leader counts the acknowledgements of a learner that may not know yet that it is a learner.
     TrustLearners,
-    /// R15: a learner becomes a voter before it has caught up.
+    /// R15: a learner becomes a voter before it has caught up with the committed records.
     PromoteBehind,
     /// R15: a replica joins the in-sync set before it knows that it is a voter.
     JoinUnaware,
@@ -145,7 +145,7 @@ pub enum Mutation {
     DoubtRefusal,
     /// R17: a leader sends `BeginEpoch` only once, and does not repeat it to members that do not fetch.
     AnnounceOnce,
-    /// R17: a leader whose epoch is over gets no answer to its announcement.
+    /// R17: a replica does not answer an outdated `BeginEpoch`, so the old leader is not told that its epoch is over.
     IgnoreBegin,
     /// R18: a leader hands over before its successor has caught up.
     TransferEarly,

@@ -7,8 +7,9 @@ use millrace_types::{LeaderEpoch, Offset};
 
 /// The end of a log: its last epoch and its log end offset, compared in this order (rule R1).
 ///
-/// An epoch is part of the log as soon as its start marker is, even without records. Two logs with the same last epoch
-/// agree on all records below that epoch's marker. Of two such logs, the one with the greater offset is more recent.
+/// Each epoch begins with a start marker, which takes no offset. The epoch counts as part of the log once the log has
+/// that marker, even if the epoch has no records. Two logs with the same last epoch agree on all records below that
+/// epoch's marker. Of two such logs, the one with the greater offset is more recent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position {
     /// Epoch of the last entry of the epoch cache; 0 without one.

@@ -171,8 +171,8 @@ impl Raft {
         self.role = next;
     }
 
-    /// Records in the write-ahead log that this replica no longer lacks acknowledged records. A replica that restarts
-    /// before this write is durable recovers again.
+    /// Records in the write-ahead log that this replica no longer lacks acknowledged records. If the replica restarts
+    /// before this write is durable, it counts as recovering again and must catch up once more.
     fn write_recovered(&mut self, out: &mut Vec<Effect>) {
         let holds_log = match &self.role {
             Role::Follower(_) => true,

@@ -86,8 +86,8 @@ impl Raft {
         }
     }
 
-    /// Answers a fetch with "not leader". Without an answer the follower would wait for ever, and keep refusing to vote
-    /// for a new leader (rule R17).
+    /// Answers a fetch with "not leader". Without an answer, the follower would still take this replica for its leader.
+    /// It would wait for ever, and deny its vote to every candidate (rule R17).
     #[mutation(IgnoreFetch)]
     fn refuse_fetch(&self, from: ReplicaInstance, request: &FetchRequest, out: &mut Vec<Effect>) {
         let response = match &self.role {

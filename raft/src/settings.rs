@@ -50,7 +50,8 @@ pub struct Settings {
     pub session_timeout: Duration,
     /// How long a candidate waits for votes. Also the base of the backoff after a lost election.
     pub election_timeout: Duration,
-    /// Added to the wait before an election for each live voter that precedes this one in the configuration.
+    /// Staggers elections. Before it starts an election, a voter waits this long for each reachable data voter that
+    /// precedes it in the configuration.
     pub rank_delay: Duration,
     /// The maximum random delay added to the wait before an election.
     pub jitter: Duration,

@@ -95,7 +95,7 @@ impl Raft {
     }
 
     /// The newest configuration generation that this replica knows of. Each generation has its own range of epochs, so
-    /// the current epoch can reveal a newer one than the configuration does.
+    /// the current epoch can reveal a generation whose configuration has not arrived yet.
     #[must_use]
     pub fn newest_generation(&self) -> u32 {
         self.state.newest_generation()
@@ -138,9 +138,10 @@ impl Raft {
         self.state.configuration()
     }
 
-    /// Whether the configuration omits this replica, or lists it as the other kind of member (witness or data replica).
-    /// In both cases the replica's acknowledgements no longer count. Returns `false` while a newer configuration is
-    /// being persisted.
+    /// Whether this replica's acknowledgements no longer count, because the configuration does not list it in its role.
+    ///
+    /// Either the configuration omits the replica, or it lists a data replica as a witness (a voter without records),
+    /// or the other way round. Returns `false` while a newer configuration is being persisted.
     #[must_use]
     pub fn is_outside(&self) -> bool {
         let (key, configuration) = (self.state.key(), self.state.configuration());
@@ -209,9 +210,10 @@ impl Raft {
         Ok(self.state.epoch())
     }
 
-    /// Returns the high watermark to report to clients as the latest offset. Returns `None` unless this replica leads
-    /// and the high watermark has reached the start of its epoch (rule R19). In the meantime clients retry,
-    /// coordinators delay loading, and no client can delete records.
+    /// Returns the high watermark to report to clients as the latest offset.
+    ///
+    /// Returns `None` unless this replica leads and the high watermark has reached the start of its epoch (rule R19).
+    /// While the result is `None`, clients retry, coordinators delay loading, and no client can delete records.
     #[must_use]
     pub fn latest(&self) -> Option<Offset> {
         let leader = self.role.as_leader()?;

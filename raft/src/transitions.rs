@@ -39,8 +39,8 @@ impl Raft {
                 self.become_unattached(Some(leader));
                 self.follow(leader, out);
             }
-            // An epoch has only one leader, so a replica that leads it, has led it, or follows another replica ignores
-            // the claim. A prospective candidate that cannot reach `leader` continues its pre-vote.
+            // An epoch has only one leader. So a replica ignores `leader` if it leads this epoch itself, has led it, or
+            // follows another replica in it. A prospective candidate that cannot reach `leader` continues its pre-vote.
             Role::Follower(_) | Role::Prospective(_) | Role::Unattached(_) | Role::Leader(_) | Role::Resigned(_) => {}
         }
     }
@@ -85,9 +85,11 @@ impl Raft {
         self.state.writes.then(Continuation::SelfVote(epoch));
     }
 
-    /// Becomes the leader. The new epoch starts at the log end offset without appending a record (rule R2), and the
-    /// configuration is reissued with that epoch (rule R15). `electors` lists the voters if the election was unanimous,
-    /// and is empty otherwise.
+    /// Becomes the leader.
+    ///
+    /// The new epoch starts at the log end offset without appending a record (rule R2), and the configuration is
+    /// reissued with that epoch (rule R15). `electors` lists the voters that elected this replica in an unclean
+    /// recovery (a unanimous election). It is empty after an ordinary election.
     pub(crate) fn become_leader(
         &mut self,
         now: Instant,

@@ -84,8 +84,8 @@ impl Raft {
 
     /// Handles the leader's resignation. The first reachable successor starts an election at once (KIP-595).
     ///
-    /// The other successors wait at least an election timeout, to give that election time to finish. It can be slow
-    /// when a thousand partitions are handed over together and all persist their votes.
+    /// The other successors wait at least an election timeout, to give that election time to finish. The election can
+    /// be slow when a thousand partitions are handed over together, since each must persist its votes.
     pub(crate) fn on_end_epoch(&mut self, now: Instant, from: ReplicaInstance, end: &EndEpoch, out: &mut Vec<Effect>) {
         let is_concerned = match &self.role {
             Role::Follower(follower) => follower.leader() == from.key,

@@ -18,8 +18,8 @@ use crate::settings::Replication;
 pub struct TargetVoters {
     /// The voters, with the directory ids that their brokers have registered. Empty until those ids are known.
     pub voters: Vec<Voter>,
-    /// During a reassignment: the metadata epoch in which these voters were requested. The leader reports that epoch
-    /// back once the actual voters match them.
+    /// During a reassignment: the metadata epoch in which these voters were requested. Once the actual voters equal
+    /// `voters`, the leader reports this epoch in `TargetReached`.
     pub epoch: Option<u64>,
 }
 
@@ -118,8 +118,8 @@ pub enum ReplicaEvent {
         /// The next voters. The broker of this replica must be among them.
         voters: Vec<BrokerId>,
     },
-    /// Sets whether a part of this broker's process hangs, so that its peers cannot reach it. While it hangs, the
-    /// replica lets other replicas lead.
+    /// Sets whether a part of this broker's process hangs and keeps other brokers from reaching it. While this is set,
+    /// the replica leaves leadership to other replicas.
     ProcessHangs(bool),
     /// The broker is about to stop, so the replica hands leadership over and continues as a follower.
     /// [`super::Replica::has_handed_over`] returns true once the handover is finished.
@@ -165,8 +165,8 @@ pub enum ReplicaEffect {
         message: Message,
         /// The record batches of a fetch or repair response. Empty for other messages.
         records: Bytes,
-        /// Whether this is a fetch response to a follower that is far behind. That means that the follower is not in
-        /// sync, and the leader has more records for it than this response holds.
+        /// Whether this is a fetch response to a follower that is far behind. A follower is far behind if it is not in
+        /// sync and the leader has more records for it than this response holds.
         catch_up: bool,
     },
     /// Tell the metadata store that the voters match the reassignment target, and that a majority of them has persisted

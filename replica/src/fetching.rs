@@ -33,10 +33,11 @@ impl Fetching {
     /// Returns false if the response must be dropped.
     ///
     /// A record is appended only when the start of its epoch, and of all earlier epochs, is durable in the write-ahead
-    /// log (rule R8). An epoch without records is stored nowhere else. So after a crash, a replica could otherwise have
-    /// the later records but lack such an epoch. If it became the leader, it would make its followers drop that epoch
-    /// too. Their logs would then look older than they are, and they could vote for a candidate that lacks committed
-    /// records (rule R1).
+    /// log (rule R8). The reason is that an epoch without records is stored only there.
+    ///
+    /// Without this order, a crash could leave a replica with the later records but without such an epoch. If that
+    /// replica became the leader, it would make its followers drop the epoch too. Their logs would then look older than
+    /// they are, and they could vote for a candidate that lacks committed records (rule R1).
     pub(crate) fn take_records(&mut self, response: &mut FetchResponse, records: Bytes, state: &State) -> bool {
         let FetchBody::Records { markers, spans, .. } = &mut response.body else { return true };
         if !records.is_empty() && state.lifecycle.phase() != Phase::Running {
@@ -60,7 +61,8 @@ impl Fetching {
         self.records = None;
     }
 
-    /// Appends the fetched records below `upto`. Returns the event for Raft, along with `Err` if the log has failed.
+    /// Appends the fetched records below `upto`. Returns the event for Raft: `Appended`, or `AppendRefused` if no
+    /// record was appended. The second value is `Err` if the log has failed.
     pub(crate) fn append(
         &mut self,
         now: Now,

@@ -31,8 +31,9 @@ pub(crate) struct Fitness {
     leaves: bool,
     /// Whether a part of the process hangs, as the host reports.
     process_hangs: bool,
-    /// Set while this replica has a corrupt log or a full disk and no other replica leads. The flag is true if this
-    /// replica leads, and false if nobody does. The time is when that situation began.
+    /// Set while this replica has a corrupt log or a full disk, and no other replica leads.
+    ///
+    /// The `bool` is true if this replica leads, and false if nobody does. The `Instant` is when that situation began.
     alone_since: Option<(bool, Instant)>,
     /// When this leader next tries to transfer leadership, if it should no longer lead.
     hand_over_at: Option<Instant>,
@@ -122,8 +123,8 @@ impl Fitness {
 
     /// Returns the event that marks a stopping replica as unfit.
     ///
-    /// Otherwise votes that arrive late could elect it, although it no longer serves requests. Returns `None` if the
-    /// replica is already unfit, is the only voter, or leads.
+    /// Without that mark, votes that arrive late could elect the replica, although it no longer serves requests.
+    /// Returns `None` if the replica is already unfit, is the only voter, or leads.
     pub(crate) fn stand_back(&mut self, state: &State) -> Option<Event> {
         if self.is_unfit || state.is_alone() || state.is_elected() {
             return None;

@@ -1,10 +1,10 @@
 //! Lets an operator force a new configuration after a majority of the voters is permanently lost (rule R15). The
 //! replica checks the request against its own state, and answers when the configuration is durable.
 //!
-//! The replica cannot verify that the other voters are lost, and trusts the operator on that. It checks that an
-//! ordinary election has had enough time, and that the request names every reachable data voter. So if the operator
-//! asks two brokers that reach each other, both force the same configuration. The broker with the more complete log
-//! then wins the election (`docs/internals/membership.md`).
+//! The replica cannot verify that the other voters are lost, and trusts the operator on that. It checks only that an
+//! ordinary election has had enough time, and that the request names every reachable data voter. Because of the second
+//! check, two brokers that reach each other cannot be forced into separate configurations. Of the named voters, the one
+//! with the most complete log wins the election (`docs/internals/membership.md`).
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::state::State;
 /// Tracks the pending request to force a configuration, and whether a new request would be allowed.
 #[derive(Debug, Default)]
 pub(crate) struct Force {
-    /// The token of the pending request, and the generation that is being persisted for it.
+    /// The token of the pending request, and the generation number of the forced configuration that is being persisted.
     asked: Option<(u64, u32)>,
     /// The time since which this replica has had no reachable leader.
     leaderless_since: Option<Instant>,
@@ -86,8 +86,8 @@ impl Force {
         Ok(Configuration { id, voters, learners: Vec::new() })
     }
 
-    /// Called when `configuration` takes effect. Answers the pending request if this is the configuration that it
-    /// forced, or one of a later generation.
+    /// Called when `configuration` takes effect. Answers the pending request if `configuration` has the generation that
+    /// the request forced, or a later generation.
     pub(crate) fn configured(&mut self, configuration: &Configuration, state: &State, out: &mut Vec<ReplicaEffect>) {
         let generation = configuration.id.generation;
         let Some((token, _)) = self.asked.take_if(|(_, asked)| generation >= *asked) else { return };

@@ -21,7 +21,7 @@ pub struct HardState {
     pub epoch: LeaderEpoch,
     /// The candidate that the replica voted for in `epoch`.
     pub voted_for: Option<ReplicaKey>,
-    /// Whether there may be acknowledged records that were never flushed.
+    /// Whether the replica may have acknowledged records without flushing them.
     pub volatile: bool,
     /// Whether the replica may have lost acknowledged records and has yet to refetch them.
     pub recovering: bool,
@@ -31,8 +31,8 @@ pub struct HardState {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The log start offset that was written last.
     pub log_start: Offset,
-    /// For a witness, which has no log: the log end offset that it has acknowledged. It uses this offset when it
-    /// compares its position with a candidate's.
+    /// For a witness (a voter without a log): the log end offset that it has acknowledged. In an election, the witness
+    /// compares this offset with the end of the candidate's log.
     pub witness_end: Option<Offset>,
 }
 

@@ -16,7 +16,7 @@ pub enum JobResult {
     Prepared(Prepared),
     /// A sealed segment was checked, repaired, or read for another replica's repair.
     Upkeep(UpkeepResult),
-    /// The log was truncated, or the truncation has failed.
+    /// A truncation of the log has ended, successfully or not.
     Truncated(TruncationDone),
     /// Records for a follower were read into the page cache.
     Warmed {

@@ -37,8 +37,10 @@ pub(crate) fn publish(state: &State) -> Change {
     Change { has_changed: view.changes() != changes, led, leads }
 }
 
-/// Returns the event that makes a stopping leader transfer leadership, or resign if it has no successor. A sole voter
-/// gets `None` and keeps leading. Called repeatedly during shutdown, since a second voter may still join.
+/// Returns the event that makes a stopping leader transfer leadership, or resign if it has no successor.
+///
+/// A sole voter gets `None` and keeps leading. This is called repeatedly during shutdown, since a sole voter must still
+/// hand over if a second voter joins meanwhile.
 pub(crate) fn hand_over(state: &State) -> Option<Event> {
     let leads = state.is_elected() && !state.is_alone() && state.log.is_intact();
     let may = leads && state.raft.admission() != Err(Refusal::Transferring);

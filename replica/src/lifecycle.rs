@@ -6,7 +6,7 @@ use millrace_raft::Raft;
 /// The phase of a replica's life.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// The log is open, and no request is served.
+    /// The log is open, but the replica has not started yet.
     Opened,
     /// The replica takes part in the consensus.
     Running,
@@ -14,8 +14,8 @@ pub(crate) enum Phase {
     Failed,
     /// Calls are refused. The log is being flushed.
     Stopping,
-    /// Like `Stopping`, but the log is flushed. The write-ahead log's volatile flag, which says that acknowledged
-    /// records may be unflushed, is being cleared.
+    /// Follows `Stopping` once the log is flushed. The replica now clears the volatile flag in the write-ahead log,
+    /// which says that acknowledged records may be unflushed.
     Closing,
     /// The replica has stopped.
     Stopped,

@@ -97,8 +97,8 @@ impl LogWriter {
         // watermark at once, while the log still has the old records. Publishing it would expose those records to
         // readers.
         //
-        // At all other times, the published high watermark must not fall. Only a truncation lowers it, by removing
-        // uncommitted records that no leader has served.
+        // At all other times, the published high watermark must not fall. Only a truncation may lower it. The records
+        // that a truncation removes are uncommitted, and no leader has served them.
         let known = self.high_watermark();
         let to = if self.is_truncating() { high_watermark.min(known) } else { high_watermark.max(known) };
         self.view.log.set_high_watermark(to.min(self.log.log_end()));
@@ -199,8 +199,8 @@ impl LogWriter {
         !self.flushing.is_running() && !self.truncating.is_running() && self.writes.is_empty()
     }
 
-    /// Fails if a write has failed earlier (the log is poisoned). That may have been this log's own write, or a write
-    /// that it shared with another log.
+    /// Fails if the log is poisoned by an earlier failed write. The failed write may have been for this log alone, or
+    /// shared with another log.
     pub(crate) fn check_writable(&self) -> Result<(), LogFailed> {
         if self.log.is_poisoned() { Err(LogFailed) } else { Ok(()) }
     }

@@ -22,8 +22,8 @@ const RETRY: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Members {
     target: TargetVoters,
-    /// The id of the configuration that was current when the leader last attempted a change. While it is still current,
-    /// the next attempt waits for `retry_at`.
+    /// The id of the configuration at the leader's last attempt to change the members. If the configuration has not
+    /// changed since, the next attempt waits until `retry_at`.
     tried: Option<ConfigurationId>,
     /// When to retry the membership change.
     retry_at: Instant,
@@ -129,7 +129,8 @@ impl Members {
             return Step::Take(Change::RemoveLearner(stray));
         }
         if let Some(becomes) = self.data().find(|voter| members.is_witness(voter.key)) {
-            // A witness that becomes a data replica starts with an empty log, so it must be removed as a voter first.
+            // The target turns the witness (a voter without records) into a data replica. That replica starts with an
+            // empty log and must catch up as a learner, so remove the witness from the voters first.
             return Step::Take(Change::RemoveVoter(becomes.key));
         }
         let mut leaving: Vec<Voter> =
@@ -141,10 +142,10 @@ impl Members {
         }
         let leaving_data = || leaving.iter().copied().filter(|voter| voter.role == VoterRole::Data);
         if members.data_voters().count() > self.data().count() && leaving_data().next().is_some() {
-            // Avoid being left with one data replica and a witness. A majority would need both, and after a power loss
-            // the witness may be ahead of the replica and deny it its vote. So remove the witness before going from two
-            // data replicas to one. If one of the two is unreachable, remove a data replica first anyway: without the
-            // witness, no majority would be reachable.
+            // Avoid being left with one data replica and a witness (a voter without records). An election would need
+            // both votes, and after a power loss the witness may be ahead of the replica and refuse to vote for it. So
+            // remove the witness before going from two data replicas to one. The exception is when one of the two is
+            // unreachable: the witness is then needed for a majority, so a data replica goes first.
             let witness = leaving.iter().find(|voter| voter.role == VoterRole::Witness);
             let last_two = members.data_voters().count() == 2 && members.data_voters().all(is_reachable);
             return match witness.filter(|_| last_two) {
@@ -153,8 +154,8 @@ impl Members {
             };
         }
         let missing = || self.data().filter(|voter| !members.is_data_voter(voter.key)).map(|voter| voter.key);
-        // Add a learner only while no reachable learner is catching up. An unreachable learner does not prevent adding
-        // a reachable one.
+        // Let only one learner catch up at a time. If the existing learners are all unreachable, a reachable replica
+        // may be added beside them.
         if !members.learners.iter().any(|key| is_reachable(*key)) {
             let absent = || missing().filter(|key| !members.learners.contains(key));
             let first = || absent().next().filter(|_| members.learners.is_empty());
@@ -178,7 +179,8 @@ impl Members {
         members.learners.iter().copied().find(|learner| !is_meant(learner))
     }
 
-    /// Returns the witness to add. A new witness is added only after the old one has been removed.
+    /// Returns the witness (a voter without records) to add. A new witness is added only after the old one has been
+    /// removed.
     #[mutation(TwoWitnesses => self.missing_witness(members))]
     fn next_witness(&self, members: &Configuration, leaving: &[Voter]) -> Option<Voter> {
         self.missing_witness(members).filter(|_| leaving.is_empty())
@@ -200,8 +202,9 @@ impl Members {
     /// in the target.
     ///
     /// A voter whose directory was replaced is removed before the promotion, since it never votes again and only
-    /// enlarges the majority. A voter that is merely unreachable may return with all its records. It is removed after
-    /// the promotion: removing it first could leave two voters, and those could not survive the loss of a disk.
+    /// enlarges the majority. A voter that is merely unreachable may return with all its records. Such a voter is
+    /// removed after the promotion. Removing it first could leave only two voters, and two voters lose their majority
+    /// if one disk fails.
     fn promote(&self, key: ReplicaKey, leaving: &[Voter], known: &Known<'_>) -> Change {
         match self.goes_before(key, leaving, known) {
             Some(voter) => Change::RemoveVoter(voter.key),

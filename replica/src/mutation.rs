@@ -33,7 +33,7 @@ pub enum Mutation {
     LeadUncommittable,
     /// A truncation cancels the repair of a segment even if corrupt records remain below the truncation point.
     ForgetCorruptionAtTruncation,
-    /// A follower reports a deletion before it is durable.
+    /// A follower reports a raised log start offset to the leader before that offset is durable.
     DeleteBeforeDurable,
     /// A learner that is not in the target assignment is never removed.
     KeepStrayLearner,
@@ -45,7 +45,7 @@ pub enum Mutation {
     UnreachableFirst,
     /// A new witness is added before the old one is removed.
     TwoWitnesses,
-    /// A witness forgets its log end offset when it restarts.
+    /// A witness (a voter that stores only epochs and offsets) forgets its log end offset when it restarts.
     ForgetWitnessEnd,
     /// A witness sends messages before its hard state is durable.
     WitnessBeforeDurable,

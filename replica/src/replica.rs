@@ -108,7 +108,7 @@ impl Replica {
         }
     }
 
-    /// The view that other threads read. The host adds it to the broker's directory of partitions before it delivers
+    /// The view that other threads read. The host registers it in the broker's table of partitions before it delivers
     /// [`ReplicaEvent::Start`].
     #[must_use]
     pub fn view(&self) -> Arc<PartitionView> {

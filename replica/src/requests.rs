@@ -32,8 +32,10 @@ use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::state::State;
 
-/// How long a request may wait for the local disk, even if the client's timeout is shorter. That timeout bounds only
-/// the wait for other replicas. Timing out earlier would make the client resend records that the log already has.
+/// How long a request may wait for the local disk, even if the client's timeout is shorter.
+///
+/// The client's timeout limits only the wait for other replicas. If it also limited the wait for the local disk, the
+/// client would resend records that the log already has.
 const FLUSH_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The follow-up that the replica must perform after a request.
@@ -95,8 +97,8 @@ impl Requests {
                 return self.produce(now, from, (batches, acks, deadline), state, out);
             }
             (PartitionOp::DeleteRecords { before, deadline }, Phase::Opened | Phase::Running) => {
-                // A sole replica waits only for its own disk, so it allows at least `FLUSH_PATIENCE` even if the
-                // client's timeout is shorter. Produces do the same.
+                // On a sole replica, the request waits only for the local disk. So it may wait for at least
+                // `FLUSH_PATIENCE`, even if the client's timeout is shorter. The same holds for a produce.
                 let deadline =
                     if state.is_alone() { deadline.max(now.instant.after(FLUSH_PATIENCE)) } else { deadline };
                 self.deletions.delete(from, (before, deadline), state, out);

@@ -24,7 +24,7 @@ pub struct Room {
 
 #[derive(Debug, Default)]
 struct Queued {
-    /// Bytes that replicas have sent and that have not reached a session's queue yet.
+    /// Bytes on their way from this broker's replicas to the send queues of the sessions.
     leaving: AtomicUsize,
     /// Bytes in the send queues of the sessions.
     queued: AtomicUsize,

@@ -136,8 +136,9 @@ impl Serving {
         };
         let (records, end) = upkeep.intact_part(from, (records, end), state.log.stored());
         if end == from && upkeep.is_corrupt() {
-            // No intact record could be read, so leave the fetch unanswered. The follower retries after each
-            // `BeginEpoch` from this leader (rule R17), until the records are repaired or another replica leads.
+            // No intact record could be read, so leave the fetch unanswered. The follower fetches again each time this
+            // leader repeats `BeginEpoch` (rule R17). That goes on until the records are repaired or another replica
+            // leads.
             return;
         }
         let Response { to, mut response, .. } = response;

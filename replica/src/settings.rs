@@ -11,8 +11,8 @@ use millrace_storage::LogConfig;
 /// The largest record batch that any topic accepts, regardless of its settings. A larger one could not be replicated.
 pub const MAX_BATCH: usize = 100 << 20;
 
-/// Builds a log's settings from the topic's settings and this broker's config, which is part of the cluster metadata
-/// `image`.
+/// Builds a log's settings from the topic's settings and this broker's config. `image` is the cluster metadata, and
+/// includes that config.
 ///
 /// The broker-wide limit on open segments is left at its default, for the host to fill in.
 #[must_use]

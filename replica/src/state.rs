@@ -40,7 +40,7 @@ impl State {
         self.raft.role() == RoleKind::Leader
     }
 
-    /// Whether the leadership of this replica is published: it takes writes.
+    /// Whether this replica has published itself as the leader in `view`. Only then does it accept writes.
     pub(crate) fn leads(&self) -> bool {
         self.view.leader_epoch().is_some()
     }

@@ -32,8 +32,8 @@ const MAX_REPAIRS: usize = 64;
 pub(crate) struct Upkeep {
     /// When the next scrub step is due, or `NEVER` if none is scheduled.
     scrub_due: Instant,
-    /// Logs take turns at the scrub, the background search for corruption. This holds the steps that remain in this
-    /// log's turn.
+    /// The scrub steps that this log may still run before it is another log's turn. The scrub is the background search
+    /// for corruption, and all logs take turns at it.
     scrub_turn: Option<ScrubTurn>,
     /// Whether a check or repair job has been submitted to the storage threads and is not done yet.
     is_busy: bool,
@@ -76,8 +76,8 @@ impl Upkeep {
 
     /// Whether corrupt records have stayed uncommitted for too long.
     ///
-    /// `led` is when this replica became the leader. If the leader had the only copy of those records, the followers
-    /// cannot fetch past them and nothing more can commit.
+    /// That happens if the leader had the only copy of those records: the followers cannot fetch past them, so nothing
+    /// more can commit. `led` is when this replica became the leader.
     pub(crate) fn blocks_commit(&self, now: Instant, led: Instant, high_watermark: Offset) -> bool {
         self.repairs.iter().any(|repair| repair.stays_uncommitted(now, led, high_watermark))
     }

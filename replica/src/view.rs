@@ -106,8 +106,8 @@ impl PartitionView {
         self.leadership().epoch
     }
 
-    /// A number that grows with each change of the leader or of the in-sync replicas. Hosts compare it to know when to
-    /// update the table of leaders.
+    /// A number that grows with each change of the leader or of the in-sync replicas. A host remembers the last value,
+    /// and updates its table of leaders when the value differs.
     #[must_use]
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
@@ -151,8 +151,10 @@ impl PartitionView {
         self.readable_end.load(Ordering::Acquire)
     }
 
-    /// Whether `end` lies beyond the readable part of the log, or exactly where corrupt records begin. If so, `end`
-    /// must not be reported as the end of the log: a consumer would mistake the gap for a truncation, and rewind.
+    /// Whether the offset `end` lies beyond the readable part of the log, or exactly where corrupt records begin.
+    ///
+    /// If so, `end` must not be reported to clients as the end of the log. A consumer would take the missing records
+    /// for a truncation, and rewind.
     #[must_use]
     pub fn hides(&self, end: Offset) -> bool {
         let readable = self.readable_end();
@@ -223,7 +225,8 @@ impl PartitionView {
         self.reports_latest.store(reports, Ordering::Release);
     }
 
-    /// Publishes the offset below which every other replica is known to hold the records.
+    /// Publishes the lowest offset that this leader's followers have acknowledged, or `None` if no follower has
+    /// reported.
     pub fn set_held_by_all(&self, upto: Option<Offset>) {
         self.held_by_all.store(upto.unwrap_or(Offset::MAX), Ordering::Relaxed);
     }

@@ -63,9 +63,9 @@ impl State {
     /// Whether the next epoch is still in the range of epochs reserved for the generation of this replica's
     /// configuration.
     ///
-    /// If not, an operator has forced a newer configuration, and this replica has seen one of its epochs but not the
-    /// configuration itself. The replica starts no election until the configuration arrives, since the new voters might
-    /// elect another leader in the same epoch (rule R15).
+    /// An epoch beyond that range means that an operator has forced a newer configuration, which this replica has not
+    /// received yet. The replica starts no election until that configuration arrives. Otherwise the old and the new
+    /// voters could each elect a leader in the same epoch (rule R15).
     #[mutation(MeetForcedEpochs => true)]
     pub(crate) fn has_epochs_left(&self) -> bool {
         let next_generation = self.configuration().id.generation.saturating_add(1);

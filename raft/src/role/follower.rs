@@ -24,7 +24,8 @@ pub(crate) struct Follower {
     /// If this replica may have lost acknowledged records: the offset up to which its log must be durable before it
     /// counts as recovered (rule R12).
     recover_to: Option<Offset>,
-    /// Whether this incarnation of the replica took part in a unanimous election of the leader (rule R13).
+    /// Whether the leader won an unclean recovery (a unanimous election) in which this replica voted, and this replica
+    /// has not restarted since (rule R13).
     is_elector: bool,
 }
 
@@ -59,8 +60,9 @@ impl Follower {
 
     /// Called when a fetch response arrives; allows the next fetch.
     ///
-    /// The exception is a replica that is being converted to or from a witness. The leader answers its fetches at once,
-    /// so it would fetch in a busy loop. Such a replica fetches again when the leader repeats `BeginEpoch`.
+    /// The exception is a replica that is being converted to or from a witness (a voter without records). The leader
+    /// answers every fetch of such a replica at once, so fetching again would cause a busy loop. That replica instead
+    /// waits until the leader repeats `BeginEpoch`.
     pub(crate) fn answered(&mut self, state: &State) {
         self.is_waiting = state.is_being_replaced();
     }
@@ -109,8 +111,8 @@ impl Follower {
 
     /// Whether this replica voted in the unanimous election of `epoch` and durably holds that epoch's start marker.
     ///
-    /// If so, the replica has nothing left to recover: the election gave up all records that the leader lacks (rule
-    /// R13).
+    /// Such an election is an unclean recovery: it accepts the loss of all records that the winner lacks. So this
+    /// replica has nothing left to recover (rule R13).
     #[mutation(UnanimousRecoversNone => false)]
     fn has_recovered_by_election(&self, held: Acknowledged, epoch: LeaderEpoch) -> bool {
         self.is_elector && held.epoch == epoch
@@ -127,8 +129,10 @@ fn recovery_target(response: &FetchResponse) -> Option<Offset> {
     response.commit
 }
 
-/// Builds the next fetch request. A replica that is being converted to or from a witness omits its configuration id.
-/// Otherwise the leader would assume that the replica already runs in its new role.
+/// Builds the next fetch request.
+///
+/// A replica that is being converted to or from a witness (a voter without records) omits its configuration id. If it
+/// reported the id, the leader would assume that the conversion is already done.
 pub(crate) fn fetch_request(state: &State) -> FetchRequest {
     let is_known = !state.is_being_replaced();
     FetchRequest {

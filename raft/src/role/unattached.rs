@@ -70,8 +70,10 @@ impl Unattached {
     }
 }
 
-/// Sends a pre-vote request to the preferred leader of a new partition, so that it repeats its own request for votes.
-/// Its first request was lost if it arrived before this replica was created.
+/// Prompts the preferred leader of a new partition to ask this replica for its vote again, by sending it a pre-vote
+/// request.
+///
+/// The preferred leader's first request may have arrived before this replica was created, and was then lost.
 fn call_first_to_lead(state: &State, out: &mut Vec<Effect>) {
     if let Some(first) = state.first_to_lead().filter(|first| state.is_reachable(*first)) {
         state.send(first, Message::Vote(state.vote_request(true, None)), out);

@@ -69,8 +69,8 @@ impl Votes {
         if denied > voters - majority { Outcome::Lost } else { Outcome::Open }
     }
 
-    /// Whether a majority of the voters, including the candidate, has granted its vote and has intact logs (is not
-    /// recovering).
+    /// Whether a majority of the voters has granted its vote, counting only voters that cannot have lost records (are
+    /// not recovering). The candidate must be one of them.
     ///
     /// An ordinary election requires this, so that the leader holds all committed records and can commit its epoch
     /// (rule R13).
@@ -84,8 +84,8 @@ impl Votes {
 
     /// Whether every data voter has granted its vote, as required when too many voters may have lost records.
     ///
-    /// The witness's vote is not needed. It stores only offsets, and may remember some whose records every data replica
-    /// has lost. It would then deny its vote to every candidate (rule R13).
+    /// The vote of the witness is not needed. A witness stores offsets but no records, so it may remember an offset
+    /// whose records every data replica has lost. It would then deny its vote to every candidate (rule R13).
     #[mutation(UnanimousAsksWitness => false)]
     fn has_all_data_voters(&self, state: &State) -> bool {
         state.configuration().data_voters().all(|key| self.is_granted_by(key))

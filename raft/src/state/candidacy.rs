@@ -33,7 +33,8 @@ impl State {
     /// Whether an election may give up acknowledged records when too few voters have intact logs (rule R13).
     ///
     /// The `Manual` strategy forbids that, except in the first election after an operator has forced a configuration.
-    /// Such a configuration has epoch 0 until a leader stamps it with its own epoch.
+    /// That election is recognized by epoch 0 in the configuration's id: the first leader replaces the 0 with its own
+    /// epoch.
     #[mutation(AskNoOperator => true)]
     pub(crate) fn may_give_up_records(&self) -> bool {
         let id = self.configuration().id;
@@ -120,8 +121,8 @@ impl State {
 
     /// Returns a random delay below `limit` to add to the pause after a vote.
     ///
-    /// Without it, voters would become candidates at the same time. They would then split the votes again and again if
-    /// the election needs all votes (rule R13), or if the number of voters is even.
+    /// Without this delay, the voters would all become candidates at the same time. That can split the votes again and
+    /// again, if the number of voters is even or an unclean recovery needs all votes (rule R13).
     #[mutation(WaitAlike => Duration::ZERO)]
     fn spread_after_vote(&mut self, limit: Duration) -> Duration {
         self.random.delay_below(limit)

@@ -59,8 +59,9 @@ impl ElectionState {
 
     /// The election timeout. It starts at `base` and doubles after each election without a winner.
     ///
-    /// The backoff has two reasons. An election that needs all votes fails as soon as a second candidate appears (rule
-    /// R13). And on a slow disk, persisting a vote may take longer than `base` (rule R16).
+    /// The backoff has two reasons. First, an unclean recovery needs all votes, so it fails if a second voter times out
+    /// and becomes a candidate (rule R13). Second, on a slow disk, persisting a vote may take longer than `base` (rule
+    /// R16).
     pub(crate) fn timeout(&self, base: Duration) -> Duration {
         base.saturating_mul(1 << self.lost_elections().min(LOST_ELECTIONS_MAX)).min(base.max(TIMEOUT_MAX))
     }

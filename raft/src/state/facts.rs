@@ -67,11 +67,12 @@ impl State {
         key == self.me.key || self.sessions.is_up(key)
     }
 
-    /// Whether the configuration lists this witness as a data replica, or this data replica as a witness.
+    /// Whether this replica runs as a witness (a voter without records) but the configuration lists it as a data
+    /// replica, or the other way round.
     ///
-    /// The broker will then replace this replica by one of the other kind, with the same key. The leader must not
-    /// credit one with the acknowledgements of the other (rule R15). A witness holds no records, and a new witness does
-    /// not know which records the data replica held.
+    /// The broker will then replace this replica by one of the other kind, with the same key. The leader must not count
+    /// the old replica's acknowledgements for the new one (rule R15). A new data replica lacks the records that the
+    /// witness acknowledged, and a new witness lacks the offsets that the data replica acknowledged.
     #[mutation(LearnAsWitness => false)]
     pub(crate) fn is_being_replaced(&self) -> bool {
         let configuration = self.configuration();

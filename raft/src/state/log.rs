@@ -116,14 +116,15 @@ impl Log {
 
     /// Whether unflushed records may be acknowledged.
     ///
-    /// The topic must allow it. The volatile flag must also be durable in the write-ahead log, since it tells a restart
-    /// after a crash that such records may be lost (rule R3).
+    /// The topic must allow it, and the volatile flag must be durable in the write-ahead log. After a crash, that flag
+    /// is how the replica knows that it may have lost acknowledged records (rule R3).
     #[mutation(CountBeforeFlush => true)]
     fn counts_unflushed(&self, mode: FlushMode) -> bool {
         mode == FlushMode::PageCache && self.volatile == Volatile::Set
     }
 
-    /// Returns the new value of the volatile flag if `mode` requires a change. See [`Volatile::follow`].
+    /// Returns the new value of the volatile flag ("acknowledged records may be unflushed") if `mode` requires a
+    /// change. See [`Volatile::follow`].
     pub(crate) fn follow_flush_mode(&mut self, mode: FlushMode) -> Option<bool> {
         self.volatile.follow(mode, self.flushed == self.end)
     }

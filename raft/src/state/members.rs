@@ -37,7 +37,8 @@ impl Members {
         is_newer
     }
 
-    /// Returns a copy of the current configuration stamped with a new leader's `epoch`, and marks the copy as pending.
+    /// Returns a copy of the current configuration whose id has the new leader's `epoch`, and marks the copy as
+    /// pending.
     pub(crate) fn take_over(&mut self, epoch: LeaderEpoch) -> Configuration {
         let mut next = self.current.clone();
         next.id.epoch = epoch;

@@ -17,7 +17,7 @@ pub struct Restored {
     pub voted_for: Option<ReplicaKey>,
     /// The configuration. Its voter list is empty if the replica does not know the configuration yet.
     pub configuration: Configuration,
-    /// Whether the replica is a witness, which has no log.
+    /// Whether the replica is a witness: a voter that stores epochs and offsets, but has no log.
     pub witness: bool,
     /// The log start offset.
     pub log_start: Offset,
@@ -30,7 +30,7 @@ pub struct Restored {
     pub epochs: Vec<EpochStart>,
     /// The last persisted high watermark. It is only a hint, and may be out of date.
     pub high_watermark: Offset,
-    /// Whether records may have been acknowledged that were never flushed.
+    /// Whether the replica may have acknowledged records without flushing them.
     pub volatile: bool,
     /// Whether acknowledged records may have been lost, as detected at this start or an earlier one (rule R11).
     pub recovering: bool,

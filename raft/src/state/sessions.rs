@@ -13,7 +13,7 @@ pub(crate) enum Fence {
     Stale,
     /// The incarnation that is already known.
     Known,
-    /// The first incarnation that is seen of this replica.
+    /// No incarnation of this replica has been seen before.
     First,
     /// A newer incarnation than the known one: the process has restarted.
     Newer,

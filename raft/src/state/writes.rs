@@ -26,7 +26,7 @@ pub(crate) enum Continuation {
     Truncate,
     /// Apply the volatile flag: whether records may be acknowledged from the page cache.
     Volatile(bool),
-    /// Mark the witness's log end as durable up to this offset.
+    /// On a witness (a voter that stores only offsets): mark this log end offset as durable.
     WitnessEnd(Offset),
 }
 

@@ -143,7 +143,8 @@ impl World {
                 Change::RemoveLearner(key)
             }
         } else if configuration.voter(key).is_some() {
-            // Keep at least two voters in page cache mode, where a power loss may destroy one copy of a record.
+            // Keep at least two voters in page cache mode. A power loss may destroy one copy of a record, so a second
+            // copy must exist.
             let fewest = if self.plan.settings.flush == millrace_raft::FlushMode::PageCache { 2 } else { 1 };
             if configuration.voters.len() <= fewest {
                 return;
@@ -198,7 +199,8 @@ impl World {
         }
     }
 
-    /// Sends replica `at` a hint that names the leader of a random epoch, which may be long over.
+    /// Tells replica `at` which replica led a random epoch, as another broker's hint would. That epoch may be long
+    /// over.
     fn hint(&mut self, at: usize) {
         let known: Vec<_> = self.ghost.leaders.iter().map(|(epoch, leader)| (*epoch, *leader)).collect();
         if !known.is_empty() {

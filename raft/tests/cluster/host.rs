@@ -29,12 +29,12 @@ pub(crate) struct Host {
     /// Whether the host dropped a fetch response because the start of an epoch was not durable yet. It fetches again
     /// once that write is done.
     pub(crate) refetch_after_write: bool,
-    /// Whether the page cache was lost and no restart has recorded that loss yet.
+    /// Whether the page cache was lost, and the write-ahead log does not yet record that the replica is recovering.
     pub(crate) unclean: bool,
     pub(crate) paused_until: u64,
     pub(crate) stalled: bool,
     timer: u64,
-    /// Set by scripts: whether WAL writes hang, and whether flushes hang.
+    /// Set by scripts. The first flag makes WAL writes hang, and the second makes flushes hang.
     pub(crate) held: (bool, bool),
     /// The newest incarnation of each replica that has contacted this process.
     pub(crate) incarnations: BTreeMap<ReplicaKey, u64>,
@@ -314,8 +314,8 @@ impl World {
         }
         host.flush = None;
         let upto = upto.min(host.log.end());
-        // The simulated write-ahead log learns of a flush only when the next one ends. So store the offset of the
-        // previous flush.
+        // In this simulation, the flushed offset in the write-ahead log lags one flush behind the disk. So store the
+        // offset of the previous flush.
         host.store.flushed = host.store.flushed.max(host.disk.flushed.min(upto));
         let log = host.log.clone();
         host.disk.flush(&log, upto);

@@ -160,7 +160,8 @@ fn seeds_notice_their_mutations() {
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
-/// Prints the effect of one mutation on its script, or on one seed: `MILLRACE_MUTATION=VoteTwice MILLRACE_SEEDS=7`.
+/// A debugging tool: prints the trace of the script or seed that detects one mutation. Select them with, for example,
+/// `MILLRACE_MUTATION=VoteTwice MILLRACE_SEEDS=7`.
 #[test]
 #[ignore = "a tool"]
 fn print_trace() {

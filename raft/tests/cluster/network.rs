@@ -62,8 +62,8 @@ impl World {
                     host.refetch_after_write = true;
                     return;
                 }
-                // Deliver only the records before the first epoch that is new to the follower. That epoch's marker must
-                // be durable before its records are appended (rule R8).
+                // If the response contains an epoch that is new to the follower, deliver only the records before that
+                // epoch. The start of an epoch must be durable before its records are appended (rule R8).
                 let latest = host.raft.iter().flat_map(Raft::epochs).last().map_or(0, |known| known.epoch);
                 let new = markers.iter().find(|marker| marker.epoch > latest).map_or(Offset::MAX, |new| new.start);
                 known = known.min(usize::try_from(new - response.position.offset).unwrap_or(0));
@@ -81,8 +81,8 @@ impl World {
         *newest = from.incarnation.max(*newest);
         let mut twin = self.hosts[at].raft.clone().filter(|_| is_fenced);
         self.step_as(at, Event::Receive(envelope), false, payload);
-        // If the message is stale, `twin` is a copy of the replica that did not receive it, and both must end up equal.
-        // Any step also handles expired timeouts, so give `twin` a timer event before comparing.
+        // A stale message must change nothing. `twin` is a copy of the replica that did not get it, so both must still
+        // be equal. Delivering the message has also handled expired timeouts, so `twin` gets a timer event first.
         twin.iter_mut().for_each(|twin| twin.step(Instant::from_micros(self.now), Event::Timer, &mut Vec::new()));
         if twin.is_some() && format!("{twin:?}") != format!("{:?}", self.hosts[at].raft) {
             self.violated("I18", format!("{} took a message of a fenced start of {}", self.hosts[at].key, from.key));

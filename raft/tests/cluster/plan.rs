@@ -19,7 +19,7 @@ pub(crate) enum Profile {
     Crashes,
     /// Acknowledgements from the page cache, and power losses.
     PageCache,
-    /// Two data replicas and a witness.
+    /// Two data replicas and a witness, which votes but stores no records.
     Witness,
     /// Members are added and removed.
     Members,
@@ -230,7 +230,7 @@ impl Plan {
         self.corruption = 0;
     }
 
-    /// A run without random choices, for scripts: everything takes one millisecond.
+    /// The options for a scripted run, without random faults. Every message, write and flush takes one millisecond.
     pub(crate) fn scripted(voters: usize) -> Self {
         let mut plan = Self::draw(0, Some(Profile::Calm));
         let settings = Settings { jitter: Duration::ZERO, ..Settings::default() };

@@ -86,8 +86,8 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Applies a WAL record. `at_start` is set for records written at startup. A truncation in such a record is not
-    /// pending, since log recovery has already carried it out.
+    /// Applies a WAL record. `at_start` is set for records written at startup. A truncation record written at startup
+    /// leaves nothing to do, since log recovery has already truncated the log.
     pub(crate) fn apply(&mut self, record: &Record, at_start: bool) {
         match record {
             Record::Vote { epoch, voted_for } => (self.epoch, self.voted_for) = (*epoch, *voted_for),

@@ -102,7 +102,8 @@ pub(crate) struct World {
     /// time lose records.
     pub(crate) lossy: Option<usize>,
     pub(crate) next_value: u64,
-    /// The active mutation. Both the Raft state machines and the hosts need it, since hosts enforce some of the rules.
+    /// The active mutation. The simulated hosts read it too, since some mutations break a rule that the host enforces,
+    /// not Raft.
     pub(crate) broken: Option<Mutation>,
 }
 

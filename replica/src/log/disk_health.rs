@@ -14,8 +14,9 @@ use super::LogWriter;
 
 /// How long a flush or write may be under way before the disk counts as hanging.
 pub(crate) const STALL: Duration = Duration::from_secs(3);
-/// The disk counts as full once appends have been failing for lack of space for this long. It stops counting as full
-/// this long after the last failure, provided that an append has succeeded since.
+/// The disk counts as full once appends have been failing for lack of space for this long.
+///
+/// The disk counts as having space again when the last failure is this long ago and an append has succeeded since.
 const FULL: Duration = Duration::from_secs(2);
 /// The initial backoff before a follower refetches after a failed append. It doubles with each consecutive failure.
 const REFETCH: Duration = Duration::from_millis(200);

@@ -2,9 +2,12 @@
 //! is fetched again from other replicas.
 //!
 //! This replica had acknowledged the lost records, so they may have been committed because of those acknowledgements.
-//! Before the log is truncated, the write-ahead log therefore records that the replica is recovering (rule R11). In the
-//! other order, a crash between the two steps would leave a short log with no sign that records are missing. Leaders no
-//! longer count the old acknowledgements, because those came from a process that has since restarted (rule R12).
+//! So the replica first records in the write-ahead log that it is recovering (rule R11), and only then truncates the
+//! log. In the other order, a crash between the two steps would leave a short log with no sign that records are
+//! missing.
+//!
+//! The old acknowledgements do no further harm: the replica has restarted since, and leaders ignore what it
+//! acknowledged before a restart (rule R12).
 
 use std::ops::Range;
 
@@ -78,8 +81,8 @@ impl LogWriter {
 
     /// Writes the log's epochs to the write-ahead log, if it lacks some that recovery found in the records.
     ///
-    /// Retention will delete those records one day. A leader must then still know the epoch of the last deleted record
-    /// (host duty 9 in `millrace_raft`).
+    /// A leader must know the epoch of the last deleted record (host duty 9 in `millrace_raft`). Once retention has
+    /// deleted the records, only the write-ahead log can supply that epoch.
     fn write_missing_epochs(&mut self, out: &mut Vec<ReplicaEffect>) {
         if !self.findings.lacks_epochs {
             return;
@@ -138,7 +141,8 @@ impl LogWriter {
 
     /// Truncates the log at the corruption, once the recovering flag and the truncation record are durable.
     ///
-    /// No completion record is written here: Raft's first write at startup records the truncation (rule R8).
+    /// Other truncations end with a WAL record that marks them as complete. This one needs none, since Raft's first
+    /// write at startup records the truncation (rule R8).
     pub(crate) fn truncate_to_corruption(&mut self) -> Result<(), LogFailed> {
         let Some(truncation) = self.truncating.take_planned() else {
             debug_assert!(false, "the truncation was planned");
@@ -155,7 +159,9 @@ impl LogWriter {
     }
 
     /// Logs and counts the outcome of a finished recovery: either the lost records were refetched, or no other replica
-    /// had them. The loss may date from an earlier start.
+    /// had them.
+    ///
+    /// The records may have been lost before the latest restart; only a log line is written then.
     pub(crate) fn recovered(&mut self) {
         let (partition, end) = (self.log.partition(), self.log.log_end());
         let Some(Lost { range, epoch, kept }) = self.findings.lost.take() else {

@@ -90,8 +90,10 @@ impl LogWriter {
         Ok((start, token))
     }
 
-    /// Applies the log start offset `start` once it is durable, and returns the offset to report to Raft. Returns
-    /// `None` if a running truncation defers the change, or if the log has since been truncated to below `start`.
+    /// Applies the log start offset `start`, which has just become durable.
+    ///
+    /// Returns the offset to report to Raft. Returns `None` if a running truncation defers the change, or if the log
+    /// has since been truncated to below `start`.
     pub(crate) fn raise_start(&mut self, now: Now, start: Offset) -> Option<Offset> {
         if self.truncating.is_running() {
             self.truncating.raise_start_later(start);

@@ -24,7 +24,7 @@ pub(super) enum Purpose {
     },
     /// The record that completes a truncation. The log ends at `end`.
     Truncated { end: Offset },
-    /// The record of a truncation at corrupt data, and the recovering flag.
+    /// The records that precede the truncation of a corrupt log: the recovering flag and the planned truncation.
     TruncateToCorruption,
     /// The epochs of the log that the write-ahead log lacked.
     Epochs,
@@ -76,7 +76,7 @@ impl Writes {
         out.extend(self.held.drain(..).map(|(token, records)| ReplicaEffect::WriteWal { token, records }));
     }
 
-    /// Drops the held writes after a disk failure, since nothing may be written after a failed write.
+    /// Drops the delayed writes in `held` after a disk failure, since nothing may be written after a failed write.
     pub(super) fn drop_held(&mut self) {
         for (token, _) in self.held.drain(..) {
             self.pending.remove(&token);
@@ -98,8 +98,10 @@ impl LogWriter {
         self.writes.write(records, purpose, false, out)
     }
 
-    /// Writes Raft's hard state to the write-ahead log. A truncation record is held until the running flush ends.
-    /// Otherwise that flush could later record a flushed offset above the truncation point.
+    /// Writes Raft's hard state to the write-ahead log.
+    ///
+    /// A truncation record is delayed until the running flush of the log ends. Otherwise that flush could later record
+    /// a flushed offset above the truncation point.
     ///
     /// `is_starting` is set for Raft's first write after startup. A truncation in that write is only recorded, since
     /// log recovery has already carried it out.

@@ -36,9 +36,9 @@ impl State {
         let (high_watermark, flushed) = (self.high_watermark(), log.flushed_offset());
         let is_running = self.lifecycle.is_running();
         let is_truncating = before.is_truncating || self.log.is_truncating();
-        // The high watermark may fall only if committed records are truncated. That can happen in two cases. An
-        // operator has forced a configuration. Or this replica is a learner, and has copied records that the only voter
-        // then lost with its page cache.
+        // The high watermark may fall only if committed records are truncated. That can happen in two cases. First,
+        // after an operator has forced a configuration. Second, on a learner that has copied records from a sole voter,
+        // if that voter then lost them with its page cache.
         let members = raft.configuration();
         let follows_sole_voter = !members.is_data_voter(raft.me().key) && members.data_voters().count() == 1;
         let may_fall = members.id.generation > 0 || follows_sole_voter;

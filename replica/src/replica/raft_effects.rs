@@ -108,8 +108,8 @@ impl Replica {
             serving::refuse_fetch(&envelope, out);
         }
         if !is_running || self.state.lifecycle.is_retired() {
-            // Drop the message. A retired replica is no longer a member and its log is about to be deleted, so it must
-            // not vote or acknowledge.
+            // Drop the message. A retired replica has been removed from the partition and its log is about to be
+            // deleted, so it must not vote or acknowledge.
             return;
         }
         let is_lost = match &mut envelope.message {

@@ -29,7 +29,8 @@ impl Replica {
         self.requests.advance(&self.state, out);
         self.requests.expire(now, out);
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
-            // Only a leader applies retention. A follower gets `None` here, and deletes what its leader has deleted.
+            // Only a leader applies retention. On a follower `deletable` is `None`: a follower deletes records only
+            // when its leader reports a higher log start offset.
             let deletable = self.state.raft.latest().filter(|_| self.state.leads());
             self.state.log.delete_old(now, deletable, out);
         }

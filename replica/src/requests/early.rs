@@ -21,8 +21,8 @@ pub(super) struct Early {
 }
 
 impl Early {
-    /// Queues a write, or returns `Err(from)` if the queue is full. A produce without a deadline gets `latest` as its
-    /// deadline.
+    /// Queues a write, or returns `Err(from)` if the queue is full. `from` is the caller. If a produce has no deadline
+    /// of its own, it expires at the time `latest`.
     pub(super) fn push(&mut self, from: ReplyTo, mut op: PartitionOp, latest: Instant) -> Result<(), ReplyTo> {
         if let PartitionOp::Produce { deadline: deadline @ Instant::NEVER, .. } = &mut op {
             *deadline = latest;

@@ -117,12 +117,12 @@ pub(super) fn key(at: usize) -> ReplicaKey {
 }
 
 impl Cluster {
-    /// Creates a cluster in which every broker is a data voter.
+    /// Creates a cluster in which every broker votes and stores records.
     pub fn new(seed: u64, brokers: usize, config: LogConfig, min_in_sync: usize) -> Self {
         Self::with_witness(seed, brokers, None, config, min_in_sync)
     }
 
-    /// Like `new`, but optionally makes one broker the witness.
+    /// Like `new`, but the broker at index `witness`, if given, votes without storing records.
     pub fn with_witness(
         seed: u64,
         brokers: usize,

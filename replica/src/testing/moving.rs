@@ -62,7 +62,7 @@ impl Cluster {
         }
     }
 
-    /// Removes the data of a retired replica.
+    /// Deletes the data of the replica on broker `at`, if that replica has left the partition and has stopped.
     pub(super) fn remove_retired(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let Some(replica) = node.replica.as_ref().filter(|replica| node.stopped && replica.is_retired()) else {

@@ -30,7 +30,7 @@ pub enum Work {
     Job(TopicPartition, DiskJob),
     /// Work that produces no completion event.
     Run(StorageJob),
-    /// Storage work of a component other than a replica. The test host stores it under this id.
+    /// Storage work of a component other than a replica. The test host keeps the work itself, and finds it by this id.
     Elsewhere(u64),
 }
 
@@ -156,7 +156,7 @@ impl Storage {
         ReplicaInstance { key: self.key, incarnation: self.wal.starts().current.incarnation }
     }
 
-    /// Removes a retired replica and keeps its vote, as a host does.
+    /// Deletes the data of a replica that has left the partition, but keeps its vote, as the real broker does.
     pub fn retire(&mut self, partition: TopicPartition, hard_state: &HardState) {
         while let Some(work) = self.work.pop_front() {
             self.finish(work);
@@ -200,9 +200,9 @@ impl Storage {
                 let (upto, epoch, result) = (work.upto, work.epoch, work.run());
                 let suspect = result.is_err() && !work.rewritten;
                 self.flushes += 1;
-                // Write the flushed offset to the WAL, as the real broker does after a flush. A later truncation or
-                // removal would make that offset wrong. Work runs in request order here, so this record always comes
-                // before those.
+                // Write the flushed offset to the WAL, as the real broker does after a flush. This record would be
+                // wrong if it came after the record of a later truncation or removal. That cannot happen here, since
+                // work runs in request order.
                 let tp = partition;
                 let flushed = result.is_ok().then_some(wal::Record::Flushed { tp, upto });
                 let note: Vec<_> = flushed.into_iter().chain(suspect.then_some(wal::Record::Suspect { tp })).collect();

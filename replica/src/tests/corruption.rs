@@ -235,8 +235,10 @@ fn records_that_no_replica_has_are_reported_as_lost() {
     assert!(snapshot.given_up[0] > 0, "{snapshot:?}");
 }
 
-/// Only the leader and one follower hold the last record. That follower's log is corrupted, and it crashes again right
-/// after truncating it. While the leader is down, the two followers must not elect a leader that lacks the record.
+/// Only the leader and one follower hold the last record.
+///
+/// That follower restarts with a corrupt log, truncates it, and at once crashes again. Now only the leader has the
+/// record, and the leader is down. The two followers must not elect a leader until it returns.
 fn two_of_three_hold_it() {
     let mut cluster = written(13, 10);
     let leader = cluster.leader().expect("a leader");

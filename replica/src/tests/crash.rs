@@ -201,7 +201,8 @@ impl History {
     }
 }
 
-/// Loses power, or fails a flush, while a topic acknowledges from the page cache.
+/// Simulates a power loss (if `kind` is `Power`) or a failed flush and a process crash (if it is `Process`), while a
+/// topic acknowledges from the page cache.
 ///
 /// Only a suffix of the log may be lost, and the write-ahead log must show that such a loss was possible. Returns the
 /// number of acknowledged records that were lost.

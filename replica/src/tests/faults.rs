@@ -19,7 +19,7 @@ struct Plan {
     of_all: u64,
     /// The percentage of random actions that are crashes.
     crashes: u64,
-    /// Whether the third broker is a witness. If so, one copy of a record is enough to acknowledge it.
+    /// Whether the third broker is a witness, which votes but stores no records. If so, `min.insync.replicas` is 1.
     witness: bool,
 }
 
@@ -153,8 +153,8 @@ impl History {
 
     /// Suspends all disk work before all brokers crash.
     ///
-    /// Writes in progress, such as an unflushed record or the epoch of an election, are then lost. That exposes a
-    /// replica that has acted on such a write before it was durable.
+    /// The crash then loses the writes in progress, such as an unflushed record or the epoch of an election. If a
+    /// replica has acted on such a write before it was durable, the test's checks fail.
     fn with_slow_disks(&mut self) {
         (0..3).for_each(|at| self.cluster.isolate(at, true));
         if self.cluster.dice.roll(2) == 0 {

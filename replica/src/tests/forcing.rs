@@ -73,8 +73,9 @@ fn the_survivor_leads_alone_and_a_voter_that_comes_back_follows_it() {
     assert_eq!(write(&mut cluster, "alone"), given_up);
     assert_eq!(force(&mut cluster, survivor, &[me]), Err(ForceRefusal::Led(me)));
 
-    // The two lost brokers return. They are a majority of their old configuration, and have an acknowledged record that
-    // the survivor lacks. They must still follow the survivor, and replace that record by the survivor's.
+    // The two lost brokers return. They are a majority of their old configuration, and hold the acknowledged record
+    // "given up", which the survivor lacks. They must still follow the survivor, and replace that record with the
+    // survivor's record "alone".
     lost.iter().for_each(|at| cluster.start(*at));
     cluster.update_sessions();
     cluster.move_to(&[0, 1, 2], 1);
@@ -104,8 +105,8 @@ fn a_reachable_voter_is_not_left_out_and_the_longest_log_leads() {
     wait_out(&mut cluster);
     let (me, other) = (broker(&cluster, stale), broker(&cluster, leader));
     assert_eq!(force(&mut cluster, stale, &[me]), Err(ForceRefusal::LeftOut(other)));
-    // Force both reachable brokers as voters. Although the request goes to `stale`, the longer log must win the
-    // election.
+    // Force both reachable brokers as voters. The request goes to `stale`, but the old leader has the longer log and
+    // must win the election.
     let voters = [me, other];
     let first = force(&mut cluster, stale, &voters).expect("forced");
     assert_eq!(first.log_end, last, "the log of the stale replica");

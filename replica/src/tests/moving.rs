@@ -51,8 +51,8 @@ impl Writer {
                     "{code:?}"
                 ),
                 Some(other) => panic!("{other:?}"),
-                // Give up on every eighth record if it has no answer yet. The replica that got it may have crashed, and
-                // then never answers.
+                // A replica that has crashed never answers. To avoid waiting for ever on such a request, the writer
+                // does not wait for every eighth record.
                 None if self.sent % 8 == 7 => {}
                 None => self.waiting = Some((token, value)),
             }
@@ -327,8 +327,8 @@ fn a_leader_that_retires_hands_over_first() {
 /// A replica is removed with its records, then added back as a learner under the same leader, without a process
 /// restart.
 ///
-/// Its earlier acknowledgements must not count. If `lost` is set, the leader's fetch responses to it are dropped for a
-/// while. It then holds no records, and must not become a voter.
+/// The leader must not count what the replica acknowledged before its removal. If `lost` is set, the leader's fetch
+/// responses to the replica are dropped for a while. The replica then holds no records, and must not become a voter.
 fn a_replica_comes_back(lost: bool) {
     let mut cluster = scene(9, 1);
     cluster.write("a");

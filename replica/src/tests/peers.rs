@@ -125,8 +125,8 @@ fn uncommitted_records_are_truncated() {
     assert_eq!(cluster.values(old), ["common", "new"]);
     cluster.write("more");
     cluster.run_until("agreement", Cluster::agree);
-    // The truncated records must not reappear after a power loss, even where their offsets follow on from the new end
-    // of the log.
+    // The truncated records must not reappear after a power loss. Some of them had the offsets right after the new log
+    // end, so recovery could mistake them for a valid continuation of the log.
     cluster.crash(old, CrashKind::Power);
     cluster.start(old);
     cluster.run_until("agreement", |cluster| cluster.view(old).leader().is_some() && cluster.agree());
@@ -404,8 +404,8 @@ fn a_follower_stops_while_records_come_without_a_pause() {
     let follower = (leader + 1) % 3;
     cluster.write("a");
     cluster.run_until("agreement", Cluster::agree);
-    // Run the follower's disk work one job at a time, so that new records arrive during every flush. The follower must
-    // still finish the stop that begins in round 20.
+    // Run the follower's disk work one job at a time, so that new records arrive during every flush. The follower is
+    // told to stop in round 20, and must finish stopping although records keep arriving.
     cluster.nodes[follower].hold = true;
     for n in 0..100 {
         if n == 20 {

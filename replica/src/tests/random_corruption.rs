@@ -1,5 +1,7 @@
-//! Randomized runs of three replicas with crashes, blocked links and corruption of flushed records. Only one replica,
-//! running or down, is corrupt at a time. At the end, all logs must be identical and hold every acknowledged record.
+//! Randomized runs of three replicas with crashes, blocked links and corruption of flushed records.
+//!
+//! Corruption may hit a running or a crashed replica, but only one replica is corrupt at a time. At the end, all logs
+//! must be identical and hold every acknowledged record.
 
 use std::collections::BTreeMap;
 
@@ -148,8 +150,8 @@ impl History {
         let mut warmed = 0;
         while from < end {
             match view.log.read(from, end, 1 << 20, true) {
-                // Load uncached records and retry. Stop after 100 tries, since records that were cut off a file never
-                // load.
+                // Load uncached records and retry. Stop after 100 tries: if the test has truncated the file, the
+                // missing records never load.
                 Ok(slice) if slice.cold.is_some() && warmed < 100 => {
                     warmed += 1;
                     slice.cold.into_iter().for_each(|job| job.run());

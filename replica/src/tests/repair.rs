@@ -254,8 +254,10 @@ fn a_segment_that_the_log_start_lies_in_is_repaired_from_there_on() {
     cluster.run_until("no corruption is left", is_healed);
 }
 
-/// An isolated leader has a corrupt record at the start of a segment. On rejoining, it truncates the end of that
-/// segment, and must not forget the corruption below the truncation point.
+/// An isolated leader has a corrupt record at the start of a segment.
+///
+/// When it rejoins as a follower, it truncates the end of that segment. The corrupt record remains in the log, and must
+/// still be repaired.
 fn corruption_below_a_truncation() {
     let (config, upkeep) = scrubbed();
     let mut cluster = written_with(30, 7, config);
@@ -293,7 +295,8 @@ fn corruption_below_a_truncation_is_repaired_too() {
     corruption_below_a_truncation();
 }
 
-/// Two replicas have lost different segments, and the third is behind. Together the two have all records.
+/// Two replicas have each lost a different segment, and the third is too far behind to have either. The two must repair
+/// each other, so that all three end up with every record.
 #[test]
 fn two_replicas_with_different_corrupt_records_repair_each_other() {
     for kind in [CrashKind::Process, CrashKind::Power] {

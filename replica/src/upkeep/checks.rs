@@ -23,8 +23,8 @@ pub(super) struct Check {
     /// The quarantined offsets, which are not served until they have been checked.
     hidden: Option<Range<Offset>>,
     cause: DetectedBy,
-    /// Set if this check revisits corruption that was already found and counted in the statistics: when it was first
-    /// found. `None` for a new suspicion.
+    /// When the corruption was first found, if the statistics have already counted it and this check only revisits it.
+    /// `None` for a new suspicion.
     counted_since: Option<Instant>,
 }
 
@@ -70,8 +70,8 @@ impl Upkeep {
             match state.log.check_from(check.at, check.next.as_ref(), now) {
                 SegmentCheck::Ready(job) => self.begin_check(job, Checking::Suspicious, out),
                 SegmentCheck::NotFlushed => {
-                    // The segment is sealed now, but can only be checked once it is flushed. Meanwhile, preallocate
-                    // space for the next appends.
+                    // `check_from` has sealed the segment if it was active. The segment can be checked only once it is
+                    // flushed. Meanwhile, preallocate space for the next appends.
                     return state.log.allocate_ahead(out);
                 }
                 SegmentCheck::Gone => self.drop_check(state.log.stored()),

@@ -1,6 +1,6 @@
 //! Repair: corrupt records are replaced by those of another replica.
 //!
-//! Only committed records are requested, and only those whose offset and epoch the log knows. Replicas that hold a
+//! A replica requests only committed records, and only if it still knows their offsets and epochs. Replicas that hold a
 //! record of the same offset and epoch hold the same bytes. So any replica may be asked, leader or not, and a late
 //! response does no harm.
 
@@ -37,9 +37,10 @@ pub(super) struct Repair {
     asked: Option<(u64, Instant)>,
     /// Records of a response that are not written yet.
     received: Option<Bytes>,
-    /// Whether the error that no replica has these records was logged already. It is logged once per repair.
+    /// Whether the error "no reachable replica has these corrupt records" has been logged. It is logged once per
+    /// repair.
     is_reported: bool,
-    /// The number of consecutive replicas that have failed to supply the records.
+    /// How many replicas in a row have been asked and have failed to supply the records.
     refusals: usize,
     /// The earliest time for the next repair request.
     again_at: Instant,

@@ -204,8 +204,8 @@ impl Core for Witness {
                 out.push(ReplicaEffect::Answer { to: from, answer });
             }
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
-            // Ignore peers once the witness has been removed from the partition. It is about to discard its log
-            // position, so it must not vote or acknowledge with that position.
+            // Ignore peers once the witness has been removed from the partition. Its stored epochs and log end offset
+            // are about to be deleted, so it must not use them to vote or acknowledge.
             ReplicaEvent::Peer { .. } if self.retired => {}
             ReplicaEvent::Peer { envelope, .. } => self.deliver(now, Event::Receive(*envelope), out),
             ReplicaEvent::SessionUp(peer) => self.deliver(now, Event::SessionUp(peer), out),

@@ -1,5 +1,5 @@
-//! Tests two replicas and a witness. While either replica is down, its peer acknowledges records alone, and those
-//! records must survive.
+//! Tests two data replicas and a witness, which votes but stores no records. While one data replica is down, the other
+//! acknowledges records alone. Those records must never be lost.
 
 use millrace_storage::{CrashKind, DiskError, LogConfig};
 

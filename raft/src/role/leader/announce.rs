@@ -34,8 +34,9 @@ impl Leader {
     }
 }
 
-/// Returns the time of the next `BeginEpoch` announcement: `planned` if set, otherwise one session timeout from now. No
-/// announcement is due while all reachable members have a pending fetch.
+/// Returns the time of the next `BeginEpoch` announcement: `planned` if set, otherwise one session timeout from now.
+///
+/// Returns `NEVER` if `has_absent` is false, meaning that every reachable member has a fetch pending at the leader.
 #[mutation(AnnounceOnce => Instant::NEVER)]
 fn next_announcement(now: Instant, planned: Instant, has_absent: bool, state: &State) -> Instant {
     match planned {

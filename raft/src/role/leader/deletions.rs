@@ -27,8 +27,8 @@ impl Leader {
     /// Returns the offset below which all in-sync replicas and a majority of the voters have durably deleted the
     /// records.
     ///
-    /// Any later leader hears from at least one voter of that majority, so it learns of the deletion before it reports
-    /// its latest offset to clients.
+    /// Any later leader reports its latest offset to clients only after a majority has fetched from it. At least one
+    /// voter of that majority has deleted the records, so the leader has learned of the deletion by then.
     pub(crate) fn deleted_everywhere(&self, state: &State) -> Offset {
         self.deleted_by_majority(state).min(self.deleted_by_in_sync(state))
     }

@@ -53,8 +53,9 @@ impl Leader {
     /// The answer to a fetch; `None` while the leader has no update for the follower.
     fn answer(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> Option<FetchResponse> {
         if !state.configuration().is_member(follower.key) {
-            // A non-member gets only the newer configuration, and no offsets. It may be a removed witness (a voter
-            // without records). Offsets could put it ahead of the data replicas, which is unsafe if it is added again.
+            // A non-member gets only the newer configuration, and no offsets. The non-member may be a removed witness
+            // (a voter without records), which would store the offsets. If it were added again, it could then be ahead
+            // of the data replicas and refuse to vote for them.
             let response = || self.response(follower, request, FetchBody::NotLeader, state).with_members_alone();
             return state.has_newer_members(request).then(response);
         }
@@ -100,10 +101,12 @@ impl Leader {
 
     /// Returns the offset up to which the log may be sent to replica `key`, or `None` if nothing may be sent yet.
     ///
-    /// A data replica gets the whole log. A witness, which votes but stores only offsets, has two limits (rule R14).
+    /// A data replica gets the whole log. A witness, which votes but stores only offsets, is sent an offset only when
+    /// two conditions hold (rule R14).
+    ///
     /// First, every in-sync replica, including the leader, must hold the offset durably, so that the witness can vote
-    /// for any of them. Second, enough data voters must hold the offset to form a majority with the witness. This keeps
-    /// the witness from remembering records that all other replicas may lack.
+    /// for any of them. Second, enough data voters must hold the offset to form a majority with the witness. Otherwise
+    /// the witness could remember records that no data replica has any more.
     #[mutation(WitnessAtOnce => Some(state.log.end()))]
     fn limit_for(&self, key: ReplicaKey, state: &State) -> Option<Offset> {
         let configuration = state.configuration();
@@ -183,15 +186,18 @@ fn reset(log: &Log) -> FetchBody {
 
 /// Whether the follower can truncate to `end` without going below its log start offset.
 ///
-/// It always can, except after an operator has forced a configuration. The new leader may then lack records that the
+/// This can be false only after an operator has forced a configuration. The new leader may then lack records that the
 /// follower has already committed and deleted (rule R15).
 #[mutation(TruncateBelowStart => true)]
 fn can_truncate(request: &FetchRequest, end: Offset) -> bool {
     end >= request.log_start
 }
 
-/// Returns the newest epoch whose start marker may be sent to a follower. `limit` is `None` for a witness that must not
-/// learn of the current epoch yet. Such a witness gets no earlier epochs either (rule R14).
+/// Returns the newest epoch whose start marker may be sent to a follower.
+///
+/// `limit` is the offset up to which the log may be sent to that follower. It is `None` for a witness (a voter without
+/// records) until the data replicas have acknowledged the current epoch. The result is then 0: the witness gets no
+/// epochs at all, not even earlier ones (rule R14).
 #[mutation(WitnessEarlierEpochs => state.epoch() - LeaderEpoch::from(limit.is_none()))]
 fn newest_epoch_for(limit: Option<Offset>, state: &State) -> LeaderEpoch {
     if limit.is_some() { state.epoch() } else { 0 }

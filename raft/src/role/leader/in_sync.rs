@@ -13,7 +13,8 @@ use super::progress::Progress;
 use crate::identity::ReplicaKey;
 use crate::state::State;
 
-/// The in-sync set. A new leader includes the live voters provisionally until they acknowledge its epoch.
+/// The in-sync set. A new leader starts with all reachable data voters as provisional members. Each becomes a full
+/// member by acknowledging the leader's epoch, or is removed after a timeout.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct InSync {
     full: BTreeSet<ReplicaKey>,
@@ -49,8 +50,9 @@ impl InSync {
 
     /// Notes that a learner has become a voter, and is expected to join the in-sync set with its next fetch.
     ///
-    /// The promotion can raise the number of copies that a record needs. Until that fetch, too few replicas would then
-    /// be in sync. Counting the expected voter lets a produce request wait instead of failing.
+    /// A record needs `min.insync.replicas` copies, capped at the number of data voters. So a promotion can raise the
+    /// number of copies needed before the new voter is in sync. Produce requests would then fail for lack of in-sync
+    /// replicas. The leader counts the expected voter, so that they wait instead.
     pub(super) fn expect(&mut self, key: ReplicaKey) {
         self.expected.insert(key, None);
     }
@@ -149,8 +151,9 @@ impl Leader {
         if self.in_sync.full.contains(&key) || !state.sessions.is_up(key) {
             return false;
         }
-        // A provisional member needs no offset check. It has counted as in sync since the epoch began, and its
-        // `matched` offset proves that it holds all records of earlier epochs.
+        // A provisional member needs no offset check, because the leader has counted it as in sync since the epoch
+        // began. It has a `matched` offset only if it has acknowledged the start of this epoch, so it holds all records
+        // of earlier epochs.
         let holds_enough =
             self.in_sync.provisional.contains(&key) || (self.reaches_witness(matched) && self.reaches_commit(matched));
         holds_enough && self.newcomers.knows_its_vote(key, progress.configuration())
@@ -158,15 +161,17 @@ impl Leader {
 
     /// Whether `matched` covers all committed records, which a replica needs to join the in-sync set.
     ///
-    /// The threshold is the commit offset. The high watermark may be far lower, because it may be unable to advance
-    /// until this replica joins.
+    /// This compares with the commit offset (held by a majority), not with the high watermark. The high watermark may
+    /// be far lower, because it stalls while fewer than `min.insync.replicas` replicas hold a record.
     #[mutation(JoinBehind => self.commit.is_some())]
     fn reaches_commit(&self, matched: Offset) -> bool {
         self.commit.is_some_and(|commit| matched >= commit)
     }
 
-    /// Whether `matched` has reached the highest offset sent to the witness. A replica needs that to join the in-sync
-    /// set, since the witness would not vote for a shorter log (rule R14).
+    /// Whether `matched` has reached the highest offset sent to the witness (a voter without records).
+    ///
+    /// A replica may join the in-sync set only then. An in-sync replica must be electable, and the witness denies its
+    /// vote to a log that ends below the offset it has stored (rule R14).
     #[mutation(JoinBehindWitness => true)]
     fn reaches_witness(&self, matched: Offset) -> bool {
         Some(matched) >= self.sent_to_witness

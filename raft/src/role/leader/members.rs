@@ -52,8 +52,10 @@ impl Leader {
         self.has_recovering_voter(state).then_some(ChangeBlocked::Recovering)
     }
 
-    /// Whether a majority of the current voters holds all committed records. This uses the commit offset, because the
-    /// high watermark may be stuck waiting for the very voter that is being replaced.
+    /// Whether a majority of the current voters holds all committed records.
+    ///
+    /// This compares with the commit offset, not with the high watermark. The high watermark may be stuck below
+    /// committed records, waiting for the voter that is being replaced.
     #[mutation(ChangeBeforeCommit => true)]
     fn still_holds_commit(&self, state: &State) -> bool {
         self.commit.is_some_and(|commit| self.held_by_majority(state.configuration(), state) >= Some(commit))
@@ -94,8 +96,10 @@ impl Leader {
         voter.role == VoterRole::Witness || (state.sessions.is_up(voter.key) && holds_commit() && !recovers())
     }
 
-    /// Handles the switch from configuration `before` to `next`. Forgets the matched offsets of added members, since a
-    /// returning replica may have discarded its log even without a restart.
+    /// Handles the switch from configuration `before` to `next`.
+    ///
+    /// The leader forgets what an added member has acknowledged earlier. That replica may have been a member before,
+    /// and deleted its log when it was removed, without a restart that the leader would notice.
     pub(crate) fn members_changed(&mut self, before: &Configuration, next: &Configuration) {
         next.data_voters().filter(|key| !before.is_data_voter(*key)).for_each(|key| self.in_sync.expect(key));
         for joined in self.newcomers.changed(before, next) {

@@ -41,7 +41,7 @@ pub(crate) struct Leader {
     progress: BTreeMap<ReplicaKey, Progress>,
     newcomers: Newcomers,
     in_sync: InSync,
-    /// The greatest offset that was sent to the witness in this epoch.
+    /// The greatest offset that was sent to the witness (a voter without records) in this epoch.
     sent_to_witness: Option<Offset>,
     /// The voters that elected this leader, with their incarnations. Empty unless the election was unanimous.
     electors: BTreeMap<ReplicaKey, Incarnation>,
@@ -105,8 +105,8 @@ impl Leader {
 
     /// Whether `voter` took part in this leader's unanimous election and has not restarted since.
     ///
-    /// Such a voter need not recover the records that it lost before the election, since the election gave them up. A
-    /// voter that has restarted since may also have lost records of this epoch, and must recover those (rule R13).
+    /// Such a voter need not recover the records that it lost before the election, since that election accepted their
+    /// loss. But a later restart may have lost records of this epoch too, and the voter must recover those (rule R13).
     #[mutation(UnanimousRecoversLater => self.electors.contains_key(&voter.key))]
     fn was_elected_by(&self, voter: ReplicaInstance) -> bool {
         self.electors.get(&voter.key) == Some(&voter.incarnation)

@@ -49,11 +49,12 @@ impl Newcomers {
     }
 }
 
-/// Returns the learners and the witness. A new leader ignores their acknowledgements until they report the leader's
-/// configuration.
+/// Returns the learners and the witness (a voter without records). A new leader ignores their acknowledgements until
+/// they report the leader's configuration.
 ///
-/// An earlier leader gave them their roles, and they may have missed that change. So a learner may still act as the
-/// witness, or may have discarded its log. The witness may still act as a data replica.
+/// An earlier leader gave these replicas their roles, and they may not know of that yet. A replica listed as a learner
+/// may still run as the witness, or may have discarded its log. A replica listed as the witness may still run as a data
+/// replica. In each case its acknowledgements would not mean what the leader assumes.
 #[mutation(TrustLearners => Vec::new())]
 fn untrusted(members: &Configuration) -> Vec<ReplicaKey> {
     members.members().filter(|key| !members.is_data_voter(*key)).collect()

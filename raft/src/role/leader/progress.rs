@@ -9,8 +9,11 @@ use crate::configuration::ConfigurationId;
 use crate::message::FetchRequest;
 use crate::position::Acknowledged;
 
-/// Measures a follower's lag in time. The follower holds everything that the leader had at time `since`. `target` is
-/// the leader's log end offset at time `noted`; when the follower reaches it, `since` advances to `noted`.
+/// Measures a follower's lag in time.
+///
+/// The follower holds all records that the leader had at time `since`, so its lag is the time passed since then. At the
+/// time `noted`, the leader's log ended at the offset `target`. When the follower reaches `target`, `since` advances to
+/// `noted`.
 #[derive(Debug, Clone, Copy)]
 struct Lag {
     since: Instant,
@@ -109,8 +112,9 @@ impl Progress {
     /// Records an acknowledgement. The matched offset never decreases, even if messages are reordered, since a replica
     /// cannot lose acknowledged records without restarting (rule R4).
     pub(super) fn acknowledge(&mut self, epoch: LeaderEpoch, acknowledged: Acknowledged, is_recovering: bool) {
-        // Once the replica has a matched offset, a recovering flag can only come from a delayed message. A replica that
-        // has recovered does not become recovering again until it restarts.
+        // A matched offset shows that the replica has finished recovering, and only a restart can make it recover
+        // again. So if the replica has a matched offset, a set `is_recovering` comes from a delayed message and is
+        // ignored.
         self.is_recovering = is_recovering && self.matched.is_none();
         if acknowledged.counts_in(epoch) && counts_from(is_recovering) {
             self.matched = self.matched.max(Some(acknowledged.offset));

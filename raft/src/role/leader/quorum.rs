@@ -28,8 +28,9 @@ impl Leader {
 
     /// Whether so many voters are recovering lost records that the start of the epoch cannot be committed.
     ///
-    /// This is a deadlock. A voter needs a commit offset to finish its recovery, but its acknowledgements do not count
-    /// towards a commit until it has finished. The leader resigns, so that a unanimous election resolves it (rule R13).
+    /// This is a deadlock. A voter finishes its recovery by reaching the leader's commit offset. But there is no commit
+    /// offset until a majority has acknowledged the epoch, and acknowledgements of recovering voters do not count. So
+    /// the leader resigns. The next election needs the votes of all data voters, and ends their recovery (rule R13).
     #[mutation(StayUncommittable => false)]
     pub(super) fn cannot_commit(&self, state: &State) -> bool {
         let configuration = state.configuration();

@@ -31,9 +31,10 @@ impl Leader {
         self.progress.get(&key)?.matched().map(|matched| matched.min(state.log.end()))
     }
 
-    /// The offset up to which a majority of the voters in `of` holds the log. A voter counts only once it holds the
-    /// start marker of the current epoch. So no record of an earlier epoch is committed just by counting its copies
-    /// (Raft 5.4.2).
+    /// The offset up to which a majority of the voters in the configuration `of` holds the log.
+    ///
+    /// A voter counts only once it holds the start marker of the current epoch. So no record of an earlier epoch is
+    /// committed just by counting its copies (Raft 5.4.2).
     pub(super) fn held_by_majority(&self, of: &Configuration, state: &State) -> Option<Offset> {
         let held = of.voters.iter().map(|voter| self.match_of(voter.key, state)).collect();
         nth_largest(held, of.majority())

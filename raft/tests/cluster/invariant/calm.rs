@@ -1,5 +1,5 @@
-//! I13: without faults, the first leader that commits is never replaced. Elections may fail before that leader is
-//! elected.
+//! I13: in a run without faults, only one leader ever commits records. Failed elections before that leader's are
+//! allowed.
 
 use super::Checked;
 use crate::world::World;

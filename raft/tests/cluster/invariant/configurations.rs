@@ -1,6 +1,7 @@
 //! I19: if two configurations can both still elect a leader, any majority of one overlaps any majority of the other.
 //!
-//! A configuration can still elect a leader as long as a majority of its voters has not stored a newer configuration.
+//! A configuration can still elect a leader if the voters that have stored no newer configuration form a majority of
+//! it.
 
 use millrace_raft::Configuration;
 

@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    /// Checks the state after a step of `at`, before its effects are carried out.
+    /// Checks the invariants after host `at` has handled an event, before the resulting effects `out` are carried out.
     pub(crate) fn check_step(&mut self, at: usize, out: &[Effect]) {
         let Some(raft) = &self.hosts[at].raft else { return };
         let status = raft.status();
