@@ -19,6 +19,7 @@
 mod config;
 mod group;
 mod member_id;
+pub mod mutation;
 mod outcome;
 pub mod record;
 mod request;

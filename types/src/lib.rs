@@ -10,9 +10,11 @@ mod id;
 mod mutation;
 mod random;
 mod time;
+mod transaction;
 
 pub use error_code::ErrorCode;
 pub use id::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
 pub use id::{NO_PRODUCER_ID, NO_SEQUENCE};
 pub use random::Random;
 pub use time::{Instant, Now, Timestamp};
+pub use transaction::{Marker, Producer, TransactionFlow, TransactionOutcome};

@@ -14,6 +14,7 @@ const RULES: &[(&str, &str)] = &[
     ("replica", "replica/src/mutation.rs"),
     ("node", "node/src/mutation.rs"),
     ("metadata", "metadata/src/mutation.rs"),
+    ("coordinator", "coordinator/src/mutation.rs"),
     ("storage", "storage/src/mutation.rs"),
 ];
 
@@ -25,6 +26,7 @@ const FINDERS: &[(&str, &[&str], &[&str])] = &[
     ("millrace-metadata", &["--lib"], &[]),
     ("millrace-storage", &["--features", "mutations", "--test", "crash"], &["is_caught"]),
     ("millrace-storage", &["--features", "mutations", "--lib"], &["is_noticed"]),
+    ("millrace-coordinator", &["--lib"], &[]),
     ("millrace-replica", &["--lib"], &[]),
     ("millrace-cluster", &["--lib"], &[]),
     ("millrace-node", &["--lib"], &[]),
@@ -53,7 +55,7 @@ pub(crate) fn run(root: &Path) -> Result<(), String> {
         for rule in listed(root, file)? {
             rules += 1;
             match noticed.get(&rule) {
-                Some(by) => println!("{part:<9} {rule:<28} {by}"),
+                Some(by) => println!("{part:<11} {rule:<28} {by}"),
                 None => missed.push(format!("{part} {rule}")),
             }
         }

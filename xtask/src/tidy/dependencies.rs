@@ -50,7 +50,11 @@ const RULES: &[Rule] = &[
             "proptest",
         ]),
     },
-    Rule { folder: "coordinator", uses: &["types"], others: Some(&["bytes", "thiserror", "uuid", "proptest"]) },
+    Rule {
+        folder: "coordinator",
+        uses: &["types", "mutation"],
+        others: Some(&["bytes", "regex-lite", "siphasher", "thiserror", "tracing", "uuid", "proptest"]),
+    },
     Rule {
         folder: "storage",
         uses: &["types", "protocol", "mutation"],
@@ -67,6 +71,7 @@ const RULES: &[Rule] = &[
             "rustix",
             "serde",
             "serde_json",
+            "siphasher",
             "smallvec",
             "tempfile",
             "thiserror",

@@ -1,0 +1,46 @@
+//! The terms that a transaction's coordinator and its partitions share.
+
+use crate::id::{Offset, ProducerId};
+
+/// A producer id with one of its epochs. A higher epoch fences all lower ones of the same id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Producer {
+    /// The producer id.
+    pub id: ProducerId,
+    /// The producer epoch.
+    pub epoch: i16,
+}
+
+/// The way in which a transaction ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TransactionOutcome {
+    /// Consumers with `read_committed` skip its records.
+    Abort,
+    /// All consumers read its records.
+    Commit,
+}
+
+/// The version of the transaction protocol that a client uses. The versions of its requests show which one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TransactionFlow {
+    /// The client adds each partition itself, and keeps its epoch from one transaction to the next.
+    V1,
+    /// The broker adds each partition at its first write, and every transaction ends with a new epoch (KIP-890).
+    V2,
+}
+
+/// A coordinator's order to end a producer's transaction in one partition. The partition stores it as a control batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Marker {
+    /// The producer, with the epoch that the control batch gets.
+    pub producer: Producer,
+    /// Commit or abort.
+    pub outcome: TransactionOutcome,
+    /// The protocol version with which the transaction began.
+    pub flow: TransactionFlow,
+    /// The leader epoch of the coordinator's partition of `__transaction_state`.
+    pub coordinator_epoch: i32,
+    /// The offset of the record in `__transaction_state` that decided the outcome. A partition's leader recognizes a
+    /// repeated marker by it. It is `None` for a marker from an operator's tool.
+    pub decided_at: Option<Offset>,
+}
