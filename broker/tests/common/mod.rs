@@ -353,10 +353,11 @@ impl Client {
         response
     }
 
-    /// Waits for the next byte, and returns `true` if the connection ends or the read times out instead.
+    /// Waits for the next byte, and returns `true` if the broker closes the connection instead.
     pub fn is_closed(&mut self) -> bool {
         // The read returns the end of the stream, or a reset if the broker had not read everything.
-        !matches!(self.stream.read(&mut [0; 1]), Ok(1))
+        let is_timeout = |error: std::io::Error| error.kind() == std::io::ErrorKind::WouldBlock;
+        self.stream.read(&mut [0; 1]).map_or_else(|error| !is_timeout(error), |read| read == 0)
     }
 
     /// Creates a topic; returns the error code.
