@@ -129,8 +129,8 @@ impl Ghost {
     /// R4), and the replica must not be recovering lost records.
     pub fn record_acknowledged(&mut self, key: ReplicaKey, mirror: &mut Mirror, status: &Status) {
         let Status { epoch, acknowledged: held, .. } = status;
-        // A replica that must delete all its records acknowledges its log start offset. It may never have flushed the
-        // records below that offset, so such an acknowledgement counts for no records.
+        // A follower that is behind the leader's log start empties its log, and then acknowledges its new log start. It
+        // may never have had the records below that offset, so such an acknowledgement counts for no records.
         let held_records = if held.offset > status.log_start { held.offset } else { 0 };
         mirror.acknowledges(held_records, status.position.offset);
         if held.epoch == *epoch && !status.recovering {

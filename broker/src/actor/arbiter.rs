@@ -55,8 +55,8 @@ pub(super) struct Local {
     pub(super) sessions: OnceCell<Rc<SessionsHandle>>,
     pub(super) forcing: Forcing,
     supervisor: RefCell<Supervisor>,
-    /// The shutdown waits for this countdown. It is dropped when the supervisor has finished the current shutdown
-    /// stage.
+    /// Held while the supervisor works on a stage of the shutdown. Dropping it tells the shutdown that this arbiter has
+    /// finished the stage.
     stage_countdown: RefCell<Option<Countdown>>,
     /// The messages for other arbiters, collected during the current actor's turn and indexed by destination arbiter.
     outbox: Vec<RefCell<Vec<Parcel>>>,

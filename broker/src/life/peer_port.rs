@@ -90,8 +90,8 @@ fn bind_any(addresses: &[SocketAddr]) -> io::Result<TcpListener> {
 fn advertised_host(config: &Config, bound: &[ListenerAddress]) -> String {
     let host_name = banner::host_name();
     let first = config.advertised.endpoints(bound, &host_name).into_iter().next().map(|endpoint| endpoint.host);
-    // The peer port binds every interface, so it is meant for other machines. If clients are served on loopback only,
-    // advertise the machine's host name to peers instead of the clients' loopback address.
+    // This function is only called for a peer port on a wildcard address, which is meant for other machines. They
+    // cannot use a loopback address of the client listener, so they get the machine's host name instead.
     let is_local_only = bound.first().is_some_and(|first| is_loopback(&first.host));
     first.filter(|host| !(is_local_only && is_loopback(host))).unwrap_or(host_name)
 }

@@ -25,8 +25,8 @@ impl Seeds {
         Self { own: own.iter().take(MAX_SEEDS).cloned().collect(), answers: BTreeMap::new() }
     }
 
-    /// The broker's own seeds, then their seeds, and so on. The list has at most [`MAX_SEEDS`] + 1 names; the extra
-    /// name shows that there are too many.
+    /// Lists this broker's `--join` addresses, then the `--join` addresses of the brokers that answered there, and so
+    /// on. The list ends after [`MAX_SEEDS`] + 1 addresses, which tells the caller that there are too many.
     pub(super) fn names(&self) -> Vec<&PeerAddress> {
         let mut names: Vec<&PeerAddress> = self.own.iter().collect();
         let mut at = 0;

@@ -68,7 +68,7 @@ pub(crate) struct World {
     pub(crate) hold: bool,
     /// The replicas' answers to calls made with [`World::call`], by token.
     pub(crate) answers: BTreeMap<u64, PartitionAnswer>,
-    /// Requested elections without an answer.
+    /// The `Call::Elect` calls that the test has yet to answer: caller, partition, and the broker that should lead.
     pub(crate) elections: VecDeque<(ReplyTo, TopicPartition, BrokerId)>,
     /// While set, calls to replicas fail as if their queues were full.
     pub(crate) refuse_calls: bool,

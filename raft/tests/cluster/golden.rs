@@ -35,7 +35,7 @@ fn play(script: &str, mut stage: Stage) -> String {
             }
         }
         if !outcome.is_empty() {
-            // A block may have several commands. Their combined output follows the last one.
+            // The output of a command follows it, below a line of dashes.
             write!(out, "----\n{outcome}").unwrap();
             if lines.peek().is_some_and(|line| !line.is_empty()) {
                 writeln!(out).unwrap();

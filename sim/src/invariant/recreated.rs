@@ -50,8 +50,10 @@ impl Recreated {
     /// Adds the newly committed records in `log`, which starts at the offset that [`Self::end`] returned.
     ///
     /// # Errors
-    /// A value was already acknowledged in an earlier topic. An acknowledgement in a later topic is allowed: a log that
-    /// is being deleted can still commit a batch after the producer stopped waiting for it.
+    /// A value in `log` was already acknowledged by an earlier topic of the same name, which has been deleted since.
+    ///
+    /// The opposite order is allowed. A topic that is being deleted can still commit a batch that the producer has
+    /// given up on, and the producer's retry then goes to the recreated topic.
     pub fn committed(&mut self, partition: TopicPartition, log: FinalLog) -> Result<(), Violation> {
         let known = self.logs.entry(partition).or_default();
         known.end = log.end;

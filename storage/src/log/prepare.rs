@@ -59,7 +59,8 @@ pub(super) struct Ahead {
     /// Whether the active segment's file may have much unused preallocated space, to be freed when the log stops
     /// growing fast.
     pub(super) is_generous: bool,
-    /// A segment's base offset, and the position up to which its write-back has been requested.
+    /// The latest request to write pages back: the base offset of the segment that was active then, and the position in
+    /// it up to which the request went.
     written_back: (Offset, u64),
 }
 

@@ -226,7 +226,8 @@ impl Opening<'_> {
         if self.must_verify_last_batch(scan.next, following) {
             *segment.content().write() = Content::new(base, self.config.index_interval_bytes);
             let expected = Expected { trusted_below: last_base, ..expected };
-            // Only the accepted batches are read again, since each attempt on an unreadable page may take seconds.
+            // The first scan may have stopped at an unreadable page, and each read of such a page can take seconds. So
+            // the second scan ends where the first one did.
             let verified =
                 self::scan(&bytes[..scan.position], expected, |header| segment.content().write().add(header));
             if verified.next < scan.next {

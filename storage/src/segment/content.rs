@@ -106,7 +106,7 @@ impl Content {
         self.summary.max_timestamp.max(self.uncounted.unwrap_or(NO_MAX))
     }
 
-    /// Whether there are batches whose headers lack the greatest timestamp.
+    /// Whether some batch has left the max timestamp field of its header unset.
     pub(crate) const fn is_estimated(&self) -> bool {
         self.summary.estimated || self.uncounted.is_some()
     }

@@ -130,8 +130,10 @@ impl State {
     ///
     /// The `lost_cache` flag has no record of its own. Replay sets it on all partitions known so far when it reaches a
     /// `ProcessStart` record with a new boot id. To reproduce the flag, the partitions that have it are written before
-    /// the first `ProcessStart` of the latest boot, and the others after it. If all kept process starts belong to one
-    /// boot, the flag cannot be reproduced and is lost.
+    /// the first `ProcessStart` of the latest boot, and the others after it.
+    ///
+    /// This has a limit. Only `STARTS_KEPT` process starts are kept, so a partition loses a flag that it still has
+    /// after so many starts without another reboot.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let differ = |pair: &[ProcessStart]| matches!(pair, [a, b] if a.boot_id != b.boot_id);
         let reboot = self.starts.windows(2).rposition(differ);

@@ -1,4 +1,4 @@
-//! Tests of sessions with brokers that join, are removed, or run the first release.
+//! Tests of sessions with brokers that join, are removed, or speak only the older peer protocol 2.
 
 use millrace_metadata::membership::MembershipChange;
 use millrace_metadata::{Broker, BrokerRole, Change, Entry, PeerAddress, apply};

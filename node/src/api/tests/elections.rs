@@ -78,8 +78,8 @@ fn the_wait_for_a_partition_without_a_leader_is_limited() {
     world.advance(1);
     let (_, response) = world.receive::<MetadataRequest>(connection, 9).expect("a second after the loss");
     assert_eq!(leaders(&response), [(0, 3), (UNAVAILABLE, -1), (0, 1)]);
-    // Partition 1 still has no leader when its state is checked again. Requests wait only during the first second
-    // without a leader. That second has passed, so the next request is answered at once.
+    // `settle` makes the directory look at partition 1 again, which still has no leader. That must not start another
+    // wait of one second, so the next request is answered at once.
     world.settle(at[1]);
     assert_eq!(leaders(&world.request(connection, 9, &all()))[1], (UNAVAILABLE, -1), "at once");
     elect(&mut world, at[1], 4);
