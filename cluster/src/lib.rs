@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod calls;
 mod directory;
 mod frame;
 pub mod join;

@@ -61,6 +61,13 @@ pub enum Mutation {
     KnockWithoutKey,
     /// Membership G7: a request from outside any session may change the address of a broker that is still reachable.
     MoveReachable,
+    /// Transactions T3: a topic counts as deleted as soon as it is missing in this broker's metadata, which may be
+    /// behind.
+    DeletedWithoutRefresh,
+    /// Transactions T4: a broker accepts a routed call that was meant for another leader epoch.
+    CallOfAnyEpoch,
+    /// A routed call is answered in a later session than the one in which it arrived.
+    AnswerInNextSession,
 }
 
 impl Mutation {

@@ -3,6 +3,9 @@
 /// The topic in which consumer groups keep their offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
+/// The internal topic that stores the state of transactions.
+pub const TRANSACTION_STATE: &str = "__transaction_state";
+
 /// The topics in which Kafka keeps transactions and share groups. Millrace stores nothing in them. They still count as
 /// internal, because clients omit them from topic lists and pattern subscriptions.
 const OTHERS_INTERNAL: [&str; 2] = ["__transaction_state", "__share_group_state"];

@@ -15,8 +15,12 @@ pub enum Caller {
     Connection(ConnectionId),
     /// The coordinator that keeps its state in this partition of `__consumer_offsets`.
     GroupCoordinator(i32),
+    /// The coordinator that keeps its state in this partition of `__transaction_state`.
+    TransactionCoordinator(i32),
     /// The metadata store.
     Metadata,
+    /// The state machine that passes on the calls of other brokers.
+    Calls,
 }
 
 /// The address for an answer: the caller, and the token that the caller uses to look up its pending request.

@@ -56,6 +56,8 @@ pub enum Plane {
     Leaders,
     /// The executor of operations.
     Operations,
+    /// Routed calls: requests to the leader of a partition, and their answers.
+    Calls,
 }
 
 impl Plane {
@@ -64,7 +66,7 @@ impl Plane {
     pub const fn first_protocol(self) -> u16 {
         match self {
             Self::Metadata | Self::Leaders => OLDEST_PROTOCOL,
-            Self::Operations => 3,
+            Self::Operations | Self::Calls => 3,
         }
     }
 }
@@ -84,6 +86,7 @@ impl PlaneMessage {
             1 => Plane::Metadata,
             2 => Plane::Leaders,
             3 => Plane::Operations,
+            4 => Plane::Calls,
             kind => return Err(PeerWireError::Kind { what: "a plane", kind }),
         };
         let length = fields.rest().len();
@@ -98,6 +101,7 @@ impl PlaneMessage {
             Plane::Metadata => 1,
             Plane::Leaders => 2,
             Plane::Operations => 3,
+            Plane::Calls => 4,
         });
         out.put_slice(&self.body);
         finish(out)

@@ -144,7 +144,7 @@ fn the_first_release_gets_only_planes_that_it_knows() {
         effects.iter().any(|effect| matches!(effect, SessionsEffect::Socket(SocketEffect::Write { .. })))
     };
     assert!(is_sent(OLDEST_PROTOCOL, Plane::Metadata) && is_sent(PROTOCOL, Plane::Operations));
-    assert!(!is_sent(OLDEST_PROTOCOL, Plane::Operations));
+    assert!(!is_sent(OLDEST_PROTOCOL, Plane::Operations) && !is_sent(OLDEST_PROTOCOL, Plane::Calls));
 }
 
 #[test]

@@ -1,0 +1,84 @@
+//! The kinds of routed calls, and their answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_types::{ErrorCode, Marker, Producer, ProducerId, TransactionFlow};
+
+/// The time after which a routed call fails with `REQUEST_TIMED_OUT`.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A request to the current leader of a partition, on this broker or on another one.
+///
+/// Topics are identified by name, because the records of `__transaction_state` store only names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RoutedCall {
+    /// Ends a producer's transaction in one partition. The call succeeds when the marker is committed. In
+    /// `__consumer_offsets`, the group coordinator must also have applied the marker.
+    WriteMarker {
+        /// The topic of the partition.
+        topic: Arc<str>,
+        /// The partition that gets the marker.
+        partition: i32,
+        /// The producer and the outcome.
+        marker: Marker,
+    },
+    /// Asks the coordinator of a transactional id whether a producer may write to a partition. The call succeeds if the
+    /// partition belongs to the producer's ongoing transaction.
+    Verify {
+        /// The transactional id, which selects the coordinator.
+        transactional_id: Arc<str>,
+        /// The producer that wants to write.
+        producer: Producer,
+        /// With [`TransactionFlow::V2`], the coordinator first adds the partition to the transaction.
+        flow: TransactionFlow,
+        /// The topic of the partition.
+        topic: Arc<str>,
+        /// The partition that the producer wants to write to.
+        partition: i32,
+    },
+    /// Asks one transaction coordinator whether it will still end a producer's transaction in a partition. The call
+    /// succeeds if it will, and fails with `TRANSACTIONAL_ID_NOT_FOUND` if it will not.
+    FindTransaction {
+        /// The coordinator's partition of `__transaction_state`.
+        coordinator: i32,
+        /// The producer whose transaction is open in the partition.
+        producer_id: ProducerId,
+        /// The topic of the partition.
+        topic: Arc<str>,
+        /// The partition in which the transaction is open.
+        partition: i32,
+    },
+}
+
+/// The answer to a [`RoutedCall`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RoutedAnswer {
+    /// The call has succeeded.
+    Done,
+    /// A marker's partition does not exist in the cluster's latest metadata, so it needs no marker. A broker whose
+    /// metadata is merely behind never gives this answer.
+    TopicDeleted,
+    /// The receiver has refused the call, or the call was lost. A lost call may still have taken effect.
+    ///
+    /// The code is the receiver's, or one of these: `NOT_LEADER_OR_FOLLOWER` or `COORDINATOR_NOT_AVAILABLE` if no
+    /// leader is known, `NETWORK_EXCEPTION` if the session with the leader ended, and `REQUEST_TIMED_OUT`.
+    Failed(ErrorCode),
+}
+
+impl RoutedCall {
+    /// Returns the answer for the case that the receiver is unknown or has moved.
+    #[must_use]
+    pub const fn without_receiver(&self) -> RoutedAnswer {
+        RoutedAnswer::Failed(match self {
+            Self::WriteMarker { .. } => ErrorCode::NotLeaderOrFollower,
+            Self::Verify { .. } | Self::FindTransaction { .. } => ErrorCode::CoordinatorNotAvailable,
+        })
+    }
+}
+
+impl From<ErrorCode> for RoutedAnswer {
+    fn from(code: ErrorCode) -> Self {
+        if code == ErrorCode::None { Self::Done } else { Self::Failed(code) }
+    }
+}
