@@ -2,6 +2,7 @@
 
 use millrace_types::{BrokerId, Instant, LeaderEpoch, Offset};
 
+use crate::compacted::Compacted;
 use crate::configuration::{Change, Configuration};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::Envelope;
@@ -43,6 +44,10 @@ pub enum Event {
         /// The new log start offset.
         start: Offset,
     },
+    /// Reports how far the log is compacted.
+    Compacted(Compacted),
+    /// Sets whether records of the log are corrupt, or suspected of it.
+    Corrupt(bool),
     /// The broker of the given replica has become reachable, for the first time or after an outage.
     SessionUp(ReplicaInstance),
     /// A broker has become unreachable: its frames have stopped arriving.

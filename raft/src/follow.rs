@@ -1,7 +1,7 @@
 //! The follower's side of replication: it appends, truncates its log, or resets it (rules R5 to R8).
 
 use millrace_mutation::mutation;
-use millrace_types::Offset;
+use millrace_types::{LeaderEpoch, Offset};
 
 use crate::effect::{Effect, Record};
 use crate::identity::{ReplicaInstance, ReplicaKey};
@@ -27,7 +27,7 @@ impl Raft {
         if !is_leader {
             return self.leave_refusing_leader(from.key, response.leader, out);
         }
-        if self.state.is_busy() || self.state.is_stale(&response) {
+        if self.state.is_busy() || self.state.is_stale(&response) || self.state.is_for_earlier_copy(&response) {
             return;
         }
         follower.answered(&self.state);
@@ -48,11 +48,11 @@ impl Raft {
                 self.state.log.begin_append(response);
                 out.push(Effect::Append { from, upto: end });
             }
-            FetchBody::Diverging { epoch, end } => {
-                let left = self.state.log.truncate_to_leader(*epoch, *end);
-                self.state.write_truncation(left, out);
+            FetchBody::Diverging { epoch, end } => self.state.drop_diverging(*epoch, *end, out),
+            FetchBody::Reset { start, below } => {
+                self.state.copying.begin(Some((response.epoch, response.compacted)));
+                self.state.reset_log(*start, *below, out);
             }
-            FetchBody::Reset { start, below } => self.state.reset_log(*start, *below, out),
         }
     }
 
@@ -111,6 +111,40 @@ impl State {
         response.position != self.log.position() || response.incarnation != self.me().incarnation
     }
 
+    /// Whether the response has records for a copy of the leader's log that has since been restarted. The position does
+    /// not show that, because each copy passes the same positions. The records may include a value whose tombstone the
+    /// leader has removed by now.
+    #[mutation(TakeEarlierCopy => false)]
+    fn is_for_earlier_copy(&self, response: &FetchResponse) -> bool {
+        let since = self.copying.since(self.epoch(), self.log.end());
+        let is_other =
+            since.is_some_and(|since| response.compacted.removed == 0 || response.compacted.removals != since);
+        is_other && matches!(&response.body, FetchBody::Records { spans, .. } if !spans.is_empty())
+    }
+
+    /// Drops the records that diverge from the leader's log. `epoch` is the last epoch that the logs may share, and
+    /// `end` is its end offset on the leader.
+    fn drop_diverging(&mut self, epoch: LeaderEpoch, end: Offset, out: &mut Vec<Effect>) {
+        let before = self.log.end();
+        let left = self.log.truncate_to_leader(epoch, end);
+        if left.offset < before && self.is_compacted_beyond(left.offset) {
+            let start = self.log.start();
+            self.copying.begin(None);
+            self.reset_log(start, self.log.epochs().newest_below(start), out);
+        } else {
+            self.write_truncation(left, out);
+        }
+    }
+
+    /// Whether compaction may have removed an older value in favour of a record at or above `offset`. A truncation to
+    /// `offset` would then leave that key without any value, so the whole log is copied again (compaction K13).
+    ///
+    /// This happens only after a recovery that has given up committed records.
+    #[mutation(TruncateCompacted => false)]
+    fn is_compacted_beyond(&self, offset: Offset) -> bool {
+        offset < self.copying.own().cleaned
+    }
+
     /// Whether this replica runs as a witness (a voter without records) although the configuration no longer lists it
     /// as one.
     ///
@@ -152,7 +186,7 @@ impl State {
         self.writes.then(Continuation::Truncate);
     }
 
-    /// Begins to reset the log to `start`, since the leader has deleted records that this replica lacks (rule R6).
+    /// Begins to empty the log, so that the replica fetches it again from `start` (rule R6).
     fn reset_log(&mut self, start: Offset, below: Option<EpochStart>, out: &mut Vec<Effect>) {
         self.log.reset(start, below);
         self.writes.write(vec![Record::Reset { start, below }], out);

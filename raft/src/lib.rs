@@ -48,6 +48,10 @@
 //! 10. *Serve clients.* [`Effect::HighWatermark`] releases the requests that wait for it. Answer ListOffsets for the
 //!     latest offset, load coordinators and delete records only when [`Raft::latest`] returns an offset. Refuse
 //!     `acks=all` when [`Raft::admission`] says that too few replicas are in sync.
+//! 11. *Compact.* Compact only committed records, and remove tombstones and markers only below
+//!     [`Raft::removal_limit`]. Deliver [`Event::Compacted`] before the first fetch and after each change. Send no
+//!     records below [`Compacted::removed`] if the count of removals has changed since the response was built. A
+//!     follower stores the offsets of [`FetchResponse::compacted`] durably before it appends the records.
 //!
 //! A host may lose or delay any message, deliver it twice, and crash at any point: safety does not depend on time.
 //!
@@ -71,6 +75,7 @@
 
 #![forbid(unsafe_code)]
 
+mod compacted;
 mod configuration;
 mod counters;
 mod effect;
@@ -90,10 +95,13 @@ mod role;
 mod settings;
 mod state;
 mod status;
+#[cfg(test)]
+mod tests;
 mod transitions;
 mod vote_requests;
 mod voting;
 
+pub use compacted::Compacted;
 pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole};
 pub use counters::{Begin, Counters, End};
 pub use effect::{Effect, Record};

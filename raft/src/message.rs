@@ -7,6 +7,7 @@
 use millrace_mutation::mutation;
 use millrace_types::{Incarnation, LeaderEpoch, Offset};
 
+use crate::compacted::Compacted;
 use crate::configuration::{Configuration, ConfigurationId};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::position::{Acknowledged, EpochStart, Position, Span};
@@ -48,7 +49,7 @@ pub enum Message {
     RepairResponse(RepairResponse),
 }
 
-/// Requests a byte-for-byte copy of committed records, to repair a corrupt log.
+/// Requests a copy of committed records, to repair a corrupt log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RepairRequest {
     /// Chosen by the sender to match the response to this request.
@@ -66,6 +67,8 @@ pub struct RepairResponse {
     pub token: u64,
     /// Base offset of the first batch, as in the request.
     pub from: Offset,
+    /// How far the sender's log was compacted when it read the records.
+    pub compacted: Compacted,
 }
 
 /// Asks for a vote (Raft 5.2, KIP-996).
@@ -164,6 +167,11 @@ pub struct FetchRequest {
     pub high_watermark: Offset,
     /// The follower's log start offset.
     pub log_start: Offset,
+    /// Set while the follower copies a log from which tombstones or markers are removed. It is the leader's
+    /// [`Compacted::removals`] at the time when that leader reset the follower's log.
+    pub copying: Option<u64>,
+    /// The follower's [`Compacted::cleaned`] if that is above its log end offset, and otherwise 0.
+    pub cleaned: Offset,
 }
 
 /// Reports the follower's durable position.
@@ -202,6 +210,9 @@ pub struct FetchResponse {
     pub unanimous: bool,
     /// The leader's configuration, if the follower's is older.
     pub configuration: Option<Configuration>,
+    /// How far the leader's log is compacted. It is the default for a follower that has fetched the whole compacted
+    /// part.
+    pub compacted: Compacted,
     /// The result of the fetch.
     pub body: FetchBody,
 }
@@ -229,10 +240,10 @@ pub enum FetchBody {
         /// The offset at which `epoch` ends in the leader's log.
         end: Offset,
     },
-    /// The leader has deleted records that the follower lacks. The follower resets its log to `start`, as after a Raft
-    /// snapshot.
+    /// The leader has deleted records that the follower lacks, or compaction has removed tombstones or markers that the
+    /// follower lacks. The follower resets its log to `start`, as after a Raft snapshot.
     Reset {
-        /// The leader's log start offset.
+        /// The follower's new log start offset.
         start: Offset,
         /// The newest epoch that begins below `start`.
         below: Option<EpochStart>,
@@ -245,7 +256,7 @@ impl FetchResponse {
     /// Without a response, the follower `from` would wait for ever. It would also keep telling other replicas that the
     /// missing replica is the leader.
     #[must_use]
-    pub const fn refusing(request: &FetchRequest, from: ReplicaInstance) -> Self {
+    pub fn refusing(request: &FetchRequest, from: ReplicaInstance) -> Self {
         Self {
             epoch: request.epoch,
             leader: None,
@@ -256,6 +267,7 @@ impl FetchResponse {
             commit: None,
             unanimous: false,
             configuration: None,
+            compacted: Compacted::default(),
             body: FetchBody::NotLeader,
         }
     }
@@ -263,7 +275,7 @@ impl FetchResponse {
     /// Removes the records, epoch starts and leader's offsets from the response, but keeps the configuration.
     pub(crate) fn with_members_alone(self) -> Self {
         let body = FetchBody::Records { upto: self.position.offset, markers: Vec::new(), spans: Vec::new() };
-        Self { body, ..self.without_log() }
+        Self { body, compacted: Compacted::default(), ..self.without_log() }
     }
 
     /// Clears the leader's offsets from a response to a non-member. That replica's log was not checked for divergence,

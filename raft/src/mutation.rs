@@ -167,6 +167,22 @@ pub enum Mutation {
     LeadUndeleted,
     /// R21: a leader adopts the log start offset of a follower even if that follower's log has diverged.
     FollowOtherDeletions,
+    /// Compaction K9: a follower keeps its log although the leader has removed tombstones that it lacks.
+    KeepLogAfterAbsence,
+    /// Compaction K9: a follower continues the copy of a compacted log under another leader.
+    CopyAcrossLeaders,
+    /// Compaction K9: a follower continues the copy of a compacted log after the leader has removed more tombstones.
+    CopyAcrossRemovals,
+    /// Compaction K9: a follower appends a delayed fetch response that belongs to an earlier copy of the log.
+    TakeEarlierCopy,
+    /// Compaction K9: a leader removes tombstones that a reachable member has yet to fetch.
+    RemoveAheadOfMembers,
+    /// Compaction K9: a leader with corrupt records makes a follower drop its log.
+    ResetWhileCorrupt,
+    /// Compaction K13: a follower truncates the compacted part of its log, and keeps the rest.
+    TruncateCompacted,
+    /// Compaction K13: a follower keeps a log that was compacted in favour of records that are lost.
+    KeepCompactedLog,
 }
 
 impl Mutation {
@@ -250,6 +266,14 @@ impl Mutation {
         Self::DeletedBeforeInSync,
         Self::LeadUndeleted,
         Self::FollowOtherDeletions,
+        Self::KeepLogAfterAbsence,
+        Self::CopyAcrossLeaders,
+        Self::CopyAcrossRemovals,
+        Self::TakeEarlierCopy,
+        Self::RemoveAheadOfMembers,
+        Self::ResetWhileCorrupt,
+        Self::TruncateCompacted,
+        Self::KeepCompactedLog,
     ];
 }
 

@@ -234,6 +234,13 @@ impl Raft {
         self.role.as_leader()?.held_by_others(&self.state)
     }
 
+    /// Returns the offset below which compaction may remove tombstones and transaction markers. A leader keeps those
+    /// that a reachable member has yet to fetch. Other replicas have no limit.
+    #[must_use]
+    pub fn removal_limit(&self) -> Offset {
+        self.role.as_leader().map_or(Offset::MAX, |leader| leader.removal_limit(&self.state))
+    }
+
     /// Why the members cannot be changed now; `None` if they can.
     #[must_use]
     pub fn change_blocked(&self) -> Option<ChangeBlocked> {

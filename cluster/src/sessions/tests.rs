@@ -265,6 +265,8 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
         configuration: ConfigurationId { generation: 0, epoch: 0, version: 1 },
         high_watermark: 7,
         log_start: 0,
+        copying: None,
+        cleaned: 0,
     };
     let ask = |pair: &mut Pair, to: ReplicaKey| {
         let (message, records) = (Message::Fetch(request), Bytes::new());

@@ -1,6 +1,7 @@
 //! The state that all roles share. Each part is a separate type, and only its own methods change it.
 
 mod candidacy;
+mod copying;
 mod election;
 mod epoch_cache;
 mod facts;
@@ -25,6 +26,7 @@ use crate::effect::{Effect, Record};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::Message;
 use crate::settings::Settings;
+use copying::Copying;
 use election::ElectionState;
 use members::Members;
 use recovery::Recovery;
@@ -47,6 +49,7 @@ pub(crate) struct State {
     is_unfit: bool,
     pub(crate) election: ElectionState,
     pub(crate) log: Log,
+    pub(crate) copying: Copying,
     pub(crate) members: Members,
     pub(crate) recovery: Recovery,
     pub(crate) sessions: Sessions,
@@ -69,6 +72,7 @@ impl State {
             is_unfit: false,
             election: ElectionState::new(epoch, found.voted_for.filter(|_| epoch == found.epoch)),
             log,
+            copying: Copying::default(),
             members: Members::new(found.configuration),
             recovery: Recovery::new(found.recovering),
             sessions: Sessions::default(),

@@ -15,9 +15,11 @@ enum Finder {
     Seeds(Profile),
     /// The output of this golden script changes.
     Script(&'static str),
+    /// A story in `src/tests/compaction.rs` fails.
+    Story,
 }
 
-use Finder::{Script, Seeds};
+use Finder::{Script, Seeds, Story};
 use Mutation as M;
 
 /// Every mutation, and the test that detects it.
@@ -100,6 +102,14 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::DeletedBeforeInSync, Seeds(Profile::Retention)),
     (M::LeadUndeleted, Script("kip_107_deletions")),
     (M::FollowOtherDeletions, Script("force_trimmed")),
+    (M::KeepLogAfterAbsence, Story),
+    (M::CopyAcrossLeaders, Story),
+    (M::CopyAcrossRemovals, Story),
+    (M::TakeEarlierCopy, Story),
+    (M::RemoveAheadOfMembers, Story),
+    (M::ResetWhileCorrupt, Story),
+    (M::TruncateCompacted, Story),
+    (M::KeepCompactedLog, Story),
 ];
 
 fn script(name: &str) -> String {
@@ -169,6 +179,7 @@ fn print_trace() {
     let (mutation, finder) = TABLE.iter().find(|row| format!("{:?}", row.0) == name).expect("a mutation");
     let profile = match finder {
         Seeds(profile) => profile,
+        Story => panic!("run `cargo test -p millrace-raft --lib compaction`"),
         Script(name) => panic!("{}", golden::run(&script(name), Some(*mutation))),
     };
     let Some(seed) = crate::setting("MILLRACE_SEEDS") else { return };

@@ -54,11 +54,19 @@ impl Upkeep {
         let lending = &mut self.lending;
         if is_held && lending.reading.len() < MAX_LENDING {
             lending.last_id += 1;
-            lending.reading.insert(lending.last_id, (to, RepairResponse { token, from }));
+            lending.reading.insert(
+                lending.last_id,
+                (to, RepairResponse { token, from, compacted: millrace_raft::Compacted::default() }),
+            );
             let job = UpkeepJob::lend(lending.last_id, state.view.log.clone(), from, upto);
             out.push(ReplicaEffect::Job(DiskJob::upkeep(job)));
         } else {
-            respond(to, RepairResponse { token, from }, Bytes::new(), out);
+            respond(
+                to,
+                RepairResponse { token, from, compacted: millrace_raft::Compacted::default() },
+                Bytes::new(),
+                out,
+            );
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use millrace_raft::{
-    Ack, Acknowledged, BeginEpoch, Configuration, ConfigurationId, Denial, EndEpoch, EpochStart, Fenced, FetchBody,
-    FetchRequest, FetchResponse, Message, Position, RepairRequest, RepairResponse, ReplicaKey, VoteRequest,
+    Ack, Acknowledged, BeginEpoch, Compacted, Configuration, ConfigurationId, Denial, EndEpoch, EpochStart, Fenced,
+    FetchBody, FetchRequest, FetchResponse, Message, Position, RepairRequest, RepairResponse, ReplicaKey, VoteRequest,
     VoteResponse, Voter, VoterRole,
 };
 use millrace_replica::testing::Dice;
@@ -117,7 +117,14 @@ fn fetch(dice: &mut Dice) -> FetchRequest {
         configuration: configuration_id(dice),
         high_watermark: offset(dice),
         log_start: offset(dice),
+        copying: some(dice, number),
+        cleaned: offset(dice),
     }
+}
+
+fn compacted(dice: &mut Dice) -> Compacted {
+    some(dice, |dice| Compacted { cleaned: offset(dice), removed: offset(dice), removals: number(dice) })
+        .unwrap_or_default()
 }
 
 fn fetch_response(dice: &mut Dice, body: FetchBody) -> FetchResponse {
@@ -131,6 +138,7 @@ fn fetch_response(dice: &mut Dice, body: FetchBody) -> FetchResponse {
         commit: some(dice, offset),
         unanimous: flip(dice),
         configuration: some(dice, configuration),
+        compacted: compacted(dice),
         body,
     }
 }
@@ -173,7 +181,11 @@ pub(crate) fn message(dice: &mut Dice, kind: u64) -> PeerMessage {
         10 => Message::Repair(RepairRequest { token: number(dice), from: offset(dice), upto: offset(dice) }),
         11 => {
             records_of = records(dice);
-            Message::RepairResponse(RepairResponse { token: number(dice), from: offset(dice) })
+            Message::RepairResponse(RepairResponse {
+                token: number(dice),
+                from: offset(dice),
+                compacted: compacted(dice),
+            })
         }
         _ => Message::Ack(Ack { epoch: epoch(dice), acknowledged: acknowledged(dice), recovering: flip(dice) }),
     };

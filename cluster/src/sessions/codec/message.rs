@@ -5,7 +5,9 @@ mod repair;
 mod vote;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use millrace_raft::{Acknowledged, Configuration, ConfigurationId, EpochStart, Message, Position, Voter, VoterRole};
+use millrace_raft::{
+    Acknowledged, Compacted, Configuration, ConfigurationId, EpochStart, Message, Position, Voter, VoterRole,
+};
 use millrace_types::{DirectoryId, TopicId, TopicPartition};
 
 use super::fields::{Fields, put_count, put_key};
@@ -94,7 +96,9 @@ fn read_message(fields: &mut Fields) -> Result<PeerMessage, PeerWireError> {
         Kind::FETCH_RESPONSE => Message::FetchResponse(fetch::read_response(fields, &mut records)?),
         Kind::ACK => Message::Ack(fetch::read_ack(fields)?),
         Kind::REPAIR => Message::Repair(repair::read_request(fields)?),
-        Kind::REPAIR_RESPONSE => Message::RepairResponse(repair::read_response(fields, &mut records)?),
+        kind @ (Kind::REPAIR_RESPONSE | Kind::COMPACTED_REPAIR_RESPONSE) => {
+            Message::RepairResponse(repair::read_response(fields, kind, &mut records)?)
+        }
         kind => return Err(PeerWireError::Kind { what: "a message", kind }),
     };
     Ok(PeerMessage { partition, to, message, records })
@@ -114,6 +118,7 @@ impl Kind {
     const ACK: u8 = 8;
     const REPAIR: u8 = 9;
     const REPAIR_RESPONSE: u8 = 10;
+    const COMPACTED_REPAIR_RESPONSE: u8 = 11;
 }
 
 fn put_position(out: &mut BytesMut, position: Position) {
@@ -141,6 +146,20 @@ fn put_epoch_start(out: &mut BytesMut, start: EpochStart) {
 
 fn read_epoch_start(fields: &mut Fields) -> Result<EpochStart, PeerWireError> {
     Ok(EpochStart { epoch: fields.epoch("marker")?, start: fields.offset("marker")? })
+}
+
+fn put_compacted(out: &mut BytesMut, compacted: Compacted) {
+    out.put_i64(compacted.cleaned);
+    out.put_i64(compacted.removed);
+    out.put_u64(compacted.removals);
+}
+
+fn read_compacted(fields: &mut Fields) -> Result<Compacted, PeerWireError> {
+    Ok(Compacted {
+        cleaned: fields.offset("cleaned offset")?,
+        removed: fields.offset("removed offset")?,
+        removals: fields.u64("removals")?,
+    })
 }
 
 fn put_configuration_id(out: &mut BytesMut, id: ConfigurationId) {

@@ -2,8 +2,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use millrace_raft::{
-    Ack, Acknowledged, BeginEpoch, Configuration, ConfigurationId, Denial, EndEpoch, EpochStart, Fenced, FetchBody,
-    FetchRequest, FetchResponse, Message, Position, RepairRequest, RepairResponse, ReplicaKey, VoteRequest,
+    Ack, Acknowledged, BeginEpoch, Compacted, Configuration, ConfigurationId, Denial, EndEpoch, EpochStart, Fenced,
+    FetchBody, FetchRequest, FetchResponse, Message, Position, RepairRequest, RepairResponse, ReplicaKey, VoteRequest,
     VoteResponse, Voter, VoterRole,
 };
 use millrace_replica::testing::Dice;
@@ -168,6 +168,7 @@ fn response(body: FetchBody) -> Message {
         commit: Some(41),
         unanimous: false,
         configuration: None,
+        compacted: Compacted::default(),
         body,
     })
 }
@@ -195,7 +196,11 @@ fn samples() -> Vec<(&'static str, Message)> {
         configuration: configuration().id,
         high_watermark: 37,
         log_start: 7,
+        copying: None,
+        cleaned: 0,
     };
+    let compacted = Compacted { cleaned: 60, removed: 50, removals: 2 };
+    let Message::FetchResponse(reset) = response(FetchBody::Reset { start: 7, below: None }) else { unreachable!() };
     let records = FetchBody::Records { upto: 42, markers: vec![EpochStart { epoch: 5, start: 40 }], spans: Vec::new() };
     vec![
         ("vote", Message::Vote(vote)),
@@ -210,7 +215,13 @@ fn samples() -> Vec<(&'static str, Message)> {
         ("fetch_reset", response(FetchBody::Reset { start: 7, below: Some(below) })),
         ("ack", Message::Ack(Ack { epoch: 5, acknowledged, recovering: true })),
         ("repair", Message::Repair(RepairRequest { token: 3, from: 10, upto: 20 })),
-        ("repair_response", Message::RepairResponse(RepairResponse { token: 3, from: 10 })),
+        (
+            "repair_response",
+            Message::RepairResponse(RepairResponse { token: 3, from: 10, compacted: Compacted::default() }),
+        ),
+        ("fetch_copying", Message::Fetch(FetchRequest { copying: Some(2), cleaned: 60, ..fetch })),
+        ("fetch_reset_compacted", Message::FetchResponse(FetchResponse { compacted, ..reset })),
+        ("repair_response_compacted", Message::RepairResponse(RepairResponse { token: 3, from: 10, compacted })),
     ]
 }
 

@@ -4,7 +4,9 @@ use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
 
 use super::Leader;
+use super::compaction::can_replace_logs;
 use super::progress::Progress;
+use crate::compacted::Compacted;
 use crate::effect::Effect;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::{FetchBody, FetchRequest, FetchResponse, Message};
@@ -62,15 +64,19 @@ impl Leader {
         let limit = self.limit_for(follower.key, state);
         let may_reset = limit >= Some(state.log.start());
         let body = if may_reset && must_reset(&state.log, request.position) {
-            reset(&state.log)
+            reset(&state.log, state.log.start())
         } else if let Some((epoch, end)) = state.log.divergence(request.position) {
             if can_truncate(request, end) {
                 FetchBody::Diverging { epoch, end }
             } else if may_reset {
-                reset(&state.log)
+                reset(&state.log, state.log.start())
             } else {
                 return None;
             }
+        } else if self.must_copy_anew(follower.key, request, state) {
+            // The follower keeps its own log start offset if that is higher. It may be the only reachable replica that
+            // knows of a deletion.
+            can_replace_logs(state).then(|| reset(&state.log, state.log.start().max(request.log_start)))?
         } else {
             self.records(follower, request, limit, state)?
         };
@@ -158,6 +164,9 @@ impl State {
         request: &FetchRequest,
         body: FetchBody,
     ) -> FetchResponse {
+        let own = self.copying.own();
+        let reads_compacted = request.position.offset < own.cleaned || matches!(body, FetchBody::Reset { .. });
+        let is_concerned = reads_compacted && !self.configuration().is_witness(follower.key);
         FetchResponse {
             epoch: self.epoch(),
             leader,
@@ -168,6 +177,7 @@ impl State {
             commit: None,
             unanimous: false,
             configuration: self.has_newer_members(request).then(|| self.configuration().clone()),
+            compacted: if is_concerned { own } else { Compacted::default() },
             body,
         }
     }
@@ -180,8 +190,8 @@ fn must_reset(log: &Log, position: Position) -> bool {
     log.has_deleted_after(position)
 }
 
-fn reset(log: &Log) -> FetchBody {
-    FetchBody::Reset { start: log.start(), below: log.epochs().newest_below(log.start()) }
+fn reset(log: &Log, start: Offset) -> FetchBody {
+    FetchBody::Reset { start, below: log.epochs().newest_below(start) }
 }
 
 /// Whether the follower can truncate to `end` without going below its log start offset.

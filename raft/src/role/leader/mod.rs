@@ -1,6 +1,7 @@
 //! The leader role: the replica appends records, counts acknowledgements, and moves the high watermark.
 
 mod announce;
+mod compaction;
 mod deletions;
 mod fetches;
 mod in_sync;

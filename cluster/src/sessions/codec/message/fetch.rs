@@ -1,11 +1,11 @@
 //! The wire format of fetches, fetch responses and acknowledgements.
 
 use bytes::{BufMut, BytesMut};
-use millrace_raft::{Ack, FetchBody, FetchRequest, FetchResponse};
+use millrace_raft::{Ack, Compacted, FetchBody, FetchRequest, FetchResponse};
 
 use super::{
-    Kind, put_acknowledged, put_configuration, put_configuration_id, put_epoch_start, put_position, read_acknowledged,
-    read_configuration, read_configuration_id, read_epoch_start, read_position,
+    Kind, put_acknowledged, put_compacted, put_configuration, put_configuration_id, put_epoch_start, put_position,
+    read_acknowledged, read_compacted, read_configuration, read_configuration_id, read_epoch_start, read_position,
 };
 use crate::frame::Frame;
 use crate::sessions::codec::PeerWireError;
@@ -15,17 +15,25 @@ const EPOCH_START_LEN: usize = 12;
 
 pub(super) fn write_fetch(out: &mut BytesMut, request: &FetchRequest) {
     out.put_u8(Kind::FETCH);
-    out.put_u8(flags([request.recovering, request.unfit]));
+    out.put_u8(flags([request.recovering, request.unfit, request.copying.is_some(), request.cleaned > 0]));
     out.put_i32(request.epoch);
     put_position(out, request.position);
     put_acknowledged(out, request.acknowledged);
     put_configuration_id(out, request.configuration);
     out.put_i64(request.high_watermark);
     out.put_i64(request.log_start);
+    // Protocol 2 lacks these fields. They are never set for a broker of that protocol, since no log is compacted until
+    // all brokers are upgraded.
+    if let Some(since) = request.copying {
+        out.put_u64(since);
+    }
+    if request.cleaned > 0 {
+        out.put_i64(request.cleaned);
+    }
 }
 
 pub(super) fn read_fetch(fields: &mut Fields) -> Result<FetchRequest, PeerWireError> {
-    let flags = fields.flags(0b11, "flags of a fetch")?;
+    let flags = fields.flags(0b1111, "flags of a fetch")?;
     Ok(FetchRequest {
         recovering: flags & 1 != 0,
         unfit: flags & 2 != 0,
@@ -35,6 +43,8 @@ pub(super) fn read_fetch(fields: &mut Fields) -> Result<FetchRequest, PeerWireEr
         configuration: read_configuration_id(fields)?,
         high_watermark: fields.offset("high watermark")?,
         log_start: fields.offset("log start offset")?,
+        copying: fields.when(flags & 4 != 0, |fields| fields.u64("removals"))?,
+        cleaned: fields.when(flags & 8 != 0, |fields| fields.offset("cleaned offset"))?.unwrap_or(0),
     })
 }
 
@@ -58,7 +68,8 @@ pub(super) fn read_ack(fields: &mut Fields) -> Result<Ack, PeerWireError> {
 pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, records: usize) -> bool {
     out.put_u8(Kind::FETCH_RESPONSE);
     let has = (response.leader.is_some(), response.commit.is_some(), response.configuration.is_some());
-    out.put_u8(flags([has.0, has.1, response.unanimous, has.2]));
+    let is_compacted = response.compacted != Compacted::default();
+    out.put_u8(flags([has.0, has.1, response.unanimous, has.2, is_compacted]));
     out.put_i32(response.epoch);
     if let Some(leader) = response.leader {
         put_key(out, leader);
@@ -72,6 +83,9 @@ pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, recor
     }
     if let Some(configuration) = &response.configuration {
         put_configuration(out, configuration);
+    }
+    if is_compacted {
+        put_compacted(out, response.compacted);
     }
     write_body(out, &response.body, records)
 }
@@ -108,7 +122,7 @@ fn write_body(out: &mut BytesMut, body: &FetchBody, records: usize) -> bool {
 
 /// Reads a fetch response. Its records are returned in `records`, as a slice of the received frame.
 pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<FetchResponse, PeerWireError> {
-    let flags = fields.flags(0b1111, "flags of a fetch response")?;
+    let flags = fields.flags(0b1_1111, "flags of a fetch response")?;
     Ok(FetchResponse {
         unanimous: flags & 4 != 0,
         epoch: fields.epoch("epoch")?,
@@ -119,6 +133,7 @@ pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<
         log_start: fields.offset("log start offset")?,
         commit: fields.when(flags & 2 != 0, |fields| fields.offset("commit"))?,
         configuration: fields.when(flags & 8 != 0, read_configuration)?,
+        compacted: fields.when(flags & 16 != 0, read_compacted)?.unwrap_or_default(),
         body: read_body(fields, records)?,
     })
 }

@@ -194,6 +194,8 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             configuration: ConfigurationId::default(),
             high_watermark: serial,
             log_start: sender,
+            copying: None,
+            cleaned: 0,
         })
     } else {
         Message::FetchResponse(FetchResponse {
@@ -206,6 +208,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             commit: None,
             unanimous: false,
             configuration: None,
+            compacted: millrace_raft::Compacted::default(),
             body: FetchBody::Records { upto: 0, markers: Vec::new(), spans: Vec::new() },
         })
     };

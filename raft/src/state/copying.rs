@@ -1,0 +1,57 @@
+//! Tracks how far the local log is compacted, and a follower's copy of a compacted log (compaction K9).
+
+use millrace_mutation::mutation;
+use millrace_types::{LeaderEpoch, Offset};
+
+use crate::compacted::Compacted;
+
+/// The state of a replica that concerns compaction.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Copying {
+    /// How far the local log is compacted, as the host has reported it.
+    own: Compacted,
+    /// Whether the host knows or suspects that records of the local log are corrupt.
+    is_corrupt: bool,
+    /// The epoch of the leader that last reset this log, and how far that leader's log was compacted then. It is not
+    /// durable, so a restart in the middle of a copy begins the copy again.
+    source: Option<(LeaderEpoch, Compacted)>,
+}
+
+impl Copying {
+    pub(crate) const fn own(&self) -> Compacted {
+        self.own
+    }
+
+    pub(crate) const fn set_own(&mut self, own: Compacted) {
+        self.own = own;
+    }
+
+    pub(crate) const fn is_corrupt(&self) -> bool {
+        self.is_corrupt
+    }
+
+    pub(crate) const fn set_corrupt(&mut self, is_corrupt: bool) {
+        self.is_corrupt = is_corrupt;
+    }
+
+    /// Notes that the log is empty, and will be copied from `source`. `None` means that no leader has ordered the
+    /// reset.
+    pub(crate) const fn begin(&mut self, source: Option<(LeaderEpoch, Compacted)>) {
+        self.source = source;
+    }
+
+    /// Returns the leader's count of removals at the time when this replica began to copy its log. Returns `None` if
+    /// no copy is under way: the log `end` has passed everything that the leader had removed, or `epoch` is a later one.
+    pub(crate) fn since(&self, epoch: LeaderEpoch, end: Offset) -> Option<u64> {
+        let (_, source) =
+            self.source.filter(|(began_in, source)| is_same_leader(*began_in, epoch) && end < source.removed)?;
+        Some(source.removals)
+    }
+}
+
+/// Whether a copy that began in the epoch `began_in` may continue in `epoch`. Another leader has removed other
+/// tombstones and markers, so its records do not fit to the part that is already copied.
+#[mutation(CopyAcrossLeaders => true)]
+fn is_same_leader(began_in: LeaderEpoch, epoch: LeaderEpoch) -> bool {
+    began_in == epoch
+}

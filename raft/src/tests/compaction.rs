@@ -1,0 +1,182 @@
+//! Tests the rules for compacted logs on a leader and one follower. The test carries each message between them.
+
+use millrace_types::{BrokerId, DirectoryId, Instant, Offset};
+
+use crate::mutation::{Mutation, assert_noticed};
+use crate::{
+    BeginEpoch, Compacted, Configuration, Effect, Envelope, EpochStart, Event, FetchBody, FetchResponse, Message, Raft,
+    ReplicaInstance, ReplicaKey, Restored, RoleKind, Settings, Span, Voter, VoterRole,
+};
+
+const NOW: Instant = Instant::from_micros(1_000_000);
+const REMOVED: Compacted = Compacted { cleaned: 80, removed: 50, removals: 1 };
+
+fn instance(id: i32) -> ReplicaInstance {
+    ReplicaInstance { key: ReplicaKey { broker: BrokerId(id), directory: DirectoryId::from_u128(1) }, incarnation: 1 }
+}
+
+/// Delivers `event`, completes all disk work at once, and returns the messages that the replica sends.
+fn step(raft: &mut Raft, event: Event) -> Vec<Message> {
+    let (mut effects, mut sent) = (Vec::new(), Vec::new());
+    raft.step(NOW, event, &mut effects);
+    for effect in effects {
+        sent.extend(match effect {
+            Effect::Write { token, .. } => step(raft, Event::WriteDone { token }),
+            Effect::Append { upto, .. } => step(raft, Event::Appended { end: upto }),
+            Effect::Truncate { to, .. } => step(raft, Event::TruncationDone { end: to }),
+            Effect::Reset { start, .. } => {
+                [step(raft, Event::Compacted(Compacted::default())), step(raft, Event::TruncationDone { end: start })]
+                    .concat()
+            }
+            Effect::Send { message, .. } => vec![message],
+            Effect::Serve { response, .. } => vec![Message::FetchResponse(response)],
+            _ => Vec::new(),
+        });
+    }
+    sent
+}
+
+/// Broker 1 is the only voter and leads. Broker 2 is a learner. All records are of epoch 1.
+struct Pair {
+    leader: Raft,
+    follower: Raft,
+}
+
+impl Pair {
+    fn replica(id: i32, epoch: i32, (log_start, log_end): (Offset, Offset), compacted: Compacted) -> Raft {
+        let voters = vec![Voter { key: instance(1).key, role: VoterRole::Data }];
+        let configuration = Configuration { learners: vec![instance(2).key], ..Configuration::first(voters) };
+        let epochs = vec![EpochStart { epoch: 1, start: 0 }];
+        let found =
+            Restored { epoch, configuration, log_start, log_end, flushed: log_end, epochs, ..Restored::default() };
+        let mut raft = Raft::new(instance(id), found, Settings::default(), 1);
+        for event in [Event::Compacted(compacted), Event::SessionUp(instance(3 - id)), Event::Start] {
+            step(&mut raft, event);
+        }
+        raft
+    }
+
+    /// The leader's log ends at 100. The follower's log has the given start and end.
+    fn new(leaders: Compacted, log: (Offset, Offset), followers: Compacted) -> Self {
+        let mut pair =
+            Self { leader: Self::replica(1, 1, (0, 100), leaders), follower: Self::replica(2, 1, log, followers) };
+        pair.announce();
+        pair
+    }
+
+    fn behind() -> Self {
+        Self::new(REMOVED, (0, 20), Compacted::default())
+    }
+
+    fn announce(&mut self) {
+        assert_eq!(self.leader.role(), RoleKind::Leader);
+        self.deliver(Message::BeginEpoch(BeginEpoch { epoch: self.leader.epoch() }));
+    }
+
+    fn deliver(&mut self, message: Message) {
+        step(&mut self.follower, Event::Receive(Envelope { from: instance(1), to: instance(2).key, message }));
+    }
+
+    /// Sends the follower's fetch. Returns the leader's response, which has at most 10 records.
+    fn fetch(&mut self) -> Option<FetchResponse> {
+        let (to, request) = self.follower.fetch().expect("it follows");
+        let envelope = Envelope { from: instance(2), to, message: Message::Fetch(request) };
+        let mut response =
+            step(&mut self.leader, Event::Receive(envelope)).into_iter().find_map(|sent| match sent {
+                Message::FetchResponse(response) => Some(response),
+                _ => None,
+            })?;
+        let base = request.position.offset;
+        response.limit(base + 10);
+        if let FetchBody::Records { upto, spans, .. } = &mut response.body {
+            spans.extend((*upto > base).then_some(Span { base, end: *upto, epoch: 1 }));
+        }
+        Some(response)
+    }
+
+    /// Exchanges `count` fetches and responses. Returns the follower's log end offset after each.
+    fn ends(&mut self, count: usize) -> Vec<Offset> {
+        let exchange = |_| {
+            let response = self.fetch().expect("an answer");
+            self.deliver(Message::FetchResponse(response));
+            self.follower.status().position.offset
+        };
+        (0..count).map(exchange).collect()
+    }
+}
+
+fn a_follower_behind_removed_tombstones_copies_the_log_once() {
+    assert_eq!(Pair::behind().ends(8), [0, 10, 20, 30, 40, 50, 60, 70]);
+    assert_eq!(Pair::new(REMOVED, (0, 50), Compacted::default()).ends(1), [60], "it has every removed tombstone");
+    assert_eq!(Pair::new(REMOVED, (5, 20), Compacted::default()).ends(2), [5, 15], "deleted records stay deleted");
+}
+
+fn a_further_removal_restarts_the_copy() {
+    let mut pair = Pair::behind();
+    assert_eq!(pair.ends(3), [0, 10, 20]);
+    step(&mut pair.leader, Event::Compacted(Compacted { removals: 2, ..REMOVED }));
+    assert_eq!(pair.ends(2), [0, 10]);
+}
+
+fn another_leader_restarts_the_copy() {
+    let mut pair = Pair::behind();
+    assert_eq!(pair.ends(3), [0, 10, 20]);
+    pair.leader = Pair::replica(1, 2, (0, 100), REMOVED);
+    pair.announce();
+    assert_eq!(pair.ends(2), [0, 10]);
+}
+
+fn a_response_for_an_earlier_copy_is_dropped() {
+    let mut pair = Pair::behind();
+    assert_eq!(pair.ends(2), [0, 10]);
+    let delayed = pair.fetch().expect("records");
+    step(&mut pair.leader, Event::Compacted(Compacted { removals: 2, ..REMOVED }));
+    assert_eq!(pair.ends(2), [0, 10]);
+    pair.deliver(Message::FetchResponse(delayed));
+    assert_eq!(pair.follower.status().position.offset, 10);
+}
+
+fn tombstones_stay_for_reachable_members() {
+    let mut pair = Pair::behind();
+    assert_eq!(pair.leader.removal_limit(), 0, "the member has not fetched yet");
+    assert_eq!((pair.ends(6).last(), pair.leader.removal_limit()), (Some(&50), 0), "it last fetched at 40");
+    assert_eq!((pair.ends(2), pair.leader.removal_limit()), (vec![60, 70], 60));
+    step(&mut pair.leader, Event::SessionDown { broker: BrokerId(2), last_frame: NOW });
+    assert_eq!(pair.leader.removal_limit(), Offset::MAX);
+}
+
+fn a_corrupt_leader_resets_no_follower() {
+    let mut pair = Pair::behind();
+    step(&mut pair.leader, Event::Corrupt(true));
+    assert_eq!(pair.fetch(), None);
+    step(&mut pair.leader, Event::Corrupt(false));
+    assert_eq!(pair.ends(1), [0]);
+}
+
+fn a_truncation_below_the_cleaned_offset_empties_the_log() {
+    let cleaned = |cleaned| Compacted { cleaned, ..Compacted::default() };
+    assert_eq!(Pair::new(Compacted::default(), (0, 130), cleaned(100)).ends(1), [100]);
+    assert_eq!(Pair::new(Compacted::default(), (0, 130), cleaned(101)).ends(2), [0, 10]);
+}
+
+fn a_partial_copy_of_a_log_that_is_lost_is_dropped() {
+    let cleaned = |cleaned| Compacted { cleaned, ..Compacted::default() };
+    assert_eq!(Pair::new(Compacted::default(), (0, 30), cleaned(100)).ends(1), [40]);
+    assert_eq!(Pair::new(Compacted::default(), (0, 30), cleaned(101)).ends(2), [0, 10]);
+}
+
+#[test]
+fn each_rule_for_compacted_logs_has_a_story() {
+    let stories: [(Mutation, fn()); 8] = [
+        (Mutation::KeepLogAfterAbsence, a_follower_behind_removed_tombstones_copies_the_log_once),
+        (Mutation::CopyAcrossRemovals, a_further_removal_restarts_the_copy),
+        (Mutation::CopyAcrossLeaders, another_leader_restarts_the_copy),
+        (Mutation::TakeEarlierCopy, a_response_for_an_earlier_copy_is_dropped),
+        (Mutation::RemoveAheadOfMembers, tombstones_stay_for_reachable_members),
+        (Mutation::ResetWhileCorrupt, a_corrupt_leader_resets_no_follower),
+        (Mutation::TruncateCompacted, a_truncation_below_the_cleaned_offset_empties_the_log),
+        (Mutation::KeepCompactedLog, a_partial_copy_of_a_log_that_is_lost_is_dropped),
+    ];
+    stories.iter().for_each(|(_, story)| story());
+    assert_noticed("each_rule_for_compacted_logs_has_a_story", &stories);
+}

@@ -1,0 +1,3 @@
+//! Tests that drive single state machines by hand. Whole clusters are tested in `tests/cluster/`.
+
+mod compaction;
