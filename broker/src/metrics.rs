@@ -236,6 +236,8 @@ metrics! {
         "Bytes of unanswered requests. A connection with 32 MiB of them is not read.";
     REQUESTS_REFUSED = "millrace_requests_refused_total", Counter, Count, "",
         "Connections closed because of a request that is malformed or not supported.";
+    ROUTED_CALLS = "millrace_routed_calls", Gauge, Count, "",
+        "Transaction markers and checks between brokers that wait for an answer; at most 65,536.";
     STORAGE_COMMITS = "millrace_storage_commits_total", Counter, Count, "",
         "Flushes of the write-ahead log.";
     STORAGE_FLUSH_GROUPS_FAILED = "millrace_storage_flush_groups_failed_total", Counter, Count, "",
@@ -303,6 +305,8 @@ pub(crate) struct Meters {
     pub(crate) group_queued_bytes: Gauge,
     /// Changes of topics and settings that wait for the metadata journal ([`METADATA_COMMANDS`]).
     pub(crate) metadata_commands: Gauge,
+    /// Calls between brokers that wait for an answer ([`ROUTED_CALLS`]).
+    pub(crate) routed_calls: Gauge,
     /// Logs whose incomplete end was truncated at startup ([`RECOVERY_CUTS`]).
     pub(crate) recovery_cuts: Counter,
     /// Logs that may have lost acknowledged records ([`RECOVERY_LOSSES`]).
@@ -382,6 +386,7 @@ impl Meters {
             group_waiting: metrics::gauge!(GROUP_WAITING),
             group_queued_bytes: metrics::gauge!(GROUP_QUEUED_BYTES),
             metadata_commands: metrics::gauge!(METADATA_COMMANDS),
+            routed_calls: metrics::gauge!(ROUTED_CALLS),
             recovery_cuts: metrics::counter!(RECOVERY_CUTS),
             recovery_losses: metrics::counter!(RECOVERY_LOSSES),
             logs_damaged: metrics::counter!(LOGS_DAMAGED),

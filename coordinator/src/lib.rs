@@ -27,6 +27,7 @@ mod response;
 mod shard;
 mod state;
 mod timers;
+pub mod transaction;
 
 pub use config::GroupConfig;
 pub use outcome::{Outcome, Record};

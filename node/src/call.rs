@@ -1,5 +1,7 @@
 //! Calls between the cores (state machines) of a broker, and their answers.
 
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_coordinator::transaction::{TransactionRequest, TransactionResponse};
 use millrace_coordinator::{GroupRequest, GroupResponse};
 use millrace_metadata::{Command, CommandResult};
 use millrace_replica::{PartitionAnswer, PartitionOp};
@@ -12,8 +14,12 @@ pub enum Call {
     Partition(TopicPartition, PartitionOp),
     /// A call to a group coordinator. The number is the coordinator's partition of `__consumer_offsets`.
     Group(i32, GroupRequest),
+    /// A call to a transaction coordinator. The number is the coordinator's partition of `__transaction_state`.
+    Transaction(i32, TransactionRequest),
     /// A call to the metadata store.
     Metadata(Command),
+    /// A call to the current leader of a partition, on this broker or another. Read its answer with [`Answer::routed`].
+    Routed(RoutedCall),
     /// Asks for a partition's leadership to be transferred to broker `to`. The current leader may be on any broker.
     Elect {
         /// The partition.
@@ -32,11 +38,37 @@ pub enum Answer {
     Partition(PartitionAnswer),
     /// The answer from a group coordinator.
     Group(GroupResponse),
+    /// The answer from a transaction coordinator.
+    Transaction(TransactionResponse),
     /// The answer from the metadata store.
     Metadata(CommandResult),
     /// The outcome of an election. After `Call::Elect`, `ErrorCode::None` means that the requested broker now leads.
     /// After a mere wait for an election, it means that the partition has a leader.
     Elected(ErrorCode),
+    /// The answer to a routed call that went to another broker, or that could not be sent.
+    Routed(RoutedAnswer),
     /// The callee is not hosted here, has stopped, or has a full queue; the code states which.
     Gone(ErrorCode),
+}
+
+impl Answer {
+    /// Reads the answer to a [`Call::Routed`]. A replica or a coordinator of this broker answers such a call directly,
+    /// in its own terms.
+    #[must_use]
+    pub fn routed(self) -> RoutedAnswer {
+        match self {
+            Self::Routed(answer) => answer,
+            Self::Partition(PartitionAnswer::Produced { .. }) | Self::Metadata(CommandResult::DeletedTopics(_)) => {
+                RoutedAnswer::Done
+            }
+            Self::Transaction(TransactionResponse::Done) => RoutedAnswer::Done,
+            Self::Partition(PartitionAnswer::Refused { error, .. }) => RoutedAnswer::Failed(error.error_code()),
+            Self::Metadata(CommandResult::Failed(error)) => RoutedAnswer::Failed(error.code),
+            Self::Partition(PartitionAnswer::Failed(error))
+            | Self::Group(GroupResponse::Failed(error))
+            | Self::Transaction(TransactionResponse::Failed(error))
+            | Self::Gone(error) => RoutedAnswer::Failed(error),
+            _ => RoutedAnswer::Failed(ErrorCode::UnknownServerError),
+        }
+    }
 }

@@ -10,6 +10,7 @@ pub mod api;
 mod call;
 pub mod connection;
 mod connection_state;
+pub mod coordinator;
 mod deadline;
 mod fetch_session;
 mod front_state;

@@ -1,8 +1,8 @@
 //! Calls to a partition's replica: the caller, the operation, and the answer.
 
 use millrace_protocol::ValidBatches;
-use millrace_storage::AppendError;
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
+use millrace_storage::{AppendError, ProducerSummary, VerificationToken};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Marker, Offset, Timestamp};
 
 /// Identifies a connection within the broker process. The broker's internal clients also get an id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,6 +55,28 @@ pub enum PartitionOp {
         /// The time at which the produce fails with `REQUEST_TIMED_OUT`.
         deadline: Instant,
     },
+    /// As `Produce`, for a batch that may begin a transaction. Later batches of the transaction need no token.
+    ProduceVerified {
+        /// A transactional batch.
+        batches: ValidBatches,
+        /// From [`PartitionView::verification_token`](crate::PartitionView::verification_token), taken before the
+        /// coordinator confirmed the transaction.
+        token: VerificationToken,
+        /// Selects the replicas that must have the batches before the produce is acknowledged.
+        acks: Acks,
+        /// The time at which the produce fails with `REQUEST_TIMED_OUT`.
+        deadline: Instant,
+    },
+    /// End a producer's transaction. Answered with [`PartitionAnswer::MarkerCommitted`] once the high watermark has
+    /// passed the marker. A fenced marker gets [`PartitionAnswer::Refused`].
+    WriteMarker {
+        /// The marker.
+        marker: Marker,
+        /// The time at which the request fails with `REQUEST_TIMED_OUT`. The marker may still be committed.
+        deadline: Instant,
+    },
+    /// List the producers that the log knows (`DescribeProducers`).
+    DescribeProducers,
     /// Answer once with [`PartitionAnswer::Advanced`], when the high watermark exceeds `beyond` or the leader changes.
     /// The watch stays registered until it is answered or cancelled.
     Watch {
@@ -84,6 +106,13 @@ pub enum PartitionAnswer {
         /// The partition's log start offset.
         log_start: Offset,
     },
+    /// The marker is committed.
+    MarkerCommitted {
+        /// The marker's offset, or `None` if an earlier call had appended it.
+        offset: Option<Offset>,
+    },
+    /// The producers that the log knows, in the order of their ids.
+    Producers(Vec<ProducerSummary>),
     /// The batches were refused. None of them is in the log, unless the error code says otherwise.
     Refused {
         /// The reason.

@@ -11,8 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use millrace_cluster::leaders::MAX_ELECTIONS;
-use millrace_metadata::CONSUMER_OFFSETS;
-use millrace_node::group::GroupEvent;
+use millrace_node::coordinator::{CoordinatorEvent, CoordinatorId};
 use millrace_node::host::{Address, Context, Message, MetadataInput, Stage, Supervisor, Undeliverable};
 use millrace_replica::{ConnectionId, ReplicaEvent};
 use millrace_types::TopicPartition;
@@ -46,8 +45,8 @@ pub(super) struct Local {
     pub(super) connections: Connections,
     /// The event queues of this arbiter's replicas and witnesses (voters that store no records).
     pub(super) replicas: RefCell<HashMap<TopicPartition, Rc<Mail<ReplicaEvent>>>>,
-    /// The event queues of this arbiter's group coordinators, by partition of `__consumer_offsets`.
-    pub(super) groups: RefCell<BTreeMap<i32, Rc<Mail<GroupEvent>>>>,
+    /// The event queues of this arbiter's coordinators of groups and transactions.
+    pub(super) coordinators: RefCell<BTreeMap<CoordinatorId, Rc<Mail<CoordinatorEvent>>>>,
     /// The event queue of the metadata store. This field and `journal` are set only on the arbiter that runs the store.
     pub(super) metadata: OnceCell<Rc<Mail<MetadataInput>>>,
     pub(super) journal: OnceCell<JournalThread>,
@@ -82,7 +81,7 @@ impl Local {
             storage: StorageQueue::new(shared.storage.clone(), inbox, parked),
             connections: Connections::new(shared.node.settings.connections_max_idle),
             replicas: RefCell::default(),
-            groups: RefCell::default(),
+            coordinators: RefCell::default(),
             metadata: OnceCell::new(),
             journal: OnceCell::new(),
             sessions: OnceCell::new(),
@@ -109,14 +108,19 @@ impl Local {
             Address::Replica(partition) => placement.partition(&partition),
             Address::Connection(id) => placement.connection(id),
             Address::Metadata => placement.metadata(),
-            Address::Sessions | Address::Leaders | Address::Gossip if self.context.has_peers => placement.sessions(),
-            Address::Sessions | Address::Leaders | Address::Gossip => self.number,
-            // Check for a coordinator on this arbiter first. It must still get its messages after `__consumer_offsets`
+            Address::Sessions | Address::Leaders | Address::Gossip | Address::Calls => {
+                if self.context.has_peers {
+                    placement.sessions()
+                } else {
+                    self.number
+                }
+            }
+            // Check for a coordinator on this arbiter first. It must still get its messages after its internal topic
             // was removed from the metadata, when the lookup below would fail.
-            Address::Group(number) if self.groups.borrow().contains_key(&number) => self.number,
-            Address::Group(number) => {
+            Address::Coordinator(id) if self.coordinators.borrow().contains_key(&id) => self.number,
+            Address::Coordinator(id) => {
                 let image = self.shared.node.directory.image();
-                placement.group(image.topic(CONSUMER_OFFSETS).ok_or(Undeliverable::NoOffsetsTopic)?.id, number)
+                placement.partition(&id.partition(&image).ok_or(Undeliverable::NoInternalTopic)?)
             }
         })
     }
@@ -134,10 +138,11 @@ impl Local {
                 mail.push(event)
             }
             Message::Connection(id, event) if let Some(mail) = self.connections.mail(id) => mail.push(event),
-            Message::Group(number, event) if let Some(mail) = self.groups.borrow().get(&number) => mail.push(event),
+            Message::Coordinator(id, event) if let Some(mail) = self.coordinators.borrow().get(&id) => mail.push(event),
             Message::Metadata(input) if let Some(mail) = self.metadata.get() => mail.push(input),
             Message::Sessions(event) if let Some(sessions) = self.sessions.get() => sessions.push(event),
             Message::Leaders(event) if let Some(sessions) = self.sessions.get() => sessions.push_to_leaders(event),
+            Message::Calls(event) if let Some(sessions) = self.sessions.get() => sessions.push_to_calls(event),
             Message::Supervisor(partition, event) => {
                 self.supervise(|supervisor, host| supervisor.handle(partition, event, host));
             }
@@ -150,11 +155,14 @@ impl Local {
             Address::Replica(partition) => {
                 self.replicas.borrow().get(&partition).is_some_and(|mail| mail.len() >= CALL_BOUND)
             }
-            Address::Group(number) => self.groups.borrow().get(&number).is_some_and(|mail| mail.len() >= CALL_BOUND),
+            Address::Coordinator(id) => {
+                self.coordinators.borrow().get(&id).is_some_and(|mail| mail.len() >= CALL_BOUND)
+            }
             Address::Metadata => self.metadata.get().is_some_and(|mail| mail.len() >= CALL_BOUND),
             Address::Leaders => {
                 self.sessions.get().is_some_and(|sessions| sessions.waiting_for_leaders() >= MAX_ELECTIONS)
             }
+            Address::Calls => self.sessions.get().is_some_and(|sessions| sessions.waiting_for_calls() >= CALL_BOUND),
             Address::Connection(_) | Address::Sessions | Address::Gossip => false,
         }
     }
@@ -196,11 +204,11 @@ impl Local {
     /// Publishes the lengths of the queues, for `/metrics`.
     pub(super) fn count(&self) {
         let replicas: usize = self.replicas.borrow().values().map(|mail| mail.len()).sum();
-        let groups: usize = self.groups.borrow().values().map(|mail| mail.len()).sum();
+        let coordinators: usize = self.coordinators.borrow().values().map(|mail| mail.len()).sum();
         let metadata = self.metadata.get().map_or(0, |mail| mail.len());
         let counted = self.shared.counted(self.number);
         let sessions = self.sessions.get().map_or(0, |sessions| sessions.waiting());
-        let waiting = replicas + groups + metadata + sessions + self.connections.waiting();
+        let waiting = replicas + coordinators + metadata + sessions + self.connections.waiting();
         counted.events.store(waiting, Ordering::Relaxed);
         counted.timers.store(self.timers.len(), Ordering::Relaxed);
         let load = self.connections.load();

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::host::{
-    Address, Completer, Context, DiskIo, Host, HostedGroup, HostedPartition, JournalWrite, LogToOpen, Message, Network,
-    Observer, Pool, Threads, Timers, WalWrite,
+    Address, Completer, Context, DiskIo, Host, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message,
+    Network, Observer, Pool, Threads, Timers, WalWrite,
 };
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{ConnectionId, ForceRefusal, Forced};
@@ -20,7 +20,7 @@ use millrace_types::{BrokerId, Instant, TopicPartition};
 use super::arbiter::Local;
 use super::storage_queue::Work;
 use super::timers::Fire;
-use super::{group_coordinator, open_logs, partition};
+use super::{coordinator, open_logs, partition};
 use crate::server_state::Expulsion;
 
 /// Implements the host traits for the arbiter of the calling thread.
@@ -91,10 +91,11 @@ impl Timers for ArbiterHost<'_> {
         let timer: Option<Rc<dyn Fire>> = match core {
             Address::Metadata => local.metadata.get().map(|mail| Rc::clone(mail) as _),
             Address::Replica(partition) => local.replicas.borrow().get(&partition).map(|mail| Rc::clone(mail) as _),
-            Address::Group(number) => local.groups.borrow().get(&number).map(|mail| Rc::clone(mail) as _),
+            Address::Coordinator(id) => local.coordinators.borrow().get(&id).map(|mail| Rc::clone(mail) as _),
             Address::Connection(id) => local.connections.mail(id).map(|mail| mail as _),
             Address::Sessions => local.sessions.get().map(|sessions| sessions.timer_for(at)),
             Address::Gossip => local.sessions.get().map(|sessions| sessions.gossip_timer()),
+            Address::Calls => return local.sessions.get().map_or((), |sessions| sessions.wake_calls_at(at)),
             Address::Leaders => return local.sessions.get().map_or((), |sessions| sessions.wake_leaders_at(at)),
         };
         if let Some(timer) = timer {
@@ -120,8 +121,8 @@ impl Threads for ArbiterHost<'_> {
         partition::start(self.0, partition);
     }
 
-    fn start_group(&mut self, group: HostedGroup) {
-        group_coordinator::start(self.0, group);
+    fn start_coordinator(&mut self, hosted: HostedCoordinator) {
+        coordinator::start(self.0, hosted);
     }
 
     fn compute(&mut self, pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static) {
@@ -178,7 +179,7 @@ impl Observer for ArbiterHost<'_> {
             Refusal::Removed => return shared.expel(Expulsion::Removed),
             // Any other broker loses its quorums when it is refused. The only acceptor would go on serving clients.
             Refusal::Stale { .. } if shared.is_only_acceptor() => return shared.expel(Expulsion::Superseded),
-            Refusal::History { .. } | Refusal::Cloned => shared.set_refused_as_duplicate(),
+            Refusal::Stale { .. } | Refusal::History { .. } | Refusal::Cloned => shared.set_refused_as_duplicate(),
             _ => {}
         }
         if let Some(sessions) = self.0.sessions.get() {

@@ -15,9 +15,9 @@
 pub(crate) mod arbiter;
 mod connection;
 mod connections;
+mod coordinator;
 mod counted;
 mod forcing;
-mod group_coordinator;
 mod host;
 pub(crate) mod journal_thread;
 mod local_connection;

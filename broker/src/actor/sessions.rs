@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_cluster::calls::CallsEvent;
 use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::{Refusal, SessionsEvent, SocketEffect};
 use millrace_node::host::{GossipInput, HostedSessions};
@@ -18,6 +19,7 @@ use super::timers::{Fire, TimerSlot};
 use super::turn::{self, After, Behaviour};
 use crate::clock::Clock;
 use crate::inbox::countdown::Countdown;
+use crate::metrics::figure;
 use crate::peer::handoff::{Arrival, Arrivals, SocketQueue};
 use crate::server_state::PeerReport;
 
@@ -49,9 +51,12 @@ pub(super) struct SessionsHandle {
     /// The deadline of the sessions actor's timer.
     due: Cell<Instant>,
     leaders_due: Cell<Instant>,
+    calls_due: Cell<Instant>,
     gossip: Rc<GossipTimer>,
     /// Events for the table of partition leaders, which are handled at the end of the next turn.
     for_leaders: RefCell<Vec<LeadersEvent>>,
+    /// Events for the calls between brokers, which are handled at the end of the next turn.
+    for_calls: RefCell<Vec<CallsEvent>>,
     /// Socket effects collected during this turn. They are sent to the peer socket thread as one batch.
     for_sockets: RefCell<Vec<SocketEffect>>,
     /// Requests to signal when the actor is idle. Each countdown is dropped once the actor has handled all queued
@@ -91,6 +96,11 @@ impl SessionsHandle {
         self.mail.schedule();
     }
 
+    pub(super) fn push_to_calls(&self, event: CallsEvent) {
+        self.for_calls.borrow_mut().push(event);
+        self.mail.schedule();
+    }
+
     /// Moves the events that the peer socket thread has queued into the event queue of the sessions actor.
     pub(super) fn take_arrivals(&self) {
         self.arrivals.take().for_each(|arrival| self.mail.push(arrival));
@@ -124,6 +134,11 @@ impl SessionsHandle {
         self.for_leaders.borrow().len()
     }
 
+    /// Returns the number of events queued for the calls between brokers.
+    pub(super) fn waiting_for_calls(&self) -> usize {
+        self.for_calls.borrow().len()
+    }
+
     /// Records `at` as the deadline of the sessions actor, and returns the timer for the caller to schedule.
     pub(super) fn timer_for(self: &Rc<Self>, at: Instant) -> Rc<dyn Fire> {
         self.due.set(at);
@@ -134,6 +149,11 @@ impl SessionsHandle {
     /// periodic `measure_lag` task wakes the actor soon enough after `at`.
     pub(super) fn wake_leaders_at(&self, at: Instant) {
         self.leaders_due.set(at);
+    }
+
+    /// Sets the time at which the oldest call between brokers expires. The `measure_lag` task wakes the actor for it.
+    pub(super) fn wake_calls_at(&self, at: Instant) {
+        self.calls_due.set(at);
     }
 
     /// Publishes the session statistics at the end of this turn.
@@ -189,8 +209,10 @@ pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
         clock: local.shared.clock,
         due: Cell::new(Instant::NEVER),
         leaders_due: Cell::new(Instant::NEVER),
+        calls_due: Cell::new(Instant::NEVER),
         gossip: Rc::new(GossipTimer { slot: local.timers.slot(), has_fired: Cell::new(false), mail: Rc::clone(&mail) }),
         for_leaders: RefCell::default(),
+        for_calls: RefCell::default(),
         for_sockets: RefCell::default(),
         draining: RefCell::default(),
         next_report: Cell::new(Instant::ZERO),
@@ -237,6 +259,13 @@ impl Behaviour for SessionsActor {
         for event in self.handle.for_leaders.take() {
             self.hosted.step_leaders(now, event, &mut ArbiterHost(local));
         }
+        let is_due = self.handle.calls_due.get() <= now.instant;
+        if is_due {
+            self.handle.calls_due.set(Instant::NEVER);
+        }
+        for event in self.handle.for_calls.take().into_iter().chain(is_due.then_some(CallsEvent::Timer)) {
+            self.hosted.step_calls(now, event, &mut ArbiterHost(local));
+        }
         let datagrams = self.handle.arrivals.take_datagrams().into_iter().map(GossipInput::Datagram);
         for input in datagrams.chain(self.handle.gossip.has_fired.take().then_some(GossipInput::Timer)) {
             self.hosted.step_gossip(now, input, &mut ArbiterHost(local));
@@ -245,6 +274,7 @@ impl Behaviour for SessionsActor {
         self.sockets.send(&mut self.handle.for_sockets.borrow_mut());
         if now.instant >= self.handle.next_report.get() {
             self.handle.next_report.set(now.instant.after(REPORT_INTERVAL));
+            local.shared.meters.routed_calls.set(figure(self.hosted.pending_calls()));
             let core = self.hosted.core();
             local.shared.set_peer_report(PeerReport { sessions: core.status().collect(), waiting: core.waiting() });
         }

@@ -2,7 +2,7 @@
 //! id, so no lookup table is needed.
 
 use millrace_replica::ConnectionId;
-use millrace_types::{TopicId, TopicPartition};
+use millrace_types::TopicPartition;
 
 /// Maps each actor to one of a fixed number of arbiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,11 +31,6 @@ impl Placement {
         usize::try_from(at % self.arbiters as u64).unwrap_or(0)
     }
 
-    /// Returns the arbiter of a group coordinator, which is the arbiter of its `__consumer_offsets` partition.
-    pub(crate) fn group(self, offsets_topic: TopicId, partition: i32) -> usize {
-        self.partition(&TopicPartition::new(offsets_topic, partition))
-    }
-
     /// The arbiter of the metadata store.
     pub(crate) const fn metadata(self) -> usize {
         0
@@ -60,6 +55,8 @@ impl Placement {
 
 #[cfg(test)]
 mod tests {
+    use millrace_types::TopicId;
+
     use super::*;
 
     #[test]

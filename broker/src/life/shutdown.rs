@@ -90,7 +90,7 @@ impl Running {
             tracing::info!("closing connections with pending requests");
             send_to_all(&self.shared, || Parcel::KillConnections);
         }
-        let settled = everywhere(&self.shared, DRAIN, |done| Parcel::Stop(Stage::StopGroups, done)).await;
+        let settled = everywhere(&self.shared, DRAIN, |done| Parcel::Stop(Stage::StopCoordinators, done)).await;
         if let Some(peers) = self.peers {
             close_peers(&self.shared, peers).await;
         }

@@ -105,7 +105,12 @@ impl Waiting for Deleting {
             Answer::Partition(PartitionAnswer::Failed(error)) | Answer::Gone(error) => {
                 result.error_code = error.code();
             }
-            Answer::Partition(_) | Answer::Group(_) | Answer::Metadata(_) | Answer::Elected(_) => {
+            Answer::Partition(_)
+            | Answer::Group(_)
+            | Answer::Transaction(_)
+            | Answer::Metadata(_)
+            | Answer::Elected(_)
+            | Answer::Routed(_) => {
                 result.error_code = ErrorCode::UnknownServerError.code();
             }
         }

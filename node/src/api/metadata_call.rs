@@ -24,7 +24,9 @@ pub(super) fn result(answer: Answer) -> CommandResult {
     match answer {
         Answer::Metadata(result) => result,
         Answer::Gone(code) => failed(code),
-        Answer::Partition(_) | Answer::Group(_) | Answer::Elected(_) => failed(ErrorCode::UnknownServerError),
+        Answer::Partition(_) | Answer::Group(_) | Answer::Transaction(_) | Answer::Elected(_) | Answer::Routed(_) => {
+            failed(ErrorCode::UnknownServerError)
+        }
     }
 }
 

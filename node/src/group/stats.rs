@@ -1,5 +1,8 @@
 //! Statistics about a group coordinator.
 
+use super::GroupCoordinator;
+use crate::coordinator::Backlog;
+
 /// Statistics about one group coordinator, for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GroupCoordinatorStats {
@@ -15,4 +18,15 @@ pub struct GroupCoordinatorStats {
     pub queued_bytes: usize,
     /// Whether the log is still being read.
     pub loading: bool,
+}
+
+impl GroupCoordinator {
+    /// Returns statistics for the metrics.
+    #[must_use]
+    pub fn stats(&self) -> GroupCoordinatorStats {
+        let Backlog { waiting_requests, queued_bytes, loading } = self.backlog();
+        let (groups, members, offsets) =
+            self.shard().map_or((0, 0, 0), |shard| (shard.len(), shard.members(), shard.offsets()));
+        GroupCoordinatorStats { groups, members, offsets, waiting_requests, queued_bytes, loading }
+    }
 }

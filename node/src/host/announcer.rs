@@ -8,11 +8,12 @@ use millrace_cluster::Directory;
 use millrace_cluster::leaders::LeadersEvent;
 #[cfg(doc)]
 use millrace_cluster::sessions::SessionsEvent;
-use millrace_metadata::{CONSUMER_OFFSETS, Image};
+use millrace_metadata::Image;
 use millrace_replica::PartitionView;
 
 #[cfg(doc)]
-use crate::group::GroupEvent;
+use crate::coordinator::CoordinatorEvent;
+use crate::coordinator::CoordinatorId;
 #[cfg(doc)]
 use crate::metadata_store::MetadataEvent;
 
@@ -27,11 +28,11 @@ pub(super) enum Announcement {
     Leader,
     /// The partition has its first leader: the metadata store receives [`MetadataEvent::ReplicaLed`].
     FirstLeader,
-    /// Start the partition's group coordinator. If the partition's previous coordinator is still stopping, the start is
+    /// Start the partition's coordinator. If the partition's previous coordinator is still stopping, the start is
     /// deferred until it has stopped.
-    StartCoordinator,
-    /// The partition's group coordinator receives [`GroupEvent::View`].
-    TellCoordinator,
+    StartCoordinator(CoordinatorId),
+    /// The partition's coordinator receives [`CoordinatorEvent::View`].
+    TellCoordinator(CoordinatorId),
 }
 
 /// Turns changes in a replica's published state (`PartitionView`) into notifications.
@@ -41,7 +42,8 @@ pub(super) enum Announcement {
 #[derive(Debug)]
 pub(super) struct Announcer {
     view: Arc<PartitionView>,
-    keeps_groups: bool,
+    /// The coordinator that keeps its state in this partition, if there is one.
+    coordinator: Option<CoordinatorId>,
     /// The view's change counter at the last call to `announce`.
     announced_changes: u64,
     /// Whether [`Announcement::FirstLeader`] was returned.
@@ -54,9 +56,8 @@ impl Announcer {
     /// Creates the announcer for a replica that has not handled any event yet.
     #[must_use]
     pub(super) fn new(view: Arc<PartitionView>, image: &Image) -> Self {
-        let topic = image.topic_by_id(view.partition.topic);
-        let keeps_groups = topic.is_some_and(|topic| &*topic.name == CONSUMER_OFFSETS);
-        Self { view, keeps_groups, announced_changes: 0, led: false, coordinates: false }
+        let coordinator = CoordinatorId::of(image, view.partition);
+        Self { view, coordinator, announced_changes: 0, led: false, coordinates: false }
     }
 
     pub(super) const fn view(&self) -> &Arc<PartitionView> {
@@ -80,13 +81,14 @@ impl Announcer {
         if self.view.leader().is_some() && !std::mem::replace(&mut self.led, true) {
             news.push(Announcement::FirstLeader);
         }
+        let Some(id) = self.coordinator else { return news };
         // Start the coordinator only the first time this broker leads. If the leadership then moves away, the
         // coordinator keeps running, because the leadership may return. Meanwhile it answers `NOT_COORDINATOR`.
-        if self.keeps_groups && self.view.leader_epoch().is_some() && !std::mem::replace(&mut self.coordinates, true) {
-            news.push(Announcement::StartCoordinator);
+        if self.view.leader_epoch().is_some() && !std::mem::replace(&mut self.coordinates, true) {
+            news.push(Announcement::StartCoordinator(id));
         }
         if self.coordinates {
-            news.push(Announcement::TellCoordinator);
+            news.push(Announcement::TellCoordinator(id));
         }
         news
     }

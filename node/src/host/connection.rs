@@ -5,6 +5,7 @@ use std::sync::Arc;
 use millrace_replica::{Caller, ConnectionId, Core, ReplicaEvent, ReplyTo};
 use millrace_types::Now;
 
+use super::calls::send_call;
 use super::message::warm;
 use super::{Address, ClientSocket, Host, Message, Pool};
 use crate::connection::{Connection, ConnectionEffect, ConnectionEvent, Origin};
@@ -39,7 +40,7 @@ impl HostedConnection {
             match effect {
                 ConnectionEffect::Send(frame) => socket.respond(frame),
                 ConnectionEffect::Close(why) => socket.close(why),
-                ConnectionEffect::Call { token, call } => host.send(Message::call(ReplyTo { caller, token }, call)),
+                ConnectionEffect::Call { token, call } => send_call(now, ReplyTo { caller, token }, call, host),
                 ConnectionEffect::CancelWatch { token, partition } => {
                     host.send(Message::Replica(partition, ReplicaEvent::Cancel { from: ReplyTo { caller, token } }));
                 }

@@ -1,5 +1,6 @@
 //! Messages between the cores of one process.
 
+use millrace_cluster::calls::CallsEvent;
 use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_replica::{Caller, ConnectionId, ForceRefusal, ReplicaEvent, ReplyTo};
@@ -9,7 +10,7 @@ use millrace_types::{ErrorCode, TopicPartition};
 use super::{GossipInput, Host, MetadataInput, SupervisorEvent};
 use crate::call::{Answer, Call};
 use crate::connection::ConnectionEvent;
-use crate::group::GroupEvent;
+use crate::coordinator::{CoordinatorEvent, CoordinatorId, CoordinatorRequest};
 use crate::metadata_store::MetadataEvent;
 
 /// Identifies a core within the process, as the receiver of a message.
@@ -19,8 +20,8 @@ pub enum Address {
     Metadata,
     /// The replica or the witness (a voter without a log) of a partition.
     Replica(TopicPartition),
-    /// The group coordinator of this partition of `__consumer_offsets`.
-    Group(i32),
+    /// A coordinator of groups or of transactions.
+    Coordinator(CoordinatorId),
     /// A client connection.
     Connection(ConnectionId),
     /// The sessions with other brokers.
@@ -29,6 +30,8 @@ pub enum Address {
     Leaders,
     /// Gossip about the brokers' liveness and load. It runs on the same thread as `Sessions`.
     Gossip,
+    /// The calls to and from other brokers. They run on the same thread as `Sessions`.
+    Calls,
 }
 
 /// An event and its receiver.
@@ -40,8 +43,8 @@ pub enum Message {
     Replica(TopicPartition, ReplicaEvent),
     /// To the supervisor that starts and stops the partitions on this partition's thread.
     Supervisor(TopicPartition, SupervisorEvent),
-    /// To the group coordinator of this partition of `__consumer_offsets`.
-    Group(i32, GroupEvent),
+    /// To a coordinator of groups or of transactions.
+    Coordinator(CoordinatorId, CoordinatorEvent),
     /// To a client connection.
     Connection(ConnectionId, ConnectionEvent),
     /// To the sessions with other brokers.
@@ -50,6 +53,8 @@ pub enum Message {
     Leaders(LeadersEvent),
     /// To gossip.
     Gossip(GossipInput),
+    /// To the calls between brokers.
+    Calls(CallsEvent),
 }
 
 /// The reason why a host cannot deliver a message.
@@ -61,8 +66,8 @@ pub enum Undeliverable {
     Busy,
     /// The queue to the receiver's thread is full. Only calls may be refused for this reason.
     ThreadBusy,
-    /// The receiver is a group coordinator, and `__consumer_offsets` does not exist.
-    NoOffsetsTopic,
+    /// The receiver is a coordinator, and the internal topic for its state does not exist.
+    NoInternalTopic,
 }
 
 impl From<MetadataEvent> for Message {
@@ -76,8 +81,16 @@ impl Message {
     pub(super) fn call(from: ReplyTo, call: Call) -> Self {
         match call {
             Call::Partition(partition, op) => Self::Replica(partition, ReplicaEvent::Call { from, op }),
-            Call::Group(partition, request) => Self::Group(partition, GroupEvent::Request { from, request }),
+            Call::Group(number, request) => {
+                let request = CoordinatorRequest::Group(request);
+                Self::Coordinator(CoordinatorId::Group(number), CoordinatorEvent::Request { from, request })
+            }
+            Call::Transaction(number, request) => {
+                let request = CoordinatorRequest::Transaction(request);
+                Self::Coordinator(CoordinatorId::Transaction(number), CoordinatorEvent::Request { from, request })
+            }
             Call::Metadata(command) => MetadataEvent::Command { from, command }.into(),
+            Call::Routed(call) => Self::Calls(CallsEvent::Call { from, call: Box::new(call) }),
             Call::Elect { partition, to, deadline } => {
                 Self::Leaders(LeadersEvent::Elect { from, partition, to, deadline })
             }
@@ -97,11 +110,12 @@ impl Message {
         match self {
             Self::Metadata(_) => Address::Metadata,
             Self::Replica(partition, _) | Self::Supervisor(partition, _) => Address::Replica(*partition),
-            Self::Group(partition, _) => Address::Group(*partition),
+            Self::Coordinator(id, _) => Address::Coordinator(*id),
             Self::Connection(id, _) => Address::Connection(*id),
             Self::Sessions(_) => Address::Sessions,
             Self::Leaders(_) => Address::Leaders,
             Self::Gossip(_) => Address::Gossip,
+            Self::Calls(_) => Address::Calls,
         }
     }
 
@@ -110,8 +124,9 @@ impl Message {
     pub const fn caller(&self) -> Option<ReplyTo> {
         match self {
             Self::Replica(_, ReplicaEvent::Call { from, .. })
-            | Self::Group(_, GroupEvent::Request { from, .. })
+            | Self::Coordinator(_, CoordinatorEvent::Request { from, .. })
             | Self::Metadata(MetadataInput::Store(MetadataEvent::Command { from, .. }))
+            | Self::Calls(CallsEvent::Call { from, .. })
             | Self::Leaders(LeadersEvent::Elect { from, .. }) => Some(*from),
             _ => None,
         }
@@ -124,11 +139,11 @@ impl Message {
         }
         let Some(caller) = self.caller() else { return };
         let code = match (why, self.address()) {
-            (Undeliverable::Busy, Address::Group(_)) => ErrorCode::CoordinatorLoadInProgress,
+            (Undeliverable::Busy, Address::Coordinator(_)) => ErrorCode::CoordinatorLoadInProgress,
             (Undeliverable::Busy | Undeliverable::ThreadBusy, _) => ErrorCode::RequestTimedOut,
-            (Undeliverable::NoOffsetsTopic, _) => ErrorCode::CoordinatorNotAvailable,
+            (Undeliverable::NoInternalTopic, _) => ErrorCode::CoordinatorNotAvailable,
             (Undeliverable::Gone, Address::Replica(_)) => ErrorCode::NotLeaderOrFollower,
-            (Undeliverable::Gone, Address::Group(_)) => ErrorCode::NotCoordinator,
+            (Undeliverable::Gone, Address::Coordinator(_)) => ErrorCode::NotCoordinator,
             // A standalone broker does not run the table of leaders, which handles elections. It also has no other
             // broker to move the leadership to.
             (Undeliverable::Gone, Address::Leaders) => ErrorCode::PreferredLeaderNotAvailable,
@@ -143,7 +158,14 @@ pub(super) fn reply(to: ReplyTo, answer: Answer, host: &mut impl Host) {
     let ReplyTo { caller, token } = to;
     match caller {
         Caller::Connection(id) => host.send(Message::Connection(id, ConnectionEvent::Answer { token, answer })),
-        Caller::GroupCoordinator(number) => host.send(Message::Group(number, GroupEvent::Answer { token, answer })),
+        Caller::GroupCoordinator(number) => {
+            host.send(Message::Coordinator(CoordinatorId::Group(number), CoordinatorEvent::Answer { token, answer }));
+        }
+        Caller::TransactionCoordinator(number) => {
+            let id = CoordinatorId::Transaction(number);
+            host.send(Message::Coordinator(id, CoordinatorEvent::Answer { token, answer }));
+        }
+        Caller::Calls => host.send(Message::Calls(CallsEvent::Answer { token, answer: answer.routed() })),
         // The metadata store makes no calls.
         Caller::Metadata => {}
     }

@@ -21,7 +21,7 @@ use super::{
     membership,
 };
 use crate::call::Answer;
-use crate::group::GroupEvent;
+use crate::coordinator::{CoordinatorEvent, CoordinatorId};
 use crate::metadata_store::{MetadataEffect, MetadataEvent, MetadataStore};
 
 /// An input of [`HostedMetadata`].
@@ -243,7 +243,7 @@ fn forget_offsets(topics: &Arc<BTreeSet<Arc<str>>>, host: &mut impl Host) {
     let image = host.context().front.directory.image();
     let partitions = image.topic(CONSUMER_OFFSETS).map_or(0, |topic| topic.partitions.len());
     for number in (0..).take(partitions) {
-        host.send(Message::Group(number, GroupEvent::Forget(Arc::clone(topics))));
+        host.send(Message::Coordinator(CoordinatorId::Group(number), CoordinatorEvent::Forget(Arc::clone(topics))));
     }
 }
 

@@ -3,10 +3,11 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `connection.rs`, `group.rs`, `metadata.rs`, `partition.rs`, `sessions.rs` | a core, and one `match` over its effects |
+//! | `connection.rs`, `coordinator.rs`, `metadata.rs`, `partition.rs`, `sessions.rs` | a core, and one `match` over its effects |
 //! | `gossip.rs`, `load_meter.rs` | gossip between brokers, and the load figures that it spreads |
+//! | `calls.rs` | sends each call to its receiver, which may run on another broker |
 //! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
-//! | `supervisor.rs` | starts and stops the partitions and group coordinators of one thread |
+//! | `supervisor.rs` | starts and stops the partitions and coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
 //! | `opened_log.rs`, `remembered.rs`, `membership.rs` | the state and the first events of a replica that starts |
 //! | `announcer.rs` | the notifications that follow from a change of leader |
@@ -15,9 +16,10 @@
 //! of a core. After one event or several, it calls `end_turn`, which does the work that is batched across events.
 
 mod announcer;
+mod calls;
 mod connection;
+mod coordinator;
 mod gossip;
-mod group;
 mod journal;
 mod load_meter;
 mod membership;
@@ -35,8 +37,8 @@ mod traits;
 mod wal_write;
 
 pub use connection::HostedConnection;
+pub use coordinator::HostedCoordinator;
 pub use gossip::GossipInput;
-pub use group::HostedGroup;
 pub use journal::{JournalWrite, write_journal};
 pub use message::{Address, Message, Undeliverable};
 pub use metadata::{HostedMetadata, MetadataInput};

@@ -13,7 +13,7 @@ use super::announcer::{Announcement, Announcer};
 use super::message::reply;
 use super::{Address, Host, Message, SupervisorEvent, WalWrite};
 use crate::call::Answer;
-use crate::group::GroupEvent;
+use crate::coordinator::CoordinatorEvent;
 use crate::metadata_store::MetadataEvent;
 
 #[derive(Debug)]
@@ -174,9 +174,9 @@ fn announce(now: Now, announcement: Announcement, view: &Arc<PartitionView>, hos
             host.replica_start_ended();
             host.send(MetadataEvent::ReplicaLed { partition }.into());
         }
-        Announcement::StartCoordinator => {
-            host.send(Message::Supervisor(partition, SupervisorEvent::StartCoordinator(Arc::clone(view))));
+        Announcement::StartCoordinator(id) => {
+            host.send(Message::Supervisor(partition, SupervisorEvent::StartCoordinator(id, Arc::clone(view))));
         }
-        Announcement::TellCoordinator => host.send(Message::Group(partition.partition, GroupEvent::View)),
+        Announcement::TellCoordinator(id) => host.send(Message::Coordinator(id, CoordinatorEvent::View)),
     }
 }

@@ -3,6 +3,7 @@
 //! Both cores run on one thread, so the leader table learns of every session change immediately. Clients are thus never
 //! directed to a broker that is already known to be unreachable.
 
+use millrace_cluster::calls::CallsEvent;
 use millrace_cluster::leaders::{Leaders, LeadersEffect, LeadersEvent};
 use millrace_cluster::operations::OperationsEvent;
 use millrace_cluster::sessions::{Plane, PlaneMessage, Sessions, SessionsEffect, SessionsEvent, Start, replica_event};
@@ -12,6 +13,7 @@ use millrace_replica::{Core, ReplicaEvent};
 use millrace_storage::wal::{ReportedStart, SeenStart};
 use millrace_types::Now;
 
+use super::calls::HostedCalls;
 use super::gossip::{GossipInput, HostedGossip};
 use super::message::reply;
 use super::operations::HostedOperations;
@@ -26,6 +28,7 @@ pub struct HostedSessions {
     leaders: Leaders,
     gossip: HostedGossip,
     operations: HostedOperations,
+    calls: HostedCalls,
     effects: Vec<SessionsEffect>,
     /// Whether messages for other brokers were queued since the last `end_turn`.
     has_queued: bool,
@@ -40,6 +43,7 @@ impl HostedSessions {
             leaders,
             gossip: HostedGossip::new(),
             operations: HostedOperations::new(),
+            calls: HostedCalls::new(),
             effects: Vec::new(),
             has_queued: false,
         }
@@ -117,6 +121,17 @@ impl HostedSessions {
         self.gossip.step(now.instant, input, host);
     }
 
+    /// Passes an event to the calls between brokers and carries out their effects.
+    pub fn step_calls(&mut self, now: Now, event: CallsEvent, host: &mut impl Host) {
+        self.calls.step(now, event, host);
+    }
+
+    /// The number of calls to and from other brokers that wait for an answer.
+    #[must_use]
+    pub fn pending_calls(&self) -> usize {
+        self.calls.pending()
+    }
+
     /// Sends the peer messages queued since the last call, in as few frames as possible. Then publishes how many bytes
     /// are still queued for each broker.
     pub fn end_turn(&mut self, now: Now, host: &mut impl Host) {
@@ -157,6 +172,9 @@ impl HostedSessions {
             SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Operations, body } } => {
                 self.operations.step(now, OperationsEvent::Plane { from: from.key.broker, body }, host);
             }
+            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Calls, body } } => {
+                self.calls.step(now, CallsEvent::Plane { from: from.key.broker, body }, host);
+            }
             SessionsEffect::Reachable(process) => {
                 let directory = &host.context().front.directory;
                 directory.contacts().confirm(&directory.image(), process);
@@ -168,6 +186,7 @@ impl HostedSessions {
             }
             SessionsEffect::Unreachable(broker) => {
                 host.send(MetadataEvent::BrokerDown(broker).into());
+                self.calls.step(now, CallsEvent::SessionEnded(broker), host);
                 self.step_leaders(now, LeadersEvent::Unreachable(broker), host);
                 self.gossip.session_changed(now.instant, broker, false, host);
                 self.operations.step(now, OperationsEvent::Changed, host);

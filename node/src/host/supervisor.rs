@@ -1,4 +1,4 @@
-//! Starts, stops and removes the partitions and group coordinators of one thread.
+//! Starts, stops and removes the partitions and coordinators of one thread.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use millrace_replica::{HardState, Part, PartitionView, ReplicaEvent};
 use millrace_types::TopicPartition;
 
 use super::wal_write::FULL_DISK_PAUSE;
-use super::{Host, HostedGroup, HostedPartition, Message, WalWrite};
-use crate::group::GroupEvent;
+use super::{Host, HostedCoordinator, HostedPartition, Message, WalWrite};
+use crate::coordinator::{CoordinatorEvent, CoordinatorId};
 
 /// A request or a report about one partition.
 #[derive(Debug)]
@@ -29,10 +29,10 @@ pub enum SupervisorEvent {
         /// Whether all records of the replica's log are durable.
         is_flushed: bool,
     },
-    /// Run the group coordinator that keeps its state in this replica.
-    StartCoordinator(Arc<PartitionView>),
-    /// The partition's group coordinator has stopped.
-    CoordinatorStopped,
+    /// Run the coordinator that keeps its state in this replica.
+    StartCoordinator(CoordinatorId, Arc<PartitionView>),
+    /// The partition's coordinator has stopped.
+    CoordinatorStopped(CoordinatorId),
 }
 
 /// The stages of a graceful shutdown, in order.
@@ -43,14 +43,14 @@ pub enum Stage {
     Serving,
     /// Leaders hand over to other brokers, and continue as followers.
     HandOver,
-    /// Group coordinators stop. They stop before the replicas, because a stopping coordinator needs its replica to
+    /// Coordinators stop. They stop before the replicas, because a stopping coordinator needs its replica to
     /// finish the append in progress.
-    StopGroups,
+    StopCoordinators,
     /// Replicas flush and stop, and so do witnesses.
     StopReplicas,
 }
 
-/// A running group coordinator.
+/// A running coordinator.
 #[derive(Debug)]
 struct Coordinator {
     partition: TopicPartition,
@@ -59,7 +59,7 @@ struct Coordinator {
     next: Option<Arc<PartitionView>>,
 }
 
-/// Manages the partitions and group coordinators of one thread.
+/// Manages the partitions and coordinators of one thread.
 ///
 /// When code on this thread sends a message to this supervisor, `send` calls the supervisor directly. The supervisor
 /// never sends a message to itself, so its methods are never re-entered.
@@ -72,7 +72,7 @@ pub struct Supervisor {
     deleted: BTreeSet<TopicPartition>,
     /// Running partitions that [`Stage::HandOver`] still waits for.
     handing_over: BTreeSet<TopicPartition>,
-    coordinators: BTreeMap<i32, Coordinator>,
+    coordinators: BTreeMap<CoordinatorId, Coordinator>,
 }
 
 impl Supervisor {
@@ -100,10 +100,10 @@ impl Supervisor {
                     host.log_left_unflushed();
                 }
             }
-            SupervisorEvent::StartCoordinator(view) => self.start_coordinator(view, host),
-            SupervisorEvent::CoordinatorStopped => {
-                if let Some(view) = self.coordinators.remove(&partition.partition).and_then(|stopped| stopped.next) {
-                    self.start_coordinator(view, host);
+            SupervisorEvent::StartCoordinator(id, view) => self.start_coordinator(id, view, host),
+            SupervisorEvent::CoordinatorStopped(id) => {
+                if let Some(view) = self.coordinators.remove(&id).and_then(|stopped| stopped.next) {
+                    self.start_coordinator(id, view, host);
                 }
             }
         }
@@ -119,8 +119,8 @@ impl Supervisor {
                 self.handing_over.clone_from(&self.running);
                 self.send_to_all(|| ReplicaEvent::Leave, host);
             }
-            Stage::StopGroups => {
-                self.coordinators.keys().for_each(|number| host.send(Message::Group(*number, GroupEvent::Stop)));
+            Stage::StopCoordinators => {
+                self.coordinators.keys().for_each(|id| host.send(Message::Coordinator(*id, CoordinatorEvent::Stop)));
             }
             Stage::StopReplicas => self.send_to_all(|| ReplicaEvent::Stop, host),
         }
@@ -138,7 +138,7 @@ impl Supervisor {
         match self.stage {
             Stage::Serving => false,
             Stage::HandOver => self.handing_over.is_empty(),
-            Stage::StopGroups => self.coordinators.is_empty(),
+            Stage::StopCoordinators => self.coordinators.is_empty(),
             Stage::StopReplicas => self.running.is_empty(),
         }
     }
@@ -160,7 +160,7 @@ impl Supervisor {
         if self.running.contains(&partition) {
             return host.started_twice(partition);
         }
-        if self.stage >= Stage::StopGroups {
+        if self.stage >= Stage::StopCoordinators {
             // The broker is shutting down, so do not start the partition. If it is a replica, its log has already been
             // recovered, and those records may exist only in the page cache. So report the log as unflushed.
             if view.is_some() {
@@ -183,25 +183,26 @@ impl Supervisor {
         }
     }
 
-    fn start_coordinator(&mut self, view: Arc<PartitionView>, host: &mut impl Host) {
-        let (partition, number) = (view.partition, view.partition.partition);
-        if let Some(previous) = self.coordinators.get_mut(&number) {
+    fn start_coordinator(&mut self, id: CoordinatorId, view: Arc<PartitionView>, host: &mut impl Host) {
+        let partition = view.partition;
+        if let Some(previous) = self.coordinators.get_mut(&id) {
             previous.next = Some(view);
-        } else if self.stage < Stage::StopGroups {
-            self.coordinators.insert(number, Coordinator { partition, next: None });
-            let group = HostedGroup::new(view, host);
-            host.start_group(group);
-            host.send(Message::Group(number, GroupEvent::Start));
+        } else if self.stage < Stage::StopCoordinators {
+            self.coordinators.insert(id, Coordinator { partition, next: None });
+            let coordinator = HostedCoordinator::new(id, view, host);
+            host.start_coordinator(coordinator);
+            host.send(Message::Coordinator(id, CoordinatorEvent::Start));
         }
     }
 
-    /// Starts removing the state and files of a partition that is not running, and stops its group coordinator, if any.
+    /// Starts removing the state and files of a partition that is not running, and stops its coordinator, if any.
     /// `retired` holds the hard state to keep for a retired replica or witness; it is `None` if the topic was deleted.
     fn remove(&mut self, partition: TopicPartition, retired: Option<(Part, Box<HardState>)>, host: &mut impl Host) {
-        if let Some(coordinator) = self.coordinators.get_mut(&partition.partition) {
+        for id in [CoordinatorId::Group(partition.partition), CoordinatorId::Transaction(partition.partition)] {
+            let Some(coordinator) = self.coordinators.get_mut(&id) else { continue };
             coordinator.next.take_if(|next| next.partition == partition);
             if coordinator.partition == partition {
-                host.send(Message::Group(partition.partition, GroupEvent::Stop));
+                host.send(Message::Coordinator(id, CoordinatorEvent::Stop));
             }
         }
         let (part, hard_state) = retired.unzip();

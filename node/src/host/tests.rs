@@ -103,6 +103,7 @@ fn each_change_is_announced_and_the_first_leader_once() {
         view.set_leadership(Leadership { epoch, leader, is_own: leader == Some(BROKER) });
     };
 
+    let id = crate::coordinator::CoordinatorId::Group(0);
     let (mut announcer, view) = start(offsets);
     assert_eq!(announcer.announce(), []);
     led(&view, 1, None);
@@ -111,11 +112,11 @@ fn each_change_is_announced_and_the_first_leader_once() {
     assert_eq!((announcer.announce(), announcer.has_been_led()), (vec![Leader, FirstLeader], true));
     assert_eq!(announcer.announce(), [], "already announced");
     led(&view, 2, Some(1));
-    assert_eq!(announcer.announce(), [Leader, StartCoordinator, TellCoordinator]);
+    assert_eq!(announcer.announce(), [Leader, StartCoordinator(id), TellCoordinator(id)]);
     led(&view, 3, Some(2));
-    assert_eq!(announcer.announce(), [Leader, TellCoordinator]);
+    assert_eq!(announcer.announce(), [Leader, TellCoordinator(id)]);
     view.set_in_sync([BROKER].into());
-    assert_eq!(announcer.announce(), [Leader, TellCoordinator]);
+    assert_eq!(announcer.announce(), [Leader, TellCoordinator(id)]);
 
     let (mut announcer, view) = start(other);
     led(&view, 1, Some(1));

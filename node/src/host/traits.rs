@@ -11,7 +11,7 @@ use millrace_replica::{ConnectionId, ForceRefusal, Forced, Part, Room};
 use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
-use super::{Address, HostedGroup, HostedPartition, JournalWrite, LogToOpen, Message, WalWrite};
+use super::{Address, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message, WalWrite};
 use crate::connection::ConnectionEvent;
 use crate::front_state::FrontState;
 use crate::wire::Frame;
@@ -122,8 +122,8 @@ pub trait Threads {
     /// Runs a partition on the calling thread. It receives all messages that are sent after this call.
     fn start_partition(&mut self, partition: HostedPartition);
 
-    /// Runs a group coordinator on the calling thread. It receives all messages that are sent after this call.
-    fn start_group(&mut self, group: HostedGroup);
+    /// Runs a coordinator on the calling thread. It receives all messages that are sent after this call.
+    fn start_coordinator(&mut self, coordinator: HostedCoordinator);
 
     /// Runs a long computation on a worker thread, and delivers its result. The host may drop the job if the connection
     /// ends.

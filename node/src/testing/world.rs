@@ -386,13 +386,14 @@ impl World {
         let (partition, op) = match call {
             Call::Partition(partition, op) => (partition, op),
             Call::Elect { partition, to, .. } => return self.elections.push_back((from, partition, to)),
-            Call::Group(..) | Call::Metadata(_) => panic!("no other core is hosted"),
+            Call::Group(..) | Call::Transaction(..) | Call::Metadata(_) | Call::Routed(_) => panic!("no other core is hosted"),
         };
         let kind = match &op {
-            PartitionOp::Produce { .. } => "produce",
+            PartitionOp::Produce { .. } | PartitionOp::ProduceVerified { .. } => "produce",
+            PartitionOp::WriteMarker { .. } => "marker",
             PartitionOp::Watch { .. } => "watch",
             PartitionOp::DeleteRecords { .. } => "delete",
-            PartitionOp::Describe => "describe",
+            PartitionOp::Describe | PartitionOp::DescribeProducers => "describe",
         };
         self.log.push(format!("{kind} {}", partition.partition));
         if self.replicas.contains_key(&partition) && !self.refuse_calls {

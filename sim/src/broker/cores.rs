@@ -3,10 +3,11 @@
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
+use millrace_cluster::calls::CallsEvent;
 use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_node::connection::ConnectionEvent;
-use millrace_node::group::GroupEvent;
+use millrace_node::coordinator::CoordinatorEvent;
 use millrace_node::host::{Address, GossipInput, Message, MetadataInput, Threads, Undeliverable};
 use millrace_node::metadata_store::MetadataEvent;
 use millrace_protocol::BatchHeader;
@@ -46,7 +47,7 @@ impl Process {
         }
         self.services.turn(port, STORAGE, |host| results.into_iter().for_each(|message| host.send(message)));
         self.partitions.extend(self.services.new_partitions.drain(..).map(|new| (new.partition(), new)));
-        self.groups.extend(self.services.new_groups.drain(..).map(|new| (new.number(), new)));
+        self.coordinators.extend(self.services.new_coordinators.drain(..).map(|new| (new.id(), new)));
         self.continue_stop(port);
     }
 
@@ -63,11 +64,12 @@ impl Process {
         let message = match core {
             Address::Metadata => MetadataEvent::Timer.into(),
             Address::Replica(partition) => Message::Replica(partition, ReplicaEvent::Timer),
-            Address::Group(number) => Message::Group(number, GroupEvent::Timer),
+            Address::Coordinator(id) => Message::Coordinator(id, CoordinatorEvent::Timer),
             Address::Connection(id) => Message::Connection(id, ConnectionEvent::Timer),
             Address::Sessions => Message::Sessions(SessionsEvent::Timer(at)),
             Address::Leaders => Message::Leaders(LeadersEvent::Timer),
             Address::Gossip => Message::Gossip(GossipInput::Timer),
+            Address::Calls => Message::Calls(CallsEvent::Timer),
         };
         self.deliver(port, message);
     }
@@ -97,19 +99,22 @@ impl Process {
                     self.finish_partition(port, partition);
                 }
             }
-            Message::Group(number, event) if let Some(hosted) = self.groups.get_mut(&number) => {
-                port.note(format_args!("group {number} {}", name(&event)));
+            Message::Coordinator(id, event) if let Some(hosted) = self.coordinators.get_mut(&id) => {
+                port.note(format_args!("coordinator {id:?} {}", name(&event)));
                 self.services.turn(port, core, |host| hosted.step(now, event, host));
                 if hosted.is_stopped() {
                     self.services.timers.remove(&core);
                     self.services.turn(port, core, |host| hosted.finish(host));
-                    self.groups.remove(&number);
+                    self.coordinators.remove(&id);
                 }
             }
             Message::Connection(id, event) => self.connection(port, id, event),
             Message::Sessions(event) => self.step_sessions(port, [event]),
             Message::Gossip(input) if let Some(hosted) = &mut self.sessions => {
                 self.services.turn(port, Address::Sessions, |host| hosted.step_gossip(now, input, host));
+            }
+            Message::Calls(event) if let Some(hosted) = &mut self.sessions => {
+                self.services.turn(port, Address::Sessions, |host| hosted.step_calls(now, event, host));
             }
             Message::Leaders(event) if let Some(hosted) = &mut self.sessions => {
                 self.services.turn(port, Address::Sessions, |host| hosted.step_leaders(now, event, host));
@@ -141,7 +146,7 @@ impl Process {
 /// Adds the event of a replica to the trace.
 fn note(port: &mut Port<'_>, partition: TopicPartition, event: &ReplicaEvent) {
     match event {
-        ReplicaEvent::Call { op: PartitionOp::Produce { batches, .. }, .. } => {
+        ReplicaEvent::Call { op: PartitionOp::Produce { batches, .. } | PartitionOp::ProduceVerified { batches, .. }, .. } => {
             let BatchHeader { producer_id, producer_epoch, base_sequence, records, .. } = batches.header();
             port.note(format_args!(
                 "{partition} Produce of {producer_id}/{producer_epoch} at {base_sequence}, {records} records"

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SessionsEvent, SocketEffect};
 use millrace_node::Answer;
 use millrace_node::connection::ConnectionEvent;
-use millrace_node::group::GroupEvent;
+use millrace_node::coordinator::CoordinatorEvent;
 use millrace_node::host::{
-    Address, Completer, Context, DiskIo, Host, HostedGroup, HostedPartition, JournalWrite, LogToOpen, Message, Network,
-    Observer, Pool, Supervisor, Threads, Timers, WalWrite,
+    Address, Completer, Context, DiskIo, Host, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message,
+    Network, Observer, Pool, Supervisor, Threads, Timers, WalWrite,
 };
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{Caller, ConnectionId, Part, PartitionAnswer, ReplicaEvent, ReplyTo};
@@ -34,7 +34,7 @@ pub(super) struct Services {
     pub(super) sent: Vec<Sent>,
     /// Cores created during the current step. The process takes them over when the step ends.
     pub(super) new_partitions: Vec<HostedPartition>,
-    pub(super) new_groups: Vec<HostedGroup>,
+    pub(super) new_coordinators: Vec<HostedCoordinator>,
     pub(super) is_registered: bool,
     /// Whether a log could not be opened.
     pub(super) has_offline_log: bool,
@@ -61,7 +61,7 @@ impl Services {
             timers: BTreeMap::new(),
             sent: Vec::new(),
             new_partitions: Vec::new(),
-            new_groups: Vec::new(),
+            new_coordinators: Vec::new(),
             is_registered: false,
             has_offline_log: false,
             has_unflushed_log: false,
@@ -117,7 +117,7 @@ impl SimHost<'_, '_> {
                 self.port.note(format_args!("{partition} is led by {leader:?}, own {own:?}, {in_sync} in sync"));
             }
             Message::Connection(_, ConnectionEvent::Answer { answer: Answer::Partition(answer), .. })
-            | Message::Group(_, GroupEvent::Answer { answer: Answer::Partition(answer), .. }) => {
+            | Message::Coordinator(_, CoordinatorEvent::Answer { answer: Answer::Partition(answer), .. }) => {
                 let Address::Replica(partition) = self.from else { return };
                 if let PartitionAnswer::Refused { error, .. } = answer {
                     self.port.note(format_args!("{partition} refuses: {error}"));
@@ -226,8 +226,8 @@ impl Threads for SimHost<'_, '_> {
         self.services.new_partitions.push(partition);
     }
 
-    fn start_group(&mut self, group: HostedGroup) {
-        self.services.new_groups.push(group);
+    fn start_coordinator(&mut self, coordinator: HostedCoordinator) {
+        self.services.new_coordinators.push(coordinator);
     }
 
     fn compute(&mut self, _pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static) {

@@ -8,7 +8,8 @@ use millrace_cluster::join::Member;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_cluster::{Contact, Directory};
 use millrace_metadata::{Image, PeerAddress};
-use millrace_node::host::{Address, HostedGroup, HostedMetadata, HostedPartition, HostedSessions, Stage};
+use millrace_node::coordinator::CoordinatorId;
+use millrace_node::host::{Address, HostedCoordinator, HostedMetadata, HostedPartition, HostedSessions, Stage};
 use millrace_node::metadata_store::{MetadataEvent, Orphans};
 use millrace_raft::{Raft, ReplicaKey};
 use millrace_replica::{ConnectionId, Part, PartitionView};
@@ -34,7 +35,7 @@ pub struct Process {
     /// The sessions with the other brokers; `None` for a single broker.
     pub(super) sessions: Option<HostedSessions>,
     pub(super) partitions: BTreeMap<TopicPartition, HostedPartition>,
-    pub(super) groups: BTreeMap<i32, HostedGroup>,
+    pub(super) coordinators: BTreeMap<CoordinatorId, HostedCoordinator>,
     pub(super) connections: BTreeMap<ConnectionId, Client>,
 }
 
@@ -54,7 +55,7 @@ impl Process {
         metadata: HostedMetadata,
         sessions: Option<HostedSessions>,
     ) -> Self {
-        let (partitions, groups, connections) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let (partitions, coordinators, connections) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self {
             number,
             data_dir,
@@ -64,7 +65,7 @@ impl Process {
             metadata,
             sessions,
             partitions,
-            groups,
+            coordinators,
             connections,
         }
     }
@@ -259,9 +260,9 @@ impl Process {
     pub(super) fn continue_stop(&mut self, port: &mut Port<'_>) {
         if self.has_finished(Stage::HandOver) {
             self.hang_up_all(port);
-            self.begin_stage(port, Stage::StopGroups);
+            self.begin_stage(port, Stage::StopCoordinators);
         }
-        if self.has_finished(Stage::StopGroups) {
+        if self.has_finished(Stage::StopCoordinators) {
             self.begin_stage(port, Stage::StopReplicas);
         }
         if self.has_finished(Stage::StopReplicas)

@@ -55,7 +55,11 @@ impl Waiting for Electing {
         let Ok(slot) = self.slots.binary_search_by_key(&token, |slot| slot.0) else { return Ok(Resume::Wait) };
         let error = match answer {
             Answer::Elected(error) | Answer::Gone(error) => error,
-            Answer::Partition(_) | Answer::Group(_) | Answer::Metadata(_) => ErrorCode::UnknownServerError,
+            Answer::Partition(_)
+            | Answer::Group(_)
+            | Answer::Transaction(_)
+            | Answer::Metadata(_)
+            | Answer::Routed(_) => ErrorCode::UnknownServerError,
         };
         let row = self.slots.get(slot).and_then(|(_, (topic, partition))| {
             self.response.replica_election_results.get_mut(*topic)?.partition_result.get_mut(*partition)

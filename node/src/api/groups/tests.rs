@@ -116,7 +116,9 @@ impl GroupApis {
                 return Answer::Metadata(CommandResult::InternalTopic { id: topic.id, partitions });
             }
             Call::Metadata(_) => return Answer::Gone(self.failure.expect("set")),
-            Call::Partition(..) | Call::Elect { .. } => panic!("no partition is asked"),
+            Call::Partition(..) | Call::Elect { .. } | Call::Transaction(..) | Call::Routed(_) => {
+                panic!("no partition is asked")
+            }
         };
         if let Some(error) = self.failure {
             return Answer::Group(GroupResponse::Failed(error));

@@ -75,9 +75,12 @@ impl Verdict {
                 Self { log_start, ..base }
             }
             Answer::Partition(PartitionAnswer::Failed(error)) | Answer::Gone(error) => Self::refused(error),
-            Answer::Partition(_) | Answer::Group(_) | Answer::Metadata(_) | Answer::Elected(_) => {
-                Self::refused(ErrorCode::UnknownServerError)
-            }
+            Answer::Partition(_)
+            | Answer::Group(_)
+            | Answer::Transaction(_)
+            | Answer::Metadata(_)
+            | Answer::Elected(_)
+            | Answer::Routed(_) => Self::refused(ErrorCode::UnknownServerError),
         }
     }
 

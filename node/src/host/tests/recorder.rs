@@ -91,7 +91,7 @@ impl Threads for Recorder {
     fn start_partition(&mut self, _: HostedPartition) {
         self.started += 1;
     }
-    fn start_group(&mut self, _: HostedGroup) {
+    fn start_coordinator(&mut self, _: HostedCoordinator) {
         self.started += 1;
     }
     fn compute(&mut self, _: Pool, _: ConnectionId, _: impl FnOnce() -> ConnectionEvent + Send + 'static) {}

@@ -7,11 +7,12 @@ use millrace_types::{TopicId, TopicPartition};
 use uuid::Uuid;
 
 use super::recorder::Recorder;
-use crate::group::GroupEvent;
+use crate::coordinator::{CoordinatorEvent, CoordinatorId};
 use crate::host::{HostedPartition, Message, MetadataInput, Stage, Supervisor, SupervisorEvent};
 use crate::metadata_store::MetadataEvent;
 use crate::testing::{World, at_ms};
 
+const GROUPS: CoordinatorId = CoordinatorId::Group(0);
 const FLUSHED: SupervisorEvent = SupervisorEvent::Stopped { retired: None, is_flushed: true };
 
 fn partition(number: i32) -> TopicPartition {
@@ -53,7 +54,7 @@ fn the_hand_over_is_done_when_the_last_replica_has_handed_over_or_stopped() {
 #[test]
 fn a_log_that_opens_during_the_stop_is_not_started_and_makes_the_stop_unclean() {
     let (world, mut supervisor, mut host) = running(0);
-    for stage in [Stage::HandOver, Stage::StopGroups, Stage::StopReplicas] {
+    for stage in [Stage::HandOver, Stage::StopCoordinators, Stage::StopReplicas] {
         supervisor.begin(stage, &mut host);
         assert!(supervisor.is_stage_done() && !host.is_unflushed);
     }
@@ -89,12 +90,15 @@ fn data_is_removed_only_after_the_removal_is_durable() {
 fn a_coordinator_stops_with_its_own_replica_and_before_its_successor_starts() {
     let (mut world, mut supervisor, mut host) = running(0);
     let offsets = TopicPartition::new(world.topic(CONSUMER_OFFSETS, 1, &[]), 0);
-    supervisor.handle(offsets, SupervisorEvent::StartCoordinator(world.view(offsets)), &mut host);
+    supervisor.handle(offsets, SupervisorEvent::StartCoordinator(GROUPS, world.view(offsets)), &mut host);
     supervisor.handle(partition(0), SupervisorEvent::Delete, &mut host);
-    assert!(matches!(host.sent()[..], [Message::Group(0, GroupEvent::Start)]), "another topic was deleted");
+    assert!(
+        matches!(host.sent()[..], [Message::Coordinator(GROUPS, CoordinatorEvent::Start)]),
+        "another topic was deleted"
+    );
     supervisor.handle(offsets, retired(), &mut host);
-    supervisor.handle(offsets, SupervisorEvent::StartCoordinator(world.view(offsets)), &mut host);
-    assert!(matches!(host.sent()[..], [Message::Group(0, GroupEvent::Stop)]));
-    supervisor.handle(offsets, SupervisorEvent::CoordinatorStopped, &mut host);
+    supervisor.handle(offsets, SupervisorEvent::StartCoordinator(GROUPS, world.view(offsets)), &mut host);
+    assert!(matches!(host.sent()[..], [Message::Coordinator(GROUPS, CoordinatorEvent::Stop)]));
+    supervisor.handle(offsets, SupervisorEvent::CoordinatorStopped(GROUPS), &mut host);
     assert_eq!(host.started, 2);
 }

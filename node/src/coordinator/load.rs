@@ -1,4 +1,4 @@
-//! Loads the groups by replaying the log, one slice per call. The replay stops at the offset that was the log end when
+//! Loads a coordinator's state by replaying the log, one slice per call. The replay stops at the offset that was the log end when
 //! the load began.
 //!
 //! That offset may be above the high watermark. The coordinator serves no requests until all records below that offset
@@ -10,14 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_coordinator::{GroupShard, Outcome};
+use millrace_coordinator::Outcome;
 use millrace_protocol::{Record, RecordError, RecordIter};
 use millrace_replica::{PartitionOp, PartitionView};
 use millrace_storage::ReadError;
 use millrace_types::{Instant, Now, Offset};
 
-use super::event::GroupEffect;
+use super::event::{CoordinatorEffect, Effects};
 use super::serve::Serve;
+use super::shard::Shard;
 use crate::call::Call;
 
 /// How many bytes of log one call replays. The limit keeps a long load from blocking the thread's other actors.
@@ -30,10 +31,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// How long to wait before a read that failed is tried again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// A load in progress: the groups of one `__consumer_offsets` partition (`shard`), and how far the log is replayed.
+/// A load in progress: the state of one partition (`shard`), and how far the log is replayed.
 #[derive(Debug)]
-pub(super) struct Load {
-    shard: GroupShard,
+pub(super) struct Load<S> {
+    pub(super) shard: S,
     /// The next offset to replay.
     next: Offset,
     /// The log end offset when loading began.
@@ -60,8 +61,8 @@ pub(super) enum Progress {
     Wait,
 }
 
-impl Load {
-    pub(super) fn new(shard: GroupShard, view: &PartitionView) -> Self {
+impl<S: Shard> Load<S> {
+    pub(super) fn new(shard: S, view: &PartitionView) -> Self {
         Self {
             shard,
             next: view.log.log_start(),
@@ -89,7 +90,7 @@ impl Load {
     }
 
     /// Ends the load, and returns the state for serving requests.
-    pub(super) fn into_serve(self, now: Now, out: &mut Vec<GroupEffect>) -> Serve {
+    pub(super) fn into_serve(self, now: Now, out: &mut Effects<S>) -> Serve<S> {
         let mut serve = Serve::new(self.shard, self.bytes, self.end);
         let mut outcome = Outcome::default();
         serve.shard.loaded(now, &mut outcome);
@@ -113,7 +114,7 @@ impl Load {
 
     /// Replays the next part of the log. If the step has to request a page-cache read or a high watermark watch, it
     /// uses `token` for that request.
-    pub(super) fn step(&mut self, now: Now, view: &PartitionView, token: u64, out: &mut Vec<GroupEffect>) -> Progress {
+    pub(super) fn step(&mut self, now: Now, view: &PartitionView, token: u64, out: &mut Effects<S>) -> Progress {
         if self.awaited.is_some() || self.retry_at.is_some_and(|at| at > now.instant) {
             return Progress::Wait;
         }
@@ -135,14 +136,14 @@ impl Load {
         if self.next >= upto {
             self.awaited = Some(token);
             let op = PartitionOp::Watch { beyond: high_watermark };
-            out.push(GroupEffect::Call { token, call: Call::Partition(view.partition, op) });
+            out.push(CoordinatorEffect::Call { token, call: Call::Partition(view.partition, op) });
             return Progress::Wait;
         }
         match view.log.read(self.next, upto, SLICE_BYTES, true) {
             Ok(slice) => match slice.cold {
                 Some(job) => {
                     self.awaited = Some(token);
-                    out.push(GroupEffect::Warm { token, job });
+                    out.push(CoordinatorEffect::Warm { token, job });
                     Progress::Wait
                 }
                 None if slice.next > self.next => {
@@ -165,14 +166,14 @@ impl Load {
     fn fail_step(&mut self, now: Now, view: &PartitionView, why: &str) -> Progress {
         if !std::mem::replace(&mut self.has_logged, true) {
             let offset = self.next;
-            tracing::error!(partition = %view.partition, offset, why, "a group coordinator cannot load its log; its groups are unavailable until a retry succeeds");
+            tracing::error!(topic = S::TOPIC, partition = %view.partition, offset, why, "a coordinator cannot load its log, and serves no requests until a retry succeeds");
         }
         self.pause(now);
         Progress::Wait
     }
 
     /// Applies the records in `batches` to the shard. Unreadable records are logged and skipped, so that one bad record
-    /// does not make every group unavailable.
+    /// does not make the coordinator unavailable.
     fn replay(&mut self, batches: &Bytes) {
         self.bytes += batches.len() as u64;
         let mut rest = batches.clone();
@@ -180,7 +181,7 @@ impl Load {
             let records = match RecordIter::new(&rest) {
                 Ok(records) => records,
                 Err(error) => {
-                    tracing::error!(offset = self.next, %error, "a batch of __consumer_offsets cannot be read");
+                    tracing::error!(offset = self.next, %error, "a batch of {} cannot be read", S::TOPIC);
                     return;
                 }
             };
@@ -201,12 +202,11 @@ impl Load {
             // The first batch may contain records below the log start offset; skip them.
             Ok(record) if record.offset < self.next => {}
             Ok(record) => {
-                let key = record.key.as_deref().unwrap_or_default();
-                if let Err(error) = self.shard.replay(key, record.value.as_deref()) {
-                    tracing::warn!(offset = record.offset, %error, "a record of __consumer_offsets is unreadable and skipped");
+                if let Err(error) = self.shard.replay(&record) {
+                    tracing::warn!(offset = record.offset, %error, "a record of {} is unreadable and skipped", S::TOPIC);
                 }
             }
-            Err(error) => tracing::error!(%error, "a record of __consumer_offsets cannot be read"),
+            Err(error) => tracing::error!(%error, "a record of {} cannot be read", S::TOPIC),
         }
     }
 }

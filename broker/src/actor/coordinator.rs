@@ -1,9 +1,10 @@
-//! The actor that runs a group coordinator and reports its metrics.
+//! The actor that runs a coordinator of groups or of transactions, and reports its metrics.
 
 use std::rc::Rc;
 
-use millrace_node::group::{GroupCoordinatorStats, GroupEvent};
-use millrace_node::host::{HostedGroup, Message, Undeliverable};
+use millrace_node::coordinator::CoordinatorEvent;
+use millrace_node::group::GroupCoordinatorStats;
+use millrace_node::host::{HostedCoordinator, Message, Undeliverable};
 use millrace_types::Now;
 
 use super::arbiter::Local;
@@ -12,22 +13,22 @@ use super::mail::Mail;
 use super::turn::{self, After, Behaviour};
 use crate::metrics::{Meters, figure};
 
-/// Starts the coordinator's actor on the current arbiter, which also runs its `__consumer_offsets` replica.
-pub(super) fn start(local: &Rc<Local>, hosted: HostedGroup) {
-    let mail = Rc::new(Mail::new(local.timers.slot(), || GroupEvent::Timer));
-    local.groups.borrow_mut().insert(hosted.number(), Rc::clone(&mail));
-    turn::start(GroupActor { hosted, reported: GroupCoordinatorStats::default() }, mail, local);
+/// Starts the coordinator's actor on the current arbiter, which also runs the replica that stores its state.
+pub(super) fn start(local: &Rc<Local>, hosted: HostedCoordinator) {
+    let mail = Rc::new(Mail::new(local.timers.slot(), || CoordinatorEvent::Timer));
+    local.coordinators.borrow_mut().insert(hosted.id(), Rc::clone(&mail));
+    turn::start(CoordinatorActor { hosted, reported: GroupCoordinatorStats::default() }, mail, local);
 }
 
-struct GroupActor {
-    hosted: HostedGroup,
+struct CoordinatorActor {
+    hosted: HostedCoordinator,
     /// This coordinator's current contribution to the group gauges, which are sums over all coordinators.
     reported: GroupCoordinatorStats,
 }
 
-impl GroupActor {
+impl CoordinatorActor {
     fn report(&mut self, meters: &Meters) {
-        let stats = self.hosted.stats();
+        let stats = self.hosted.group_stats();
         if stats == self.reported {
             return;
         }
@@ -44,10 +45,10 @@ impl GroupActor {
     }
 }
 
-impl Behaviour for GroupActor {
-    type Event = GroupEvent;
+impl Behaviour for CoordinatorActor {
+    type Event = CoordinatorEvent;
 
-    fn step(&mut self, now: Now, event: GroupEvent, local: &Rc<Local>) {
+    fn step(&mut self, now: Now, event: CoordinatorEvent, local: &Rc<Local>) {
         self.hosted.step(now, event, &mut ArbiterHost(local));
     }
 
@@ -56,12 +57,12 @@ impl Behaviour for GroupActor {
         if !self.hosted.is_stopped() {
             return After::Wait;
         }
-        local.groups.borrow_mut().remove(&self.hosted.number());
+        local.coordinators.borrow_mut().remove(&self.hosted.id());
         self.hosted.finish(&mut ArbiterHost(local));
         After::Stop
     }
 
-    fn discard(&mut self, event: GroupEvent, local: &Rc<Local>) {
-        Message::Group(self.hosted.number(), event).refuse(Undeliverable::Gone, &mut ArbiterHost(local));
+    fn discard(&mut self, event: CoordinatorEvent, local: &Rc<Local>) {
+        Message::Coordinator(self.hosted.id(), event).refuse(Undeliverable::Gone, &mut ArbiterHost(local));
     }
 }

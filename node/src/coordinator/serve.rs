@@ -1,7 +1,7 @@
-//! The serving phase: passes requests to the groups' state machine (`GroupShard`), appends the resulting records to the
+//! The serving phase: passes requests to the state machine (the shard), appends the resulting records to the
 //! log, and sends each reply once the records are committed.
 //!
-//! Three counters track the records. `yielded` counts those that `GroupShard` has produced, `appended` those sent to
+//! Three counters track the records. `yielded` counts those that the shard has produced, `appended` those sent to
 //! the log, and `committed` those committed. So `committed <= appended <= yielded`. Only one batch is in flight at a
 //! time. Records produced meanwhile form the next batch, so a burst of commits shares one flush. Each reply is tagged
 //! with the current value of `yielded`, and is sent when `committed` reaches that value.
@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use millrace_coordinator::{GroupRequest, GroupResponse, GroupShard, Outcome, Record};
+use millrace_coordinator::{Outcome, Record};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, BatchError, BatchLimits, Codec, RecordError, ValidBatches};
 use millrace_replica::{MAX_BATCH, ReplyTo};
@@ -17,7 +17,9 @@ use millrace_storage::LogView;
 use millrace_types::{ErrorCode, Now, Offset};
 
 use super::checkpoint::Checkpoint;
-use super::event::GroupEffect;
+use super::event::{CoordinatorEffect, Effects};
+use super::shard::Shard;
+use crate::call::{Answer, Call};
 
 /// Records are combined into one batch up to this size in bytes. The size is chosen so that Kafka's tools can read a
 /// batch with their default fetch size.
@@ -26,13 +28,13 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 /// An upper bound on the bytes that the batch header and record framing add to a record's key and value.
 const FRAME_BYTES: usize = 128;
 
-/// Returns the maximum size of one record (key plus value): `max.message.bytes` of `__consumer_offsets`, minus the
+/// Returns the maximum size of one record (key plus value): `max.message.bytes` of the internal topic, minus the
 /// batch overhead. Operators can raise that setting for groups with many members or large assignments.
 pub(super) fn max_record_bytes(log: &LogView) -> usize {
     log.max_message_bytes().saturating_sub(FRAME_BYTES)
 }
 
-/// The maximum number of requests that wait, either within their group (such as a join) or for their records to commit.
+/// The maximum number of requests that wait, either within the shard (such as a join) or for their records to commit.
 /// It is a backstop in case the member and connection limits are set too high.
 const MAX_WAITING: usize = 200_000;
 
@@ -40,16 +42,16 @@ const MAX_WAITING: usize = 200_000;
 /// further requests are rejected.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 
-/// The loaded groups of one `__consumer_offsets` partition (`shard`), with the waiting requests and queued records.
+/// The loaded state of one partition (`shard`), with the waiting requests and queued records.
 #[derive(Debug)]
-pub(super) struct Serve {
-    pub(super) shard: GroupShard,
+pub(super) struct Serve<S: Shard> {
+    pub(super) shard: S,
     /// Requests that `shard` has not answered yet, by their token.
     waiting: BTreeMap<u64, ReplyTo>,
     next_token: u64,
     /// Replies that wait for their records to commit. The `u64` is the value that `committed` must reach before the
     /// reply is sent.
-    held: VecDeque<(u64, ReplyTo, GroupResponse)>,
+    held: VecDeque<(u64, ReplyTo, S::Response)>,
     queue: VecDeque<Record>,
     /// Deleted topics whose committed offsets have been removed with tombstones that are not committed yet. An entry is
     /// dropped once `committed` reaches the entry's `u64`.
@@ -61,12 +63,14 @@ pub(super) struct Serve {
     /// Token of the append in progress.
     pub(super) appending: Option<u64>,
     pub(super) checkpoint: Checkpoint,
+    /// The calls of the shard that have no answer yet: the token of the shard by the token of the coordinator.
+    calls: BTreeMap<u64, u64>,
 }
 
-impl Serve {
-    /// Starts serving the loaded groups in `shard`. `log_bytes` is the size of the replayed log, and `log_end` its end
+impl<S: Shard> Serve<S> {
+    /// Starts serving the loaded state in `shard`. `log_bytes` is the size of the replayed log, and `log_end` its end
     /// offset.
-    pub(super) fn new(shard: GroupShard, log_bytes: u64, log_end: Offset) -> Self {
+    pub(super) fn new(shard: S, log_bytes: u64, log_end: Offset) -> Self {
         Self {
             shard,
             waiting: BTreeMap::new(),
@@ -80,6 +84,7 @@ impl Serve {
             committed: 0,
             appending: None,
             checkpoint: Checkpoint::new(log_bytes, log_end),
+            calls: BTreeMap::new(),
         }
     }
 
@@ -93,10 +98,10 @@ impl Serve {
         self.queued_bytes
     }
 
-    pub(super) fn request(&mut self, now: Now, from: ReplyTo, request: GroupRequest, out: &mut Vec<GroupEffect>) {
+    pub(super) fn request(&mut self, now: Now, from: ReplyTo, request: S::Request, out: &mut Effects<S>) {
         if self.waiting() >= MAX_WAITING || self.queued_bytes >= MAX_QUEUED_BYTES {
-            let response = GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable);
-            out.push(GroupEffect::Answer { to: from, response });
+            let response = S::failed(ErrorCode::CoordinatorNotAvailable);
+            out.push(CoordinatorEffect::Answer { to: from, response });
             return;
         }
         let token = self.next_token;
@@ -107,15 +112,35 @@ impl Serve {
         self.take(outcome, out);
     }
 
-    /// Handles the groups' expired deadlines, such as session timeouts.
-    pub(super) fn timer(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
+    /// Handles the shard's expired deadlines, such as session timeouts.
+    pub(super) fn timer(&mut self, now: Now, out: &mut Effects<S>) {
         let mut outcome = Outcome::default();
         self.shard.on_timer(now, &mut outcome);
         self.take(outcome, out);
     }
 
+    /// Returns the next call of the shard, whose answer will carry `token`.
+    pub(super) fn next_call(&mut self, now: Now, token: u64) -> Option<Call> {
+        let (own, call) = self.shard.next_call(now)?;
+        self.calls.insert(token, own);
+        Some(call)
+    }
+
+    /// Whether `token` belongs to a call of the shard.
+    pub(super) fn has_called(&self, token: u64) -> bool {
+        self.calls.contains_key(&token)
+    }
+
+    /// Passes the answer to one of its calls to the shard.
+    pub(super) fn answer(&mut self, now: Now, token: u64, answer: Answer, out: &mut Effects<S>) {
+        let Some(own) = self.calls.remove(&token) else { return };
+        let mut outcome = Outcome::default();
+        self.shard.on_answer(now, own, answer, &mut outcome);
+        self.take(outcome, out);
+    }
+
     /// Deletes the committed offsets of deleted topics.
-    pub(super) fn forget(&mut self, now: Now, topics: Arc<BTreeSet<Arc<str>>>, out: &mut Vec<GroupEffect>) {
+    pub(super) fn forget(&mut self, now: Now, topics: Arc<BTreeSet<Arc<str>>>, out: &mut Effects<S>) {
         let mut outcome = Outcome::default();
         self.shard.forget_topics(now, &topics, &mut outcome);
         if !outcome.records.is_empty() {
@@ -130,7 +155,7 @@ impl Serve {
     }
 
     /// Queues an outcome's records and holds its replies until the records are committed.
-    pub(super) fn take(&mut self, outcome: Outcome, out: &mut Vec<GroupEffect>) {
+    pub(super) fn take(&mut self, outcome: Outcome<S::Response>, out: &mut Effects<S>) {
         for (group, bytes) in outcome.oversized {
             tracing::warn!(
                 group = &*group,
@@ -155,11 +180,11 @@ impl Serve {
         self.queue.extend(records);
     }
 
-    fn release(&mut self, out: &mut Vec<GroupEffect>) {
+    fn release(&mut self, out: &mut Effects<S>) {
         debug_assert!(self.committed <= self.appended && self.appended <= self.yielded, "the numbers' order");
         while self.held.front().is_some_and(|(needed, _, _)| self.is_committed(*needed)) {
             if let Some((_, to, response)) = self.held.pop_front() {
-                out.push(GroupEffect::Answer { to, response });
+                out.push(CoordinatorEffect::Answer { to, response });
             }
         }
     }
@@ -201,24 +226,25 @@ impl Serve {
     }
 
     /// Records that the batch in progress is committed, with its first record at `base_offset`.
-    pub(super) fn committed(&mut self, base_offset: Offset, out: &mut Vec<GroupEffect>) {
+    pub(super) fn committed(&mut self, base_offset: Offset, out: &mut Effects<S>) {
         self.appending = None;
         self.checkpoint.note_committed(self.committed..self.appended, base_offset);
+        self.shard.on_committed(self.committed..self.appended, base_offset);
         self.committed = self.appended;
         while self.forgotten.pop_front_if(|(needed, _)| *needed <= self.committed).is_some() {}
         self.release(out);
     }
 
     /// Answers all waiting requests with `error`, when the coordinator can no longer complete them.
-    pub(super) fn abandon(self, error: ErrorCode, out: &mut Vec<GroupEffect>) {
+    pub(super) fn abandon(self, error: ErrorCode, out: &mut Effects<S>) {
         let held = self.held.into_iter().map(|(_, to, _)| to);
         for to in self.waiting.into_values().chain(held) {
-            out.push(GroupEffect::Answer { to, response: GroupResponse::Failed(error) });
+            out.push(CoordinatorEffect::Answer { to, response: S::failed(error) });
         }
     }
 
     /// Stops serving. Requests whose records are already appended still get their reply, all others get `error`.
-    pub(super) fn drain(&mut self, error: ErrorCode, out: &mut Vec<GroupEffect>) {
+    pub(super) fn drain(&mut self, error: ErrorCode, out: &mut Effects<S>) {
         let appended = self.appended;
         let (kept, dropped): (VecDeque<_>, VecDeque<_>) =
             std::mem::take(&mut self.held).into_iter().partition(|(needed, _, _)| *needed <= appended);
@@ -227,7 +253,7 @@ impl Serve {
         self.queued_bytes = 0;
         let dropped = dropped.into_iter().map(|(_, to, _)| to);
         for to in std::mem::take(&mut self.waiting).into_values().chain(dropped) {
-            out.push(GroupEffect::Answer { to, response: GroupResponse::Failed(error) });
+            out.push(CoordinatorEffect::Answer { to, response: S::failed(error) });
         }
     }
 }
@@ -242,7 +268,7 @@ pub(super) enum AppendFault {
 }
 
 fn finish(batch: BatchBuilder, now: Now) -> Result<ValidBatches, AppendFault> {
-    // Limit the batch to `MAX_BATCH`, not to the topic's `max.message.bytes`. `GroupShard` checked that setting when it
+    // Limit the batch to `MAX_BATCH`, not to the topic's `max.message.bytes`. The shard checked that setting when it
     // accepted the records. If the setting has been lowered since, a second check would fail the append.
     let limits = BatchLimits { max_message_bytes: MAX_BATCH, require_key: true, ..BatchLimits::default() };
     Ok(ValidBatches::check(batch.build()?, &limits, now.wall)?)

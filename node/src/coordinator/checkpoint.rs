@@ -10,8 +10,10 @@
 
 use std::ops::Range;
 
-use millrace_coordinator::{CheckpointCursor, GroupShard, Record};
+use millrace_coordinator::{CheckpointCursor, Record};
 use millrace_types::Offset;
+
+use super::shard::Shard;
 
 /// Logs up to this size are not checkpointed, because replaying them takes only milliseconds.
 const MIN_LOG_BYTES: u64 = 4 << 20;
@@ -60,8 +62,9 @@ impl Checkpoint {
     ///
     /// `yielded` is the number of records queued since the coordinator loaded the log. It becomes the serial number of
     /// the piece's first record.
-    pub(super) fn add_piece(&mut self, shard: &GroupShard, yielded: u64, records: &mut Vec<Record>) {
-        if self.run.is_none() && self.log_bytes > MIN_LOG_BYTES.max(2 * shard.live_bytes() as u64) {
+    pub(super) fn add_piece(&mut self, shard: &impl Shard, yielded: u64, records: &mut Vec<Record>) {
+        let Some(live_bytes) = shard.checkpoint_bytes() else { return };
+        if self.run.is_none() && self.log_bytes > MIN_LOG_BYTES.max(2 * live_bytes as u64) {
             self.run = Some(Run {
                 first: yielded,
                 first_offset: (yielded == self.committed).then_some(self.next_offset),

@@ -1,102 +1,106 @@
-//! The core of a group coordinator: its phases, and how it handles each event.
+//! The core of a coordinator: its phases, and how it handles each event.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_coordinator::{GroupConfig, GroupRequest, GroupResponse, GroupShard};
 use millrace_replica::{Acks, Core, PartitionAnswer, PartitionOp, PartitionView, ReplyTo};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now};
 
 use super::early::Early;
-use super::event::{GroupEffect, GroupEvent};
+use super::event::{CoordinatorEffect, CoordinatorEvent, Effects};
 use super::load::{Load, Progress};
 use super::serve::{self, Serve};
-use super::stats::GroupCoordinatorStats;
+use super::shard::Shard;
 use crate::call::{Answer, Call};
-use crate::settings::Settings;
 
 /// The initial and maximum interval between checks of whether this broker leads the partition.
 ///
 /// The checks matter only just after startup, when a leader is elected within milliseconds. Later leader changes arrive
-/// as [`GroupEvent::View`].
+/// as [`CoordinatorEvent::View`].
 const LEADER_POLL: Duration = Duration::from_millis(10);
 const LEADER_POLL_MAX: Duration = Duration::from_secs(1);
 
-/// The core of one group coordinator.
+/// The work that a coordinator has not finished, for the metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Backlog {
+    /// Requests without a reply.
+    pub waiting_requests: usize,
+    /// The size in bytes of the records queued for appending.
+    pub queued_bytes: usize,
+    /// Whether the log is still being read.
+    pub loading: bool,
+}
+
+/// The core of one coordinator.
 #[derive(Debug)]
-pub struct GroupCoordinator {
+pub struct Coordinator<S: Shard> {
     view: Arc<PartitionView>,
-    config: GroupConfig,
+    config: S::Config,
     commit_timeout: Duration,
     seed: u64,
     /// Whether this broker has led the partition at any time since the coordinator was created.
     has_led: bool,
-    phase: Phase,
-    early: Early,
+    phase: Phase<S>,
+    early: Early<S::Request>,
     next_token: u64,
     /// The deadline of the most recently requested timer.
     timer: Instant,
 }
 
 #[derive(Debug)]
-enum Phase {
+enum Phase<S: Shard> {
     /// The broker does not lead the partition.
     Waiting { check_again: Instant, pause: Duration },
     /// The broker leads in this epoch and is reading the log.
-    Loading(LeaderEpoch, Box<Load>),
+    Loading(LeaderEpoch, Box<Load<S>>),
     /// The broker leads in this epoch and has read the log.
-    Serving(LeaderEpoch, Box<Serve>),
+    Serving(LeaderEpoch, Box<Serve<S>>),
     /// The coordinator accepts no requests, and waits for the append in progress.
-    Stopping(Box<Serve>),
+    Stopping(Box<Serve<S>>),
     /// Nothing is in progress.
     Stopped,
 }
 
-impl GroupCoordinator {
-    /// Creates the coordinator for the partition of `view`. It stays idle until [`GroupEvent::Start`]. `seed` must be
-    /// random, because member ids are generated from it.
-    #[must_use]
-    pub fn new(view: Arc<PartitionView>, settings: &Settings, seed: u64) -> Self {
-        let config = GroupConfig {
-            min_session_timeout: settings.group.min_session_timeout,
-            max_session_timeout: settings.group.max_session_timeout,
-            initial_rebalance_delay: settings.group.initial_rebalance_delay,
-            max_group_size: settings.group.max_size,
-            offset_metadata_max_bytes: settings.offsets.metadata_max_bytes,
-            offsets_retention: settings.offsets.retention,
-            offsets_retention_check_interval: settings.offsets.retention_check_interval,
-            max_record_bytes: serve::max_record_bytes(&view.log),
-            ..GroupConfig::default()
-        };
+impl<S: Shard> Coordinator<S> {
+    /// Creates the coordinator for the partition of `view`. An append that is not committed within `commit_timeout`
+    /// counts as failed.
+    pub(crate) fn with_config(
+        view: Arc<PartitionView>,
+        config: S::Config,
+        commit_timeout: Duration,
+        seed: u64,
+    ) -> Self {
         Self {
             view,
             config,
-            commit_timeout: settings.offsets.commit_timeout,
+            commit_timeout,
             seed,
             has_led: false,
             phase: Phase::Stopped,
-            early: Early::default(),
+            early: Early::new(),
             next_token: 0,
             timer: Instant::NEVER,
         }
     }
 
-    /// Returns statistics for the metrics.
-    #[must_use]
-    pub fn stats(&self) -> GroupCoordinatorStats {
+    /// Returns the state, if it is loaded.
+    pub(crate) fn shard(&self) -> Option<&S> {
+        match &self.phase {
+            Phase::Serving(_, serve) | Phase::Stopping(serve) => Some(&serve.shard),
+            Phase::Waiting { .. } | Phase::Loading(..) | Phase::Stopped => None,
+        }
+    }
+
+    /// Returns the work that the coordinator has not finished.
+    pub(crate) fn backlog(&self) -> Backlog {
         match &self.phase {
             Phase::Waiting { .. } | Phase::Loading(..) => {
-                GroupCoordinatorStats { loading: !self.is_elsewhere(), ..GroupCoordinatorStats::default() }
+                Backlog { loading: !self.is_elsewhere(), ..Backlog::default() }
             }
-            Phase::Serving(_, serve) | Phase::Stopping(serve) => GroupCoordinatorStats {
-                groups: serve.shard.len(),
-                members: serve.shard.members(),
-                offsets: serve.shard.offsets(),
-                waiting_requests: serve.waiting(),
-                queued_bytes: serve.queued_bytes(),
-                loading: false,
-            },
-            Phase::Stopped => GroupCoordinatorStats::default(),
+            Phase::Serving(_, serve) | Phase::Stopping(serve) => {
+                Backlog { waiting_requests: serve.waiting(), queued_bytes: serve.queued_bytes(), loading: false }
+            }
+            Phase::Stopped => Backlog::default(),
         }
     }
 
@@ -128,15 +132,16 @@ impl GroupCoordinator {
         // Member ids are generated from the seed, and clients may still hold ids from before this load. Advance the
         // seed so that new members get different ids.
         self.seed = self.seed.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
-        let shard = GroupShard::new(self.config.clone(), self.seed);
+        let mut shard = S::create(&self.config, epoch, self.seed);
+        shard.set_max_record_bytes(serve::max_record_bytes(&self.view.log));
         self.phase = Phase::Loading(epoch, Box::new(Load::new(shard, &self.view)));
     }
 
     /// Reacts to leadership changes. Starts loading when this broker becomes the leader.
     ///
-    /// When the leader epoch in which this broker loaded the groups ends, the coordinator drops the groups. They would
+    /// When the leader epoch in which this broker loaded the state ends, the coordinator drops the state. It would
     /// become stale as soon as the next leader appends to the log. Waiting requests get `NOT_COORDINATOR`.
-    fn follow_leadership(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
+    fn follow_leadership(&mut self, now: Now, out: &mut Effects<S>) {
         let leads = self.view.leader_epoch();
         match &self.phase {
             Phase::Loading(epoch, _) | Phase::Serving(epoch, _) if leads != Some(*epoch) => {}
@@ -145,7 +150,7 @@ impl GroupCoordinator {
         }
         match std::mem::replace(&mut self.phase, Phase::Stopped) {
             Phase::Serving(epoch, serve) => {
-                tracing::info!(partition = %self.view.partition, epoch, "leader epoch ended; unloading consumer groups");
+                tracing::info!(partition = %self.view.partition, epoch, "leader epoch ended; unloading the coordinator of {}", S::TOPIC);
                 self.load_again(now, *serve, ErrorCode::NotCoordinator, out);
             }
             _ => self.begin_load(now),
@@ -153,15 +158,16 @@ impl GroupCoordinator {
     }
 
     /// Answers the waiting requests with an error, and reads the log again.
-    fn load_again(&mut self, now: Now, serve: Serve, error: ErrorCode, out: &mut Vec<GroupEffect>) {
+    fn load_again(&mut self, now: Now, mut serve: Serve<S>, error: ErrorCode, out: &mut Effects<S>) {
         self.begin_load(now);
         if let Phase::Loading(_, load) = &mut self.phase {
             serve.forgotten().for_each(|topics| load.forget(topics));
+            load.shard.inherit(&mut serve.shard);
         }
         serve.abandon(error, out);
     }
 
-    fn request(&mut self, now: Now, from: ReplyTo, request: GroupRequest, out: &mut Vec<GroupEffect>) {
+    fn request(&mut self, now: Now, from: ReplyTo, request: S::Request, out: &mut Effects<S>) {
         let is_elsewhere = self.is_elsewhere();
         let error = match &mut self.phase {
             Phase::Serving(_, serve) => {
@@ -177,13 +183,13 @@ impl GroupCoordinator {
             }
             Phase::Stopping(_) | Phase::Stopped => ErrorCode::NotCoordinator,
         };
-        out.push(GroupEffect::Answer { to: from, response: GroupResponse::Failed(error) });
+        out.push(CoordinatorEffect::Answer { to: from, response: S::failed(error) });
     }
 
     /// Handles the requests that were queued during the load. Serves them once the log is loaded. Refuses them if they
     /// have waited too long, or if the coordinator has moved to another broker or is stopping.
-    fn settle_early(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
-        let refuse = |from, error| GroupEffect::Answer { to: from, response: GroupResponse::Failed(error) };
+    fn settle_early(&mut self, now: Now, out: &mut Effects<S>) {
+        let refuse = |from, error| CoordinatorEffect::Answer { to: from, response: S::failed(error) };
         let late = self.early.expire(now.instant).into_iter();
         out.extend(late.map(|(from, _)| refuse(from, ErrorCode::CoordinatorLoadInProgress)));
         let is_elsewhere = self.is_elsewhere();
@@ -199,7 +205,7 @@ impl GroupCoordinator {
         }
     }
 
-    fn answer(&mut self, now: Now, token: u64, answer: Answer, out: &mut Vec<GroupEffect>) {
+    fn answer(&mut self, now: Now, token: u64, answer: Answer, out: &mut Effects<S>) {
         match &mut self.phase {
             Phase::Loading(_, load) => {
                 let watched = load.resume(token);
@@ -211,6 +217,7 @@ impl GroupCoordinator {
                 Answer::Partition(PartitionAnswer::Produced { base_offset, .. }) => serve.committed(base_offset, out),
                 answer => self.fail(now, failure(&answer), out),
             },
+            Phase::Serving(_, serve) if serve.has_called(token) => serve.answer(now, token, answer, out),
             Phase::Serving(_, serve) => {
                 let is_done = matches!(answer, Answer::Partition(PartitionAnswer::Deleted { .. }));
                 if serve.checkpoint.end_deletion(token) && !is_done {
@@ -223,32 +230,32 @@ impl GroupCoordinator {
 
     /// Reloads the state from the log after a failed append, because it is unknown which uncommitted records reached
     /// the log.
-    fn fail(&mut self, now: Now, error: ErrorCode, out: &mut Vec<GroupEffect>) {
-        tracing::warn!(partition = %self.view.partition, %error, "cannot append group records to __consumer_offsets");
+    fn fail(&mut self, now: Now, error: ErrorCode, out: &mut Effects<S>) {
+        tracing::warn!(partition = %self.view.partition, %error, "cannot append records to {}", S::TOPIC);
         match std::mem::replace(&mut self.phase, Phase::Stopped) {
             Phase::Serving(_, serve) => self.load_again(now, *serve, error, out),
             Phase::Stopping(serve) => {
                 serve.abandon(error, out);
-                out.push(GroupEffect::Stopped);
+                out.push(CoordinatorEffect::Stopped);
             }
             other => self.phase = other,
         }
     }
 
-    fn stop(&mut self, out: &mut Vec<GroupEffect>) {
+    fn stop(&mut self, out: &mut Effects<S>) {
         match std::mem::replace(&mut self.phase, Phase::Stopped) {
             Phase::Serving(_, mut serve) => {
                 serve.drain(ErrorCode::CoordinatorNotAvailable, out);
                 self.phase = Phase::Stopping(serve);
             }
             Phase::Stopping(serve) => self.phase = Phase::Stopping(serve),
-            Phase::Waiting { .. } | Phase::Loading(..) | Phase::Stopped => out.push(GroupEffect::Stopped),
+            Phase::Waiting { .. } | Phase::Loading(..) | Phase::Stopped => out.push(CoordinatorEffect::Stopped),
         }
     }
 
     /// Runs after every event. Depending on the phase, continues the load, answers queued requests, appends records and
     /// deletes checkpointed records. Then sets the timer.
-    fn advance(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
+    fn advance(&mut self, now: Now, out: &mut Effects<S>) {
         match &mut self.phase {
             Phase::Waiting { check_again, .. } if *check_again <= now.instant => {
                 self.begin_load(now);
@@ -258,17 +265,18 @@ impl GroupCoordinator {
             Phase::Serving(..) => {}
             Phase::Stopping(serve) if serve.appending.is_none() => {
                 self.phase = Phase::Stopped;
-                out.push(GroupEffect::Stopped);
+                out.push(CoordinatorEffect::Stopped);
             }
             Phase::Waiting { .. } | Phase::Stopping(_) | Phase::Stopped => {}
         }
         self.settle_early(now, out);
+        self.call(now, out);
         self.append(now, out);
         self.delete(out);
         self.set_timer(now, out);
     }
 
-    fn load(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
+    fn load(&mut self, now: Now, out: &mut Effects<S>) {
         let token = self.token();
         let Phase::Loading(_, load) = &mut self.phase else { return };
         if load.step(now, &self.view, token, out) != Progress::Done {
@@ -278,8 +286,17 @@ impl GroupCoordinator {
         self.phase = Phase::Serving(epoch, Box::new(load.into_serve(now, out)));
     }
 
+    /// Makes the calls that the shard has queued.
+    fn call(&mut self, now: Now, out: &mut Effects<S>) {
+        let Phase::Serving(_, serve) = &mut self.phase else { return };
+        while let Some(call) = serve.next_call(now, self.next_token + 1) {
+            self.next_token += 1;
+            out.push(CoordinatorEffect::Call { token: self.next_token, call });
+        }
+    }
+
     /// Appends the queued records, unless an append is in progress.
-    fn append(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
+    fn append(&mut self, now: Now, out: &mut Effects<S>) {
         let token = self.token();
         let Phase::Serving(_, serve) = &mut self.phase else { return };
         match serve.next_batch(now) {
@@ -288,26 +305,26 @@ impl GroupCoordinator {
                 serve.appending = Some(token);
                 let deadline = now.instant.after(self.commit_timeout);
                 let op = PartitionOp::Produce { batches, acks: Acks::All, deadline };
-                out.push(GroupEffect::Call { token, call: Call::Partition(self.view.partition, op) });
+                out.push(CoordinatorEffect::Call { token, call: Call::Partition(self.view.partition, op) });
             }
             Some(Err(fault)) => {
-                tracing::error!(partition = %self.view.partition, %fault, "cannot build a valid batch for __consumer_offsets");
+                tracing::error!(partition = %self.view.partition, %fault, "cannot build a valid batch for {}", S::TOPIC);
                 self.fail(now, ErrorCode::UnknownServerError, out);
             }
         }
     }
 
     /// Once a checkpoint is fully committed, asks the replica to delete the records that precede it.
-    fn delete(&mut self, out: &mut Vec<GroupEffect>) {
+    fn delete(&mut self, out: &mut Effects<S>) {
         let token = self.token();
         let Phase::Serving(_, serve) = &mut self.phase else { return };
         if let Some(before) = serve.checkpoint.begin_deletion(token) {
             let op = PartitionOp::DeleteRecords { before, deadline: Instant::NEVER };
-            out.push(GroupEffect::Call { token, call: Call::Partition(self.view.partition, op) });
+            out.push(CoordinatorEffect::Call { token, call: Call::Partition(self.view.partition, op) });
         }
     }
 
-    fn set_timer(&mut self, now: Now, out: &mut Vec<GroupEffect>) {
+    fn set_timer(&mut self, now: Now, out: &mut Effects<S>) {
         let at = match &self.phase {
             Phase::Waiting { check_again, .. } => *check_again,
             Phase::Loading(_, load) => load.wakes_at(now),
@@ -317,43 +334,43 @@ impl GroupCoordinator {
         let at = at.min(self.early.deadline());
         if at != self.timer {
             self.timer = at;
-            out.push(GroupEffect::Timer(at));
+            out.push(CoordinatorEffect::Timer(at));
         }
     }
 }
 
-impl Core for GroupCoordinator {
-    type Event = GroupEvent;
-    type Effect = GroupEffect;
+impl<S: Shard> Core for Coordinator<S> {
+    type Event = CoordinatorEvent<S::Request>;
+    type Effect = CoordinatorEffect<S::Response>;
 
-    fn step(&mut self, now: Now, event: GroupEvent, out: &mut Vec<GroupEffect>) {
+    fn step(&mut self, now: Now, event: Self::Event, out: &mut Effects<S>) {
         self.follow_leadership(now, out);
         match event {
-            GroupEvent::Start => {
+            CoordinatorEvent::Start => {
                 if matches!(self.phase, Phase::Stopped) {
                     self.begin_load(now);
                 }
             }
-            GroupEvent::Request { from, request } => self.request(now, from, request, out),
-            GroupEvent::Answer { token, answer } => self.answer(now, token, answer, out),
-            GroupEvent::Warmed { token } => {
+            CoordinatorEvent::Request { from, request } => self.request(now, from, request, out),
+            CoordinatorEvent::Answer { token, answer } => self.answer(now, token, answer, out),
+            CoordinatorEvent::Warmed { token } => {
                 if let Phase::Loading(_, load) = &mut self.phase {
                     load.resume(token);
                 }
             }
-            GroupEvent::Forget(topics) => match &mut self.phase {
+            CoordinatorEvent::Forget(topics) => match &mut self.phase {
                 Phase::Loading(_, load) => load.forget(&topics),
                 Phase::Serving(_, serve) => serve.forget(now, topics, out),
                 Phase::Waiting { .. } | Phase::Stopping(_) | Phase::Stopped => {}
             },
-            GroupEvent::View => {}
-            GroupEvent::Timer => {
+            CoordinatorEvent::View => {}
+            CoordinatorEvent::Timer => {
                 self.timer = Instant::NEVER;
                 if let Phase::Serving(_, serve) = &mut self.phase {
                     serve.timer(now, out);
                 }
             }
-            GroupEvent::Stop => self.stop(out),
+            CoordinatorEvent::Stop => self.stop(out),
         }
         self.advance(now, out);
     }
@@ -366,9 +383,7 @@ fn failure(answer: &Answer) -> ErrorCode {
     let error = match answer {
         Answer::Partition(PartitionAnswer::Refused { error, .. }) => error.error_code(),
         Answer::Partition(PartitionAnswer::Failed(error)) | Answer::Gone(error) => *error,
-        Answer::Partition(_) | Answer::Group(_) | Answer::Metadata(_) | Answer::Elected(_) => {
-            ErrorCode::UnknownServerError
-        }
+        _ => ErrorCode::UnknownServerError,
     };
     match error {
         ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,

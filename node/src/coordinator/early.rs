@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use millrace_cluster::leaders::ELECTION_WAIT;
-use millrace_coordinator::GroupRequest;
 use millrace_replica::ReplyTo;
 use millrace_types::Instant;
 
@@ -12,19 +11,23 @@ const MAX_REQUESTS: usize = 10_000;
 
 /// The requests that arrived while the log was loading, in arrival order.
 ///
-/// Members contact a new coordinator right away, and most loads take milliseconds. Queueing a request is therefore
+/// Clients contact a new coordinator right away, and most loads take milliseconds. Queueing a request is therefore
 /// faster than making the client back off and retry. A load can also be slow or stuck, so the wait is limited: all
 /// queued requests are refused at one common deadline.
-#[derive(Debug, Default)]
-pub(super) struct Early {
-    requests: VecDeque<(ReplyTo, GroupRequest)>,
+#[derive(Debug)]
+pub(super) struct Early<R> {
+    requests: VecDeque<(ReplyTo, R)>,
     /// The deadline for all queued requests, set when the first one arrives.
     until: Option<Instant>,
 }
 
-impl Early {
+impl<R> Early<R> {
+    pub(super) const fn new() -> Self {
+        Self { requests: VecDeque::new(), until: None }
+    }
+
     /// Queues a request; returns false when the queue is full or the wait has ended.
-    pub(super) fn push(&mut self, now: Instant, from: ReplyTo, request: GroupRequest) -> bool {
+    pub(super) fn push(&mut self, now: Instant, from: ReplyTo, request: R) -> bool {
         let until = *self.until.get_or_insert_with(|| now.after(ELECTION_WAIT));
         let waits = now < until && self.requests.len() < MAX_REQUESTS;
         if waits {
@@ -34,13 +37,13 @@ impl Early {
     }
 
     /// Removes and returns all queued requests, and resets the deadline. Called when the load finishes or is abandoned.
-    pub(super) fn take(&mut self) -> VecDeque<(ReplyTo, GroupRequest)> {
+    pub(super) fn take(&mut self) -> VecDeque<(ReplyTo, R)> {
         self.until = None;
         std::mem::take(&mut self.requests)
     }
 
     /// Takes the requests that have waited too long.
-    pub(super) fn expire(&mut self, now: Instant) -> VecDeque<(ReplyTo, GroupRequest)> {
+    pub(super) fn expire(&mut self, now: Instant) -> VecDeque<(ReplyTo, R)> {
         if self.deadline() <= now { std::mem::take(&mut self.requests) } else { VecDeque::new() }
     }
 

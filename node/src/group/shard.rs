@@ -1,0 +1,91 @@
+//! Runs the state machine of consumer groups in a coordinator.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use millrace_coordinator::{CheckpointCursor, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome};
+use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_protocol::Record;
+use millrace_replica::PartitionView;
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now};
+
+use super::GroupCoordinator;
+use crate::coordinator::Shard;
+use crate::settings::Settings;
+
+impl GroupCoordinator {
+    /// Creates the coordinator for the partition of `view`. It stays idle until its `Start` event. `seed` must be
+    /// random, because member ids are generated from it.
+    #[must_use]
+    pub fn new(view: Arc<PartitionView>, settings: &Settings, seed: u64) -> Self {
+        let config = GroupConfig {
+            min_session_timeout: settings.group.min_session_timeout,
+            max_session_timeout: settings.group.max_session_timeout,
+            initial_rebalance_delay: settings.group.initial_rebalance_delay,
+            max_group_size: settings.group.max_size,
+            offset_metadata_max_bytes: settings.offsets.metadata_max_bytes,
+            offsets_retention: settings.offsets.retention,
+            offsets_retention_check_interval: settings.offsets.retention_check_interval,
+            ..GroupConfig::default()
+        };
+        Self::with_config(view, config, settings.offsets.commit_timeout, seed)
+    }
+}
+
+impl Shard for GroupShard {
+    type Config = GroupConfig;
+    type Request = GroupRequest;
+    type Response = GroupResponse;
+
+    const TOPIC: &'static str = CONSUMER_OFFSETS;
+
+    fn create(config: &GroupConfig, _epoch: LeaderEpoch, seed: u64) -> Self {
+        Self::new(config.clone(), seed)
+    }
+
+    fn failed(error: ErrorCode) -> GroupResponse {
+        GroupResponse::Failed(error)
+    }
+
+    fn replay(&mut self, record: &Record) -> Result<(), impl Display> {
+        Self::replay(self, record.key.as_deref().unwrap_or_default(), record.value.as_deref())
+    }
+
+    fn loaded(&mut self, now: Now, out: &mut Outcome) {
+        Self::loaded(self, now, out);
+    }
+
+    fn set_max_record_bytes(&mut self, bytes: usize) {
+        Self::set_max_record_bytes(self, bytes);
+    }
+
+    fn handle(&mut self, now: Now, token: u64, request: GroupRequest, out: &mut Outcome) {
+        Self::handle(self, now, token, request, out);
+    }
+
+    fn next_deadline(&self) -> Instant {
+        Self::next_deadline(self)
+    }
+
+    fn on_timer(&mut self, now: Now, out: &mut Outcome) {
+        Self::on_timer(self, now, out);
+    }
+
+    fn forget_topics(&mut self, now: Now, topics: &BTreeSet<Arc<str>>, out: &mut Outcome) {
+        Self::forget_topics(self, now, topics, out);
+    }
+
+    fn checkpoint_bytes(&self) -> Option<usize> {
+        Some(self.live_bytes())
+    }
+
+    fn checkpoint(
+        &self,
+        cursor: &CheckpointCursor,
+        max_bytes: usize,
+        records: &mut Vec<millrace_coordinator::Record>,
+    ) -> Option<CheckpointCursor> {
+        Self::checkpoint(self, cursor, max_bytes, records)
+    }
+}

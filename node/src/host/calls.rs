@@ -1,0 +1,84 @@
+//! Sends the calls of all cores, and carries out the effects of calls that involve another broker.
+
+use std::sync::Arc;
+
+use millrace_cluster::calls::{
+    CALL_TIMEOUT, Calls, CallsEffect, CallsEvent, Destination, Route, RoutedAnswer, RoutedCall, route,
+};
+use millrace_cluster::sessions::SessionsEvent;
+use millrace_metadata::{Command, DeleteTopics};
+use millrace_replica::{Caller, Core, ReplyTo};
+use millrace_types::{ErrorCode, Now};
+
+use super::message::reply;
+use super::{Address, Host, Message};
+use crate::call::{Answer, Call};
+
+/// Sends `call` to the core that handles it. The answer will go to `from`.
+///
+/// A routed call to a leader on this broker goes there directly, without a visit to the thread of the sessions.
+pub(super) fn send_call(now: Now, from: ReplyTo, call: Call, host: &mut impl Host) {
+    let Call::Routed(call) = call else { return host.send(Message::call(from, call)) };
+    let context = host.context();
+    let answer = match route(&context.front.directory, &call) {
+        Route::To(broker, destination) if broker == context.me.key.broker => {
+            return deliver(now, from, destination, call, host);
+        }
+        Route::To(..) | Route::UnknownPartition if context.has_peers => {
+            return host.send(Message::call(from, Call::Routed(call)));
+        }
+        // A standalone broker decides all metadata itself, so its metadata cannot be behind.
+        Route::UnknownPartition => RoutedAnswer::TopicDeleted,
+        Route::To(..) | Route::Unavailable => call.without_receiver(),
+    };
+    reply(from, Answer::Routed(answer), host);
+}
+
+/// Passes a routed call to the replica or the coordinator on this broker.
+fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, host: &mut impl Host) {
+    let _ = (now.instant.after(CALL_TIMEOUT), destination, call);
+    reply(from, Answer::Routed(ErrorCode::UnsupportedVersion.into()), host);
+}
+
+/// Runs the core of the calls between brokers, on the thread of the sessions.
+#[derive(Debug)]
+pub(super) struct HostedCalls {
+    /// `None` until the first event, because creating the core needs the host's context.
+    core: Option<Calls>,
+}
+
+impl HostedCalls {
+    pub(super) const fn new() -> Self {
+        Self { core: None }
+    }
+
+    pub(super) fn pending(&self) -> usize {
+        self.core.as_ref().map_or(0, Calls::pending)
+    }
+
+    /// Passes an event to the core and carries out its effects.
+    pub(super) fn step(&mut self, now: Now, event: CallsEvent, host: &mut impl Host) {
+        let core = self.core.get_or_insert_with(|| {
+            let context = host.context();
+            Calls::new(context.me.key.broker, Arc::clone(&context.front.directory))
+        });
+        let mut effects = Vec::new();
+        core.step(now, event, &mut effects);
+        let from = |token| ReplyTo { caller: Caller::Calls, token };
+        for effect in effects {
+            match effect {
+                CallsEffect::Send { to, message } => {
+                    host.send(Message::Sessions(SessionsEvent::SendPlane { to, message }));
+                }
+                CallsEffect::Deliver { token, destination, call } => deliver(now, from(token), destination, call, host),
+                CallsEffect::RefreshMetadata { token } => {
+                    // A command that changes nothing is answered only after a majority has confirmed the metadata.
+                    let nothing = Command::DeleteTopics(DeleteTopics::default());
+                    host.send(Message::call(from(token), Call::Metadata(nothing)));
+                }
+                CallsEffect::Answer { to, answer } => reply(to, Answer::Routed(answer), host),
+                CallsEffect::Timer(at) => host.set_timer(Address::Calls, at),
+            }
+        }
+    }
+}
