@@ -13,6 +13,8 @@
 //!    a change that is then lost.
 //! 3. When an append fails, drop the shard, answer the waiting requests with an error, and begin again at 1.
 //! 4. Call `on_timer` at [`GroupShard::next_deadline`]. Earlier calls are harmless.
+//! 5. Append each [`TransactionalWrite`] of an outcome after its records, and report the result to
+//!    [`GroupShard::on_written`].
 
 #![forbid(unsafe_code)]
 
@@ -30,10 +32,10 @@ mod timers;
 pub mod transaction;
 
 pub use config::GroupConfig;
-pub use outcome::{Outcome, Record};
+pub use outcome::{Outcome, Record, TransactionalWrite, Written};
 pub use request::{
-    CommitOffset, CommitOffsets, CommitTopic, DeleteOffsets, FetchOffsets, GroupRequest, Heartbeat, JoinGroup,
-    JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions,
+    CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, DeleteOffsets, FetchOffsets, GroupRequest, Heartbeat, JoinGroup,
+    JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions, Verified,
 };
 pub use response::{
     CommittedTopic, DescribedGroup, DescribedMember, FetchedOffset, FetchedOffsets, FetchedTopic, GroupResponse,

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_types::{ErrorCode, Marker, Producer};
 
+use crate::request::Verified;
 use crate::response::GroupResponse;
 
 /// One record of `__consumer_offsets` or `__transaction_state`.
@@ -28,6 +30,8 @@ impl Record {
 pub struct Outcome<R = GroupResponse> {
     /// The records to append, in this order.
     pub records: Vec<Record>,
+    /// The batches of transactions to append after `records`, in this order.
+    pub transactional: Vec<TransactionalWrite>,
     /// The responses, each with the token of its request.
     pub replies: Vec<(u64, R)>,
     /// The group metadata records that were too large to append, as (group id, size in bytes). The caller logs them.
@@ -36,7 +40,7 @@ pub struct Outcome<R = GroupResponse> {
 
 impl<R> Default for Outcome<R> {
     fn default() -> Self {
-        Self { records: Vec::new(), replies: Vec::new(), oversized: Vec::new() }
+        Self { records: Vec::new(), transactional: Vec::new(), replies: Vec::new(), oversized: Vec::new() }
     }
 }
 
@@ -44,10 +48,49 @@ impl<R> Outcome<R> {
     /// Whether there are neither records nor replies.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.records.is_empty() && self.replies.is_empty()
+        self.records.is_empty() && self.transactional.is_empty() && self.replies.is_empty()
     }
 
     pub(crate) fn reply(&mut self, token: u64, response: R) {
         self.replies.push((token, response));
     }
+}
+
+/// A batch of a transaction that the host must append on its own. Unlike other records, the partition may refuse it, so
+/// the host reports the result to [`GroupShard::on_written`](crate::GroupShard::on_written).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TransactionalWrite {
+    /// Offset records, as one transactional batch.
+    Offsets {
+        /// The producer of the batch.
+        producer: Producer,
+        /// The proof that the transaction is ongoing.
+        verified: Verified,
+        /// The records; there is at least one.
+        records: Vec<Record>,
+    },
+    /// The marker that ends a transaction.
+    Marker(Marker),
+}
+
+impl TransactionalWrite {
+    /// The size of the keys and values in bytes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Offsets { records, .. } => records.iter().map(Record::size).sum(),
+            Self::Marker(_) => 0,
+        }
+    }
+}
+
+/// The result of a [`TransactionalWrite`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Written {
+    /// The batch was appended, and is committed.
+    Committed,
+    /// The log already had this marker, so nothing was appended.
+    Repeated,
+    /// The partition has refused the batch, and nothing was appended.
+    Refused(ErrorCode),
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{LeaderEpoch, Offset, Timestamp};
+use millrace_types::{LeaderEpoch, Marker, Offset, Producer, Timestamp, TransactionFlow};
 
 /// A request about groups. Each gets exactly one response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +19,10 @@ pub enum GroupRequest {
     Leave(LeaveGroup),
     /// `OffsetCommit`.
     Commit(CommitOffsets),
+    /// `TxnOffsetCommit`. The response is [`GroupResponse::Commit`](crate::GroupResponse::Commit).
+    CommitInTransaction(CommitInTransaction),
+    /// Ends the transaction of a producer in this partition of `__consumer_offsets`.
+    WriteMarker(Marker),
     /// `OffsetFetch` of one group.
     Fetch(FetchOffsets),
     /// `OffsetDelete`.
@@ -191,4 +195,27 @@ pub struct DeleteOffsets {
     pub group: Arc<str>,
     /// The partitions by topic.
     pub topics: Vec<TopicPartitions>,
+}
+
+/// Offsets that count as committed once the producer's transaction commits (`TxnOffsetCommit`).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommitInTransaction {
+    /// The group, its member and the offsets.
+    pub commit: CommitOffsets,
+    /// The producer that owns the transaction.
+    pub producer: Producer,
+    /// The circumstances under which the transaction's coordinator has confirmed the transaction.
+    pub verified: Verified,
+}
+
+/// The position of the group's partition of `__consumer_offsets` just before a transaction was verified. The partition
+/// refuses the offsets if the transaction has ended since then.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Verified {
+    /// The partition's leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// The partition's log end offset.
+    pub log_end: Offset,
+    /// The protocol version of the producer.
+    pub flow: TransactionFlow,
 }

@@ -20,6 +20,8 @@ pub enum GroupResponse {
     Leave(LeftGroup),
     /// `OffsetCommit`: topics and partitions in the order of the request.
     Commit(Vec<CommittedTopic>),
+    /// A marker is committed, and the offsets of its transaction are committed or dropped.
+    MarkerWritten,
     /// `OffsetFetch`.
     Fetch(FetchedOffsets),
     /// `OffsetDelete`: topics and partitions in the order of the request.

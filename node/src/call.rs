@@ -58,10 +58,11 @@ impl Answer {
     pub fn routed(self) -> RoutedAnswer {
         match self {
             Self::Routed(answer) => answer,
-            Self::Partition(PartitionAnswer::Produced { .. }) | Self::Metadata(CommandResult::DeletedTopics(_)) => {
+            Self::Partition(PartitionAnswer::MarkerCommitted { .. })
+            | Self::Metadata(CommandResult::DeletedTopics(_)) => RoutedAnswer::Done,
+            Self::Transaction(TransactionResponse::Done) | Self::Group(GroupResponse::MarkerWritten) => {
                 RoutedAnswer::Done
             }
-            Self::Transaction(TransactionResponse::Done) => RoutedAnswer::Done,
             Self::Partition(PartitionAnswer::Refused { error, .. }) => RoutedAnswer::Failed(error.error_code()),
             Self::Metadata(CommandResult::Failed(error)) => RoutedAnswer::Failed(error.code),
             Self::Partition(PartitionAnswer::Failed(error))

@@ -175,8 +175,8 @@ fn is_deleted(is_refreshed: bool) -> bool {
 
 /// Whether this broker leads the partition in the epoch that a received call names (transactions T4).
 ///
-/// A leader recognizes a repeated marker only within its own epoch. A delayed marker from an earlier epoch could
-/// therefore end the producer's next transaction.
+/// A call for another epoch was delayed across an election, and its sender has probably given up on it. Such a marker
+/// could end the producer's next transaction.
 #[mutation(CallOfAnyEpoch => true)]
 fn leads(directory: &Directory, destination: Destination) -> bool {
     directory.partition(&destination.partition).and_then(|view| view.leader_epoch()) == Some(destination.leader_epoch)

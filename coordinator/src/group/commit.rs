@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use millrace_types::{ErrorCode, Timestamp};
+use millrace_types::{ErrorCode, ProducerId, Timestamp};
 
-use super::{Group, Work};
+use super::{Group, StagedOffset, Work};
+use crate::outcome::Record;
 use crate::record::{MAX_STRING_BYTES, OffsetValue, offset_key};
 use crate::request::{CommitOffset, CommitOffsets, CommitTopic};
 use crate::response::CommittedTopic;
@@ -34,6 +35,36 @@ impl Group {
 
     /// Commits the offsets of a valid request. A commit restarts the session of its member, as a heartbeat does.
     pub(crate) fn commit(&mut self, request: CommitOffsets, work: &mut Work<'_>) -> Vec<CommittedTopic> {
+        self.commit_with(request, work, |group, topic, partition, value, record, work| {
+            work.out.records.push(record);
+            group.apply_offset(topic, partition, Some(value));
+        })
+    }
+
+    /// Stages the offsets of a valid request in the transaction of `producer`. Also returns their records, which form
+    /// the transactional write with the serial number `write`.
+    pub(crate) fn stage_commit(
+        &mut self,
+        request: CommitOffsets,
+        producer: ProducerId,
+        write: u64,
+        work: &mut Work<'_>,
+    ) -> (Vec<CommittedTopic>, Vec<Record>) {
+        let mut records = Vec::new();
+        let results = self.commit_with(request, work, |group, topic, partition, value, record, _| {
+            records.push(record);
+            group.stage(topic, partition, StagedOffset { producer, write, value });
+        });
+        (results, records)
+    }
+
+    /// Calls `store` with the topic, partition, value and record of each acceptable offset.
+    fn commit_with(
+        &mut self,
+        request: CommitOffsets,
+        work: &mut Work<'_>,
+        mut store: impl FnMut(&mut Self, &Arc<str>, i32, OffsetValue, Record, &mut Work<'_>),
+    ) -> Vec<CommittedTopic> {
         self.restart_session(&request.member_id, work);
         let expire_timestamp = request.retention.map(|retention| {
             work.now.wall.saturating_add(Timestamp::try_from(retention.as_millis()).unwrap_or(Timestamp::MAX))
@@ -43,21 +74,24 @@ impl Group {
             let mut results = Vec::with_capacity(partitions.len());
             for offset in partitions {
                 let partition = offset.partition;
-                let error = self.commit_one(&name, offset, expire_timestamp, work).err().unwrap_or(ErrorCode::None);
-                results.push((partition, error));
+                let stored = self
+                    .offset_record(&name, offset, expire_timestamp, work)
+                    .map(|(value, record)| store(self, &name, partition, value, record, work));
+                results.push((partition, stored.err().unwrap_or(ErrorCode::None)));
             }
             committed.push(CommittedTopic { name, partitions: results });
         }
         committed
     }
 
-    fn commit_one(
-        &mut self,
+    /// Checks the size of an offset, and returns its value and its record.
+    fn offset_record(
+        &self,
         topic: &Arc<str>,
         offset: CommitOffset,
         expire_timestamp: Option<Timestamp>,
-        work: &mut Work<'_>,
-    ) -> Result<(), ErrorCode> {
+        work: &Work<'_>,
+    ) -> Result<(OffsetValue, Record), ErrorCode> {
         // As in Kafka, `offset.metadata.max.bytes` limits the number of Java characters, which are UTF-16 code units.
         let is_longer = || offset.metadata.encode_utf16().count() > work.config.offset_metadata_max_bytes;
         let may_be_longer = offset.metadata.len() > work.config.offset_metadata_max_bytes;
@@ -75,8 +109,7 @@ impl Group {
         if key.len() + value.encoded_len() > work.config.max_record_bytes {
             return Err(ErrorCode::InvalidCommitOffsetSize);
         }
-        work.append(key, Some(value.encode()));
-        self.apply_offset(topic, offset.partition, Some(value));
-        Ok(())
+        let record = Record { key, value: Some(value.encode()) };
+        Ok((value, record))
     }
 }

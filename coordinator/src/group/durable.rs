@@ -96,14 +96,21 @@ impl Group {
         let fresh = Self::new(self.id.clone());
         let old = std::mem::replace(self, fresh);
         self.offsets = old.offsets;
+        self.staged = old.staged;
         self.persisted = old.persisted;
         self.usage = old.usage;
         self.usage.members = 0;
         self.usage.member_bytes = 0;
     }
 
-    /// Sets a committed offset in memory, or removes it if `value` is `None`.
+    /// Applies an offset record that is not part of a transaction; `value` is `None` for a tombstone.
     pub(crate) fn apply_offset(&mut self, topic: &Arc<str>, partition: i32, value: Option<OffsetValue>) {
+        self.supersede_staged(topic, partition);
+        self.set_offset(topic, partition, value);
+    }
+
+    /// Sets a committed offset in memory, or removes it if `value` is `None`.
+    pub(super) fn set_offset(&mut self, topic: &Arc<str>, partition: i32, value: Option<OffsetValue>) {
         let old = match &value {
             Some(value) => self.offsets.entry(topic.clone()).or_default().insert(partition, value.clone()),
             None => self.remove_offset(topic, partition),

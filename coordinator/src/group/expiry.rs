@@ -33,7 +33,7 @@ impl Group {
         for (topic, partition) in self.expired_offsets(is_expired) {
             self.delete_offset(&topic, partition, work);
         }
-        if self.state == GroupState::Empty && self.offsets.is_empty() && self.pending.is_empty() {
+        if self.state == GroupState::Empty && self.offsets.is_empty() && self.pending.is_empty() && !self.has_staged() {
             self.delete(work);
         }
     }
@@ -42,7 +42,8 @@ impl Group {
     fn expired_offsets(&self, is_expired: impl Fn(&OffsetValue) -> bool) -> Vec<(Arc<str>, i32)> {
         let mut found = Vec::new();
         for (topic, partitions) in &self.offsets {
-            let expired = partitions.iter().filter(|(_, value)| is_expired(value));
+            let expired =
+                partitions.iter().filter(|(partition, value)| is_expired(value) && self.may_delete(topic, **partition));
             found.extend(expired.map(|(partition, _)| (topic.clone(), *partition)));
         }
         if found.is_empty() || self.state == GroupState::Empty {

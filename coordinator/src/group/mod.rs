@@ -14,6 +14,7 @@ mod member;
 mod membership;
 mod offsets;
 mod rebalance;
+mod staged;
 mod sync;
 mod view;
 mod work;
@@ -27,6 +28,7 @@ use millrace_types::{ErrorCode, Timestamp};
 
 pub(crate) use member::{Member, join_bytes};
 pub(crate) use membership::{refuse_join, refuse_sync};
+pub(crate) use staged::{StagedOffset, staged_bytes};
 pub(crate) use work::{Timer, Usage, Work};
 
 use crate::record::OffsetValue;
@@ -65,6 +67,7 @@ pub(crate) struct Group {
     /// The initial delay in which a previously empty group waits for more members. Set only in PreparingRebalance.
     initial: Option<InitialDelay>,
     offsets: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
+    staged: staged::StagedOffsets,
     /// The value of the group's latest metadata record, if it has one.
     persisted: Option<Bytes>,
     usage: Usage,
@@ -99,6 +102,7 @@ impl Group {
             awaiting_join: 0,
             initial: None,
             offsets: BTreeMap::new(),
+            staged: BTreeMap::new(),
             persisted: None,
             usage: Usage::default(),
         }
@@ -117,6 +121,7 @@ impl Group {
         self.state == GroupState::Empty
             && self.pending.is_empty()
             && self.offsets.is_empty()
+            && self.staged.is_empty()
             && self.persisted.is_none()
     }
 

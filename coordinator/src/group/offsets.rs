@@ -43,18 +43,25 @@ impl Group {
         let mut deleted = Vec::with_capacity(topics.len());
         for TopicPartitions { name, partitions } in topics {
             let refused = subscribed.as_ref().map_or_else(|| self.is_consumer(), |topics| topics.contains(&name));
-            let error = if refused { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
-            for &partition in partitions.iter().filter(|_| !refused) {
+            let delete = |partition| {
+                if refused {
+                    return (partition, ErrorCode::GroupSubscribedToTopic);
+                }
+                if !self.may_delete(&name, partition) {
+                    return (partition, ErrorCode::UnstableOffsetCommit);
+                }
                 self.delete_offset(&name, partition, work);
-            }
-            deleted.push(CommittedTopic { name, partitions: partitions.into_iter().map(|p| (p, error)).collect() });
+                (partition, ErrorCode::None)
+            };
+            let partitions = partitions.into_iter().map(delete).collect();
+            deleted.push(CommittedTopic { name, partitions });
         }
         Ok(deleted)
     }
 
-    /// Whether the group has a committed offset for any of `topics`.
+    /// Whether the group has a committed or staged offset for any of `topics`.
     pub(crate) fn has_offsets_of(&self, topics: &BTreeSet<Arc<str>>) -> bool {
-        self.offsets.keys().any(|topic| topics.contains(topic))
+        self.offsets.keys().chain(self.staged.keys().map(|(topic, _)| topic)).any(|topic| topics.contains(topic))
     }
 
     /// Removes the group's offsets for the deleted `topics`, even if members still subscribe to those topics.
@@ -66,6 +73,11 @@ impl Group {
             for partition in partitions {
                 self.delete_offset(&topic, partition, work);
             }
+        }
+        let staged: Vec<_> = self.staged.keys().filter(|(topic, _)| topics.contains(topic)).cloned().collect();
+        for (topic, partition) in staged {
+            work.append(offset_key(&self.id, &topic, partition), None);
+            self.apply_offset(&topic, partition, None);
         }
     }
 

@@ -36,6 +36,8 @@ pub(crate) struct Usage {
     pub(crate) offsets: usize,
     /// Bytes of the group's live records in the log.
     pub(crate) record_bytes: usize,
+    /// Bytes of the offsets of open transactions.
+    pub(crate) staged_bytes: usize,
 }
 
 impl Usage {
@@ -49,6 +51,7 @@ impl Usage {
         self.member_bytes = self.member_bytes - before.member_bytes + after.member_bytes;
         self.offsets = self.offsets - before.offsets + after.offsets;
         self.record_bytes = self.record_bytes - before.record_bytes + after.record_bytes;
+        self.staged_bytes = self.staged_bytes - before.staged_bytes + after.staged_bytes;
     }
 }
 

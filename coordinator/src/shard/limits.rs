@@ -7,7 +7,7 @@ use millrace_types::ErrorCode;
 use super::GroupShard;
 use crate::group::{Group, join_bytes};
 use crate::record::MAX_STRING_BYTES;
-use crate::request::{CommitOffsets, GroupRequest, JoinGroup, SyncGroup};
+use crate::request::{CommitInTransaction, CommitOffsets, GroupRequest, JoinGroup, SyncGroup};
 
 /// An upper bound on the size, excluding strings, of an offset record or of an empty group's metadata record.
 const OFFSET_BYTES: usize = 64;
@@ -116,7 +116,10 @@ pub(super) fn fits_records(request: &GroupRequest) -> bool {
         GroupRequest::Sync(request) => fits(&request.group) && fits(&request.member_id) && option(&request.instance_id),
         GroupRequest::Heartbeat(request) => fits(&request.group) && fits(&request.member_id),
         GroupRequest::Leave(request) => fits(&request.group),
-        GroupRequest::Commit(request) => fits(&request.group) && request.topics.iter().all(|topic| fits(&topic.name)),
+        GroupRequest::Commit(commit) | GroupRequest::CommitInTransaction(CommitInTransaction { commit, .. }) => {
+            fits(&commit.group) && commit.topics.iter().all(|topic| fits(&topic.name))
+        }
+        GroupRequest::WriteMarker(_) => true,
         GroupRequest::Fetch(request) => fits(&request.group),
         GroupRequest::DeleteOffsets(request) => fits(&request.group),
         // These requests only look up groups, so they need no length check: an overlong name simply matches no group.

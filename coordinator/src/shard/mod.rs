@@ -7,6 +7,7 @@ mod replay;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ pub struct GroupShard {
     usage: Usage,
     /// The group at which the search for expired offsets continues.
     expiry_from: Option<Arc<str>>,
+    transactions: transactions::Transactions,
 }
 
 impl GroupShard {
@@ -49,6 +51,7 @@ impl GroupShard {
             timers: Timers::new(),
             usage: Usage::default(),
             expiry_from: None,
+            transactions: transactions::Transactions::default(),
         }
     }
 

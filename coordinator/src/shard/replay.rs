@@ -54,7 +54,7 @@ impl GroupShard {
 
     /// Applies `change` to the group `id`. If the group does not exist, creates it first when `creates` is set, and
     /// otherwise does nothing. `creates` is false for tombstones.
-    fn apply(&mut self, id: &Arc<str>, creates: bool, change: impl FnOnce(&mut Group)) {
+    pub(super) fn apply(&mut self, id: &Arc<str>, creates: bool, change: impl FnOnce(&mut Group)) {
         if creates && !self.groups.contains_key(id) {
             self.groups.insert(id.clone(), Group::new(id.clone()));
         }

@@ -29,6 +29,8 @@ impl GroupShard {
             GroupRequest::Heartbeat(request) => GroupResponse::Heartbeat(self.heartbeat(now, &request, out)),
             GroupRequest::Leave(request) => GroupResponse::Leave(self.leave(now, request, out)),
             GroupRequest::Commit(request) => GroupResponse::Commit(self.commit(now, request, out)),
+            GroupRequest::CommitInTransaction(request) => return self.commit_in_transaction(now, token, request, out),
+            GroupRequest::WriteMarker(marker) => return self.write_marker(token, marker, out),
             GroupRequest::Fetch(request) => GroupResponse::Fetch(self.fetch(request)),
             GroupRequest::DeleteOffsets(request) => self.delete_offsets(now, request, out),
             GroupRequest::DeleteGroups(groups) => GroupResponse::DeleteGroups(self.delete_groups(now, groups, out)),
@@ -125,7 +127,7 @@ impl GroupShard {
 
     /// Checks that the request may commit offsets. A commit without a generation, from a consumer without group
     /// management, may create the group.
-    fn validate_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
+    pub(super) fn validate_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         match self.groups.get(&request.group) {
             Some(group) => group.validate_commit(request),
             None if request.generation < 0 => self.check_new_group(),
@@ -134,8 +136,7 @@ impl GroupShard {
         }
     }
 
-    /// Answers an `OffsetFetch`. `require_stable` is ignored: transactions are not supported, so every offset is
-    /// stable.
+    /// Answers an `OffsetFetch`.
     fn fetch(&self, request: FetchOffsets) -> FetchedOffsets {
         let nothing;
         let group = match self.groups.get(&request.group) {
@@ -145,7 +146,10 @@ impl GroupShard {
                 &nothing
             }
         };
-        let topics = group.fetch(request.topics.as_deref());
+        let mut topics = group.fetch(request.topics.as_deref());
+        if request.require_stable {
+            group.hide_unstable(&mut topics);
+        }
         FetchedOffsets { group: request.group, topics }
     }
 
@@ -165,7 +169,7 @@ impl GroupShard {
         let mut results = Vec::with_capacity(groups.len());
         for id in groups {
             let error = self.with_group(now, &id, out, |group, work| {
-                if group.state() != GroupState::Empty {
+                if group.state() != GroupState::Empty || group.has_staged() {
                     return ErrorCode::NonEmptyGroup;
                 }
                 group.delete(work);
@@ -194,7 +198,7 @@ impl GroupShard {
     }
 }
 
-fn refuse_topic(topic: CommitTopic, error: ErrorCode) -> CommittedTopic {
+pub(super) fn refuse_topic(topic: CommitTopic, error: ErrorCode) -> CommittedTopic {
     let partitions = topic.partitions.into_iter().map(|offset| (offset.partition, error)).collect();
     CommittedTopic { name: topic.name, partitions }
 }

@@ -22,6 +22,7 @@ mod describe_cluster;
 mod describe_configs;
 mod describe_groups;
 mod describe_log_dirs;
+mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
 mod elect_leaders;
@@ -55,7 +56,9 @@ mod sync_group;
 mod table;
 #[cfg(test)]
 mod tests;
+mod txn_offset_commit;
 mod unregister_broker;
+mod write_txn_markers;
 
 pub use answer::BuildJob;
 pub use context::Context;

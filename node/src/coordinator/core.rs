@@ -11,6 +11,7 @@ use super::event::{CoordinatorEffect, CoordinatorEvent, Effects};
 use super::load::{Load, Progress};
 use super::serve::{self, Serve};
 use super::shard::Shard;
+use super::transactional;
 use crate::call::{Answer, Call};
 
 /// The initial and maximum interval between checks of whether this broker leads the partition.
@@ -213,6 +214,16 @@ impl<S: Shard> Coordinator<S> {
                     load.pause(now);
                 }
             }
+            Phase::Serving(_, serve) if serve.appending == Some(token) && serve.is_transactional => {
+                match transactional::result(&answer) {
+                    Some(written) => serve.written(written, out),
+                    None => self.fail(now, failure(&answer), out),
+                }
+            }
+            // The request of this write was answered with an error when the stop began.
+            Phase::Stopping(serve) if serve.appending == Some(token) && serve.is_transactional => {
+                serve.appending = None
+            }
             Phase::Serving(_, serve) | Phase::Stopping(serve) if serve.appending == Some(token) => match answer {
                 Answer::Partition(PartitionAnswer::Produced { base_offset, .. }) => serve.committed(base_offset, out),
                 answer => self.fail(now, failure(&answer), out),
@@ -299,12 +310,16 @@ impl<S: Shard> Coordinator<S> {
     fn append(&mut self, now: Now, out: &mut Effects<S>) {
         let token = self.token();
         let Phase::Serving(_, serve) = &mut self.phase else { return };
-        match serve.next_batch(now) {
+        let deadline = now.instant.after(self.commit_timeout);
+        let produce = |batches| PartitionOp::Produce { batches, acks: Acks::All, deadline };
+        let op = match serve.next_transactional() {
+            Some(write) => Some(transactional::operation(write, now, deadline)),
+            None => serve.next_batch(now).map(|batches| batches.map(produce)),
+        };
+        match op {
             None => {}
-            Some(Ok(batches)) => {
+            Some(Ok(op)) => {
                 serve.appending = Some(token);
-                let deadline = now.instant.after(self.commit_timeout);
-                let op = PartitionOp::Produce { batches, acks: Acks::All, deadline };
                 out.push(CoordinatorEffect::Call { token, call: Call::Partition(self.view.partition, op) });
             }
             Some(Err(fault)) => {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_coordinator::Outcome;
-use millrace_protocol::{Record, RecordError, RecordIter};
+use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord, Record, RecordError, RecordIter};
 use millrace_replica::{PartitionOp, PartitionView};
 use millrace_storage::ReadError;
 use millrace_types::{Instant, Now, Offset};
@@ -185,10 +185,12 @@ impl<S: Shard> Load<S> {
                     return;
                 }
             };
-            let size = records.header().size();
-            let is_control = records.header().is_control();
-            for record in records.filter(|_| !is_control) {
-                self.replay_record(record);
+            let header = *records.header();
+            let size = header.size();
+            if !header.is_control() {
+                records.for_each(|record| self.replay_record(&header, record));
+            } else if let Some(marker) = rest.get(HEADER_LEN..size).and_then(MarkerRecord::parse) {
+                self.shard.replay_marker(header.producer_id, marker.outcome);
             }
             if size == 0 || size > rest.len() {
                 return;
@@ -197,12 +199,17 @@ impl<S: Shard> Load<S> {
         }
     }
 
-    fn replay_record(&mut self, record: Result<Record, RecordError>) {
+    fn replay_record(&mut self, header: &BatchHeader, record: Result<Record, RecordError>) {
         match record {
             // The first batch may contain records below the log start offset; skip them.
             Ok(record) if record.offset < self.next => {}
             Ok(record) => {
-                if let Err(error) = self.shard.replay(&record) {
+                let replayed = if header.is_transactional() {
+                    self.shard.replay_in_transaction(header.producer_id, &record).map_err(|error| error.to_string())
+                } else {
+                    self.shard.replay(&record).map_err(|error| error.to_string())
+                };
+                if let Err(error) = replayed {
                     tracing::warn!(offset = record.offset, %error, "a record of {} is unreadable and skipped", S::TOPIC);
                 }
             }

@@ -22,6 +22,7 @@ mod id;
 mod load;
 mod serve;
 mod shard;
+mod transactional;
 
 pub use self::core::{Backlog, Coordinator};
 pub use event::{CoordinatorEffect, CoordinatorEvent};

@@ -5,11 +5,14 @@
 //! the log, and `committed` those committed. So `committed <= appended <= yielded`. Only one batch is in flight at a
 //! time. Records produced meanwhile form the next batch, so a burst of commits shares one flush. Each reply is tagged
 //! with the current value of `yielded`, and is sent when `committed` reaches that value.
+//!
+//! A write of a transaction is a batch of its own, because it has a producer id. It is appended in its turn between the
+//! other records, and is not counted with them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use millrace_coordinator::{Outcome, Record};
+use millrace_coordinator::{Outcome, Record, TransactionalWrite, Written};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, BatchError, BatchLimits, Codec, RecordError, ValidBatches};
 use millrace_replica::{MAX_BATCH, ReplyTo};
@@ -53,6 +56,10 @@ pub(super) struct Serve<S: Shard> {
     /// reply is sent.
     held: VecDeque<(u64, ReplyTo, S::Response)>,
     queue: VecDeque<Record>,
+    /// The queued writes of transactions. The `u64` is the value that `appended` must reach before the write is due.
+    transactional: VecDeque<(u64, TransactionalWrite)>,
+    /// Whether the append in progress is a write of a transaction.
+    pub(super) is_transactional: bool,
     /// Deleted topics whose committed offsets have been removed with tombstones that are not committed yet. An entry is
     /// dropped once `committed` reaches the entry's `u64`.
     forgotten: VecDeque<(u64, Arc<BTreeSet<Arc<str>>>)>,
@@ -77,6 +84,8 @@ impl<S: Shard> Serve<S> {
             next_token: 0,
             held: VecDeque::new(),
             queue: VecDeque::new(),
+            transactional: VecDeque::new(),
+            is_transactional: false,
             forgotten: VecDeque::new(),
             queued_bytes: 0,
             yielded: 0,
@@ -165,6 +174,10 @@ impl<S: Shard> Serve<S> {
             );
         }
         self.enqueue(outcome.records);
+        for write in outcome.transactional {
+            self.queued_bytes += write.size();
+            self.transactional.push_back((self.yielded, write));
+        }
         for (token, response) in outcome.replies {
             match self.waiting.remove(&token) {
                 Some(to) => self.held.push_back((self.yielded, to, response)),
@@ -196,6 +209,29 @@ impl<S: Shard> Serve<S> {
         records <= self.committed
     }
 
+    /// Returns the next write of a transaction, if all earlier records are committed.
+    pub(super) fn next_transactional(&mut self) -> Option<TransactionalWrite> {
+        if self.appending.is_some() || !self.is_transactional_due() {
+            return None;
+        }
+        let (_, write) = self.transactional.pop_front()?;
+        self.queued_bytes -= write.size();
+        self.is_transactional = true;
+        Some(write)
+    }
+
+    fn is_transactional_due(&self) -> bool {
+        self.transactional.front().is_some_and(|(after, _)| *after <= self.appended)
+    }
+
+    /// Passes the result of the transactional write in progress to the shard.
+    pub(super) fn written(&mut self, written: Written, out: &mut Effects<S>) {
+        (self.appending, self.is_transactional) = (None, false);
+        let mut outcome = Outcome::default();
+        self.shard.on_written(written, &mut outcome);
+        self.take(outcome, out);
+    }
+
     /// Builds the next batch from the queued records, after queueing the next checkpoint piece if one is due. Returns
     /// `None` if an append is already in flight or nothing is queued.
     pub(super) fn next_batch(&mut self, now: Now) -> Option<Result<ValidBatches, AppendFault>> {
@@ -211,7 +247,7 @@ impl<S: Shard> Serve<S> {
             return None;
         }
         let mut batch = BatchBuilder::new(now.wall, Codec::None);
-        while let Some(record) = self.queue.front() {
+        while let Some(record) = self.queue.front().filter(|_| !self.is_transactional_due()) {
             let size = record.size() + FRAME_BYTES;
             if batch.records() > 0 && batch.size() + size > MAX_BATCH_BYTES {
                 break;
@@ -250,6 +286,7 @@ impl<S: Shard> Serve<S> {
             std::mem::take(&mut self.held).into_iter().partition(|(needed, _, _)| *needed <= appended);
         self.held = kept;
         self.queue.clear();
+        self.transactional.clear();
         self.queued_bytes = 0;
         let dropped = dropped.into_iter().map(|(_, to, _)| to);
         for to in std::mem::take(&mut self.waiting).into_values().chain(dropped) {
@@ -267,9 +304,11 @@ pub(super) enum AppendFault {
     Check(#[from] BatchError),
 }
 
-fn finish(batch: BatchBuilder, now: Now) -> Result<ValidBatches, AppendFault> {
+/// Builds and checks a batch of the coordinator.
+pub(super) fn finish(batch: BatchBuilder, now: Now) -> Result<ValidBatches, AppendFault> {
     // Limit the batch to `MAX_BATCH`, not to the topic's `max.message.bytes`. The shard checked that setting when it
     // accepted the records. If the setting has been lowered since, a second check would fail the append.
-    let limits = BatchLimits { max_message_bytes: MAX_BATCH, require_key: true, ..BatchLimits::default() };
+    let limits =
+        BatchLimits { max_message_bytes: MAX_BATCH, require_key: true, allow_control: true, ..BatchLimits::default() };
     Ok(ValidBatches::check(batch.build()?, &limits, now.wall)?)
 }

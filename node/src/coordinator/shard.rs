@@ -5,9 +5,9 @@ use std::fmt::{Debug, Display};
 use std::ops::Range;
 use std::sync::Arc;
 
-use millrace_coordinator::{CheckpointCursor, Outcome};
+use millrace_coordinator::{CheckpointCursor, Outcome, Written};
 use millrace_protocol::Record;
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, ProducerId, TransactionOutcome};
 
 use crate::call::{Answer, Call};
 
@@ -41,6 +41,17 @@ pub trait Shard: Debug + Sized {
     /// When the record is unreadable. The coordinator then skips it.
     fn replay(&mut self, record: &Record) -> Result<(), impl Display>;
 
+    /// Applies a record that `producer` has written in a transaction.
+    ///
+    /// # Errors
+    /// As for [`Shard::replay`].
+    fn replay_in_transaction(&mut self, _producer: ProducerId, _record: &Record) -> Result<(), impl Display> {
+        Err("this topic takes no part in transactions")
+    }
+
+    /// Applies a marker of the log, which ends the transaction of `producer`.
+    fn replay_marker(&mut self, _producer: ProducerId, _outcome: TransactionOutcome) {}
+
     /// Starts the shard once the whole log is replayed.
     fn loaded(&mut self, now: Now, out: &mut Outcome<Self::Response>);
 
@@ -62,6 +73,9 @@ pub trait Shard: Debug + Sized {
     /// Reports that records are committed, the first of them at `base_offset`. `records` has their serial numbers,
     /// which count the shard's records from 0.
     fn on_committed(&mut self, _records: Range<u64>, _base_offset: Offset) {}
+
+    /// Reports the result of the oldest transactional write that had none.
+    fn on_written(&mut self, _written: Written, _out: &mut Outcome<Self::Response>) {}
 
     /// Returns the next call that the shard makes to another core, with the token for [`Shard::on_answer`].
     fn next_call(&mut self, _now: Now) -> Option<(u64, Call)> {

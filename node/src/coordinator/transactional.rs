@@ -16,8 +16,10 @@ pub(super) fn operation(write: TransactionalWrite, now: Now, deadline: Instant) 
         TransactionalWrite::Offsets { producer, verified: Verified { leader_epoch, log_end, flow }, records } => {
             // The batch needs no sequence number, because a coordinator never sends a batch twice.
             let batch = BatchBuilder::new(now.wall, Codec::None).producer(producer.id, producer.epoch, NO_SEQUENCE);
-            let batch = records.iter().fold(batch, |batch, record| batch.push(Some(&record.key), record.value.as_deref()));
-            let (batches, token) = (finish(batch.transactional(), now)?, VerificationToken { leader_epoch, log_end, flow });
+            let batch =
+                records.iter().fold(batch, |batch, record| batch.push(Some(&record.key), record.value.as_deref()));
+            let (batches, token) =
+                (finish(batch.transactional(), now)?, VerificationToken { leader_epoch, log_end, flow });
             Ok(PartitionOp::ProduceVerified { batches, token, acks: Acks::All, deadline })
         }
     }
@@ -31,7 +33,9 @@ pub(super) fn operation(write: TransactionalWrite, now: Now, deadline: Instant) 
 pub(super) fn result(answer: &Answer) -> Option<Written> {
     let Answer::Partition(answer) = answer else { return None };
     match answer {
-        PartitionAnswer::Produced { .. } | PartitionAnswer::MarkerCommitted { offset: Some(_) } => Some(Written::Committed),
+        PartitionAnswer::Produced { .. } | PartitionAnswer::MarkerCommitted { offset: Some(_) } => {
+            Some(Written::Committed)
+        }
         PartitionAnswer::MarkerCommitted { offset: None } => Some(Written::Repeated),
         PartitionAnswer::Refused { error, .. } => match error {
             AppendError::Unverified(_) | AppendError::TooManyTransactions(_) => {

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use millrace_coordinator::{CheckpointCursor, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome};
+use millrace_coordinator::{CheckpointCursor, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome, Written};
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_protocol::Record;
 use millrace_replica::PartitionView;
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, ProducerId, TransactionOutcome};
 
 use super::GroupCoordinator;
 use crate::coordinator::Shard;
@@ -50,6 +50,18 @@ impl Shard for GroupShard {
 
     fn replay(&mut self, record: &Record) -> Result<(), impl Display> {
         Self::replay(self, record.key.as_deref().unwrap_or_default(), record.value.as_deref())
+    }
+
+    fn replay_in_transaction(&mut self, producer: ProducerId, record: &Record) -> Result<(), impl Display> {
+        Self::replay_in_transaction(self, producer, record.key.as_deref().unwrap_or_default(), record.value.as_deref())
+    }
+
+    fn replay_marker(&mut self, producer: ProducerId, outcome: TransactionOutcome) {
+        Self::replay_marker(self, producer, outcome);
+    }
+
+    fn on_written(&mut self, written: Written, out: &mut Outcome) {
+        Self::on_written(self, written, out);
     }
 
     fn loaded(&mut self, now: Now, out: &mut Outcome) {

@@ -6,9 +6,11 @@ use millrace_cluster::calls::{
     CALL_TIMEOUT, Calls, CallsEffect, CallsEvent, Destination, Route, RoutedAnswer, RoutedCall, route,
 };
 use millrace_cluster::sessions::SessionsEvent;
-use millrace_metadata::{Command, DeleteTopics};
-use millrace_replica::{Caller, Core, ReplyTo};
-use millrace_types::{ErrorCode, Now};
+use millrace_coordinator::GroupRequest;
+use millrace_coordinator::transaction::{AddPartitions, TransactionRequest};
+use millrace_metadata::{CONSUMER_OFFSETS, Command, DeleteTopics};
+use millrace_replica::{Caller, Core, PartitionOp, ReplyTo};
+use millrace_types::{Now, TransactionFlow};
 
 use super::message::reply;
 use super::{Address, Host, Message};
@@ -36,8 +38,29 @@ pub(super) fn send_call(now: Now, from: ReplyTo, call: Call, host: &mut impl Hos
 
 /// Passes a routed call to the replica or the coordinator on this broker.
 fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, host: &mut impl Host) {
-    let _ = (now.instant.after(CALL_TIMEOUT), destination, call);
-    reply(from, Answer::Routed(ErrorCode::UnsupportedVersion.into()), host);
+    let number = destination.partition.partition;
+    let call = match call {
+        // A group coordinator must see every marker of its partition, so it appends them itself.
+        RoutedCall::WriteMarker { topic, marker, .. } if &*topic == CONSUMER_OFFSETS => {
+            Call::Group(number, GroupRequest::WriteMarker(marker))
+        }
+        RoutedCall::WriteMarker { marker, .. } => {
+            let deadline = now.instant.after(CALL_TIMEOUT);
+            Call::Partition(destination.partition, PartitionOp::WriteMarker { marker, deadline })
+        }
+        RoutedCall::Verify { transactional_id: id, producer, flow, topic, partition } => {
+            let request = AddPartitions { id, producer, partitions: vec![(topic, partition)], flow, connection: None };
+            let request = match flow {
+                TransactionFlow::V1 => TransactionRequest::Verify(request),
+                TransactionFlow::V2 => TransactionRequest::Add(request),
+            };
+            Call::Transaction(number, request)
+        }
+        RoutedCall::FindTransaction { producer_id: producer, topic, partition, .. } => {
+            Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition) })
+        }
+    };
+    host.send(Message::call(from, call));
 }
 
 /// Runs the core of the calls between brokers, on the thread of the sessions.

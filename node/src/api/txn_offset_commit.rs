@@ -1,0 +1,219 @@
+//! `TxnOffsetCommit` (key 28): commits the offsets of a group as part of a producer's transaction.
+//!
+//! The transaction's coordinator is asked first whether the group's partition of `__consumer_offsets` belongs to the
+//! transaction. Otherwise the offsets could land behind the transaction's marker, where nothing would ever end them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
+use kafka_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_coordinator::{
+    CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, GroupRequest, GroupResponse, Verified,
+};
+use millrace_metadata::{CONSUMER_OFFSETS, Image};
+use millrace_storage::VerificationToken;
+use millrace_types::{ErrorCode, Instant, Producer, TransactionFlow};
+
+use super::{Api, Context, Resume, Step, Waiting, groups, lookup};
+use crate::call::{Answer, Call};
+use crate::wire::{self, Frame, WireError};
+
+/// The API `TxnOffsetCommit`.
+pub(super) const API: Api = Api { key: ApiKey::TxnOffsetCommit, min: 0, advertised_min: 0, max: 5, handle };
+
+/// From this version on, clients know `TRANSACTION_ABORTABLE`.
+const ABORTABLE_FROM: i16 = 4;
+
+/// From this version on, the request itself adds the partition to the transaction (KIP-890).
+const ADDS_FROM: i16 = 5;
+
+/// The first and the last pause before another attempt, while the producer's previous transaction is still ending.
+/// The pause doubles each time. A client would wait 100 ms for a retry, and its previous transaction ends much sooner.
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+const LAST_PAUSE: Duration = Duration::from_millis(256);
+
+fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
+    let request: TxnOffsetCommitRequest = wire::decode(body, cx.version)?;
+    let image = cx.directory.image();
+    let (results, topics): (Vec<_>, Vec<_>) = request.topics.into_iter().map(|topic| split(&image, topic)).unzip();
+    let mut committing = Committing {
+        response: TxnOffsetCommitResponse::default().with_topics(results),
+        transactional_id: groups::text(&request.transactional_id),
+        producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
+        commit: CommitOffsets {
+            group: groups::text(&request.group_id),
+            member_id: groups::text(&request.member_id),
+            instance_id: groups::optional(request.group_instance_id.as_ref()),
+            generation: request.generation_id,
+            retention: None,
+            knows_missing_group: true,
+            topics,
+        },
+        stage: Stage::Pausing(Instant::NEVER),
+        pause: FIRST_PAUSE,
+    };
+    let begun = if committing.commit.topics.iter().all(|topic| topic.partitions.is_empty()) {
+        Err(ErrorCode::None)
+    } else if !image.membership().is_finalized() {
+        // No transaction can exist before the cluster's upgrade is finalized.
+        Err(ErrorCode::InvalidProducerIdMapping)
+    } else {
+        committing.verify(cx)
+    };
+    match begun {
+        Ok(()) => Ok(Step::Wait(Box::new(committing))),
+        Err(error) => Ok(Step::Reply(committing.finish(cx.version, std::iter::repeat(error))?)),
+    }
+}
+
+/// Returns the part of the response for `topic`, with an error for each unknown partition, and the offsets of the known
+/// partitions.
+fn split(image: &Image, topic: TxnOffsetCommitRequestTopic) -> (TxnOffsetCommitResponseTopic, CommitTopic) {
+    let known = image.topic(&topic.name);
+    let (mut results, mut partitions) = (Vec::with_capacity(topic.partitions.len()), Vec::new());
+    for offset in topic.partitions {
+        let partition = offset.partition_index;
+        let result = TxnOffsetCommitResponsePartition::default().with_partition_index(partition);
+        if known.is_none_or(|known| known.assignment(partition).is_none()) {
+            results.push(result.with_error_code(ErrorCode::UnknownTopicOrPartition.code()));
+            continue;
+        }
+        results.push(result);
+        partitions.push(CommitOffset {
+            partition,
+            offset: offset.committed_offset,
+            leader_epoch: offset.committed_leader_epoch,
+            metadata: groups::optional(offset.committed_metadata.as_ref()).unwrap_or_default(),
+            commit_timestamp: None,
+        });
+    }
+    let name = if partitions.is_empty() { Arc::default() } else { groups::text(&topic.name) };
+    (
+        TxnOffsetCommitResponseTopic::default().with_name(topic.name).with_partitions(results),
+        CommitTopic { name, partitions },
+    )
+}
+
+/// A request that waits for one of the two coordinators.
+struct Committing {
+    /// The response so far. The partitions without an error are those of `commit`, in the same order.
+    response: TxnOffsetCommitResponse,
+    transactional_id: Arc<str>,
+    producer: Producer,
+    commit: CommitOffsets,
+    stage: Stage,
+    pause: Duration,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    /// The transaction's coordinator is asked. `partition` is the group's partition of `__consumer_offsets`.
+    Verifying { token: u64, partition: i32, verified: Verified },
+    /// The group's coordinator writes the offsets.
+    Writing { token: u64 },
+    /// The next attempt begins at this time.
+    Pausing(Instant),
+}
+
+impl Committing {
+    /// Asks the transaction's coordinator.
+    fn verify(&mut self, cx: &mut Context<'_>) -> Result<(), ErrorCode> {
+        let image = cx.directory.image();
+        let partition = groups::partition_of(&image, &self.commit.group)?;
+        let view = image.topic(CONSUMER_OFFSETS).and_then(|topic| lookup::hosted(cx.directory, topic, partition).ok());
+        // In version 5 the question also changes the transaction, so only the group's coordinator may ask it.
+        let view = view.filter(|view| view.leader_epoch().is_some()).ok_or(ErrorCode::NotCoordinator)?;
+        let flow = if cx.version >= ADDS_FROM { TransactionFlow::V2 } else { TransactionFlow::V1 };
+        let VerificationToken { leader_epoch, log_end, flow } = view.verification_token(flow);
+        let (transactional_id, producer) = (Arc::clone(&self.transactional_id), self.producer);
+        let call = RoutedCall::Verify { transactional_id, producer, flow, topic: CONSUMER_OFFSETS.into(), partition };
+        let token = cx.call(Call::Routed(call));
+        self.stage = Stage::Verifying { token, partition, verified: Verified { leader_epoch, log_end, flow } };
+        Ok(())
+    }
+
+    /// Pauses before another attempt, or ends the request with `error`.
+    fn fail(&mut self, cx: &Context<'_>, error: ErrorCode) -> Result<Resume, WireError> {
+        if error == ErrorCode::ConcurrentTransactions && self.pause <= LAST_PAUSE {
+            self.stage = Stage::Pausing(cx.now.instant.after(self.pause));
+            self.pause *= 2;
+            return Ok(Resume::Wait);
+        }
+        let error = match error {
+            // Every client retries this code with the same coordinator.
+            ErrorCode::ConcurrentTransactions => ErrorCode::CoordinatorLoadInProgress,
+            ErrorCode::TransactionAbortable if cx.version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
+            error => error,
+        };
+        Ok(Resume::Reply(self.finish(cx.version, std::iter::repeat(error))?))
+    }
+
+    /// Encodes the response. `errors` has the results of the partitions that exist, in the order of the request.
+    fn finish(&mut self, version: i16, errors: impl Iterator<Item = ErrorCode>) -> Result<Frame, WireError> {
+        let partitions = self.response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+        let errors = errors.chain(std::iter::repeat(ErrorCode::UnknownServerError));
+        for (partition, error) in partitions.filter(|partition| partition.error_code == 0).zip(errors) {
+            partition.error_code = error.code();
+        }
+        wire::encode_body(&self.response, version)
+    }
+}
+
+/// Converts a failed verification to the error of this request.
+const fn unverified(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
+        ErrorCode::InvalidProducerIdMapping
+        | ErrorCode::InvalidTxnState
+        | ErrorCode::TransactionAbortable
+        | ErrorCode::ConcurrentTransactions
+        | ErrorCode::InvalidRequest
+        | ErrorCode::PolicyViolation => error,
+        // The transaction's coordinator is away. Its own code would send the client to look for the group's one.
+        _ => ErrorCode::CoordinatorLoadInProgress,
+    }
+}
+
+impl Waiting for Committing {
+    fn resume(&mut self, cx: &mut Context<'_>, answered: u64, answer: Answer) -> Result<Resume, WireError> {
+        match self.stage {
+            Stage::Verifying { token, partition, verified } if token == answered => match answer.routed() {
+                RoutedAnswer::Done => {
+                    let request =
+                        CommitInTransaction { commit: self.commit.clone(), producer: self.producer, verified };
+                    let token = cx.call(Call::Group(partition, GroupRequest::CommitInTransaction(request)));
+                    self.stage = Stage::Writing { token };
+                    Ok(Resume::Wait)
+                }
+                RoutedAnswer::Failed(error) => self.fail(cx, unverified(error)),
+                RoutedAnswer::TopicDeleted => self.fail(cx, ErrorCode::CoordinatorNotAvailable),
+            },
+            Stage::Writing { token } if token == answered => match answer {
+                Answer::Group(GroupResponse::Commit(topics)) => {
+                    let errors = topics.into_iter().flat_map(|topic| topic.partitions).map(|(_, error)| error);
+                    Ok(Resume::Reply(self.finish(cx.version, errors)?))
+                }
+                Answer::Group(GroupResponse::Failed(error)) | Answer::Gone(error) => self.fail(cx, error),
+                _ => self.fail(cx, ErrorCode::UnknownServerError),
+            },
+            _ => Ok(Resume::Wait),
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        if let Stage::Pausing(until) = self.stage { until } else { Instant::NEVER }
+    }
+
+    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        match self.verify(cx) {
+            Ok(()) => Ok(Resume::Wait),
+            Err(error) => self.fail(cx, error),
+        }
+    }
+}
