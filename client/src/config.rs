@@ -1,8 +1,11 @@
 //! Settings of the clients. The documentation of each field starts with the name of Kafka's setting. Defaults are those
 //! of Kafka unless stated otherwise.
 
+mod transaction;
+
 use std::time::Duration;
 
+pub use self::transaction::TransactionConfig;
 use crate::error::{ClientError, Result};
 use crate::record::Codec;
 

@@ -1,5 +1,7 @@
 //! The consumer on tokio.
 
+mod transactions;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -216,6 +216,18 @@ pub enum ClientError {
         /// Why there is no connection.
         reason: Arc<str>,
     },
+    /// A part of the open transaction has failed. The producer can be used again after it has aborted the transaction.
+    #[error("the transaction must be aborted: {cause}")]
+    MustAbort {
+        /// The error of the part that has failed.
+        cause: Box<ClientError>,
+    },
+    /// A transactional producer cannot continue, for example because a newer producer with its id has fenced it.
+    #[error("the transactional producer cannot continue: {cause}")]
+    ProducerFailed {
+        /// The coordinator's error.
+        cause: Box<ClientError>,
+    },
 }
 
 impl ClientError {
@@ -240,6 +252,8 @@ impl ClientError {
             | Self::NotAssigned { .. }
             | Self::Config { .. }
             | Self::State { .. }
+            | Self::MustAbort { .. }
+            | Self::ProducerFailed { .. }
             | Self::Closed => false,
         }
     }
@@ -258,8 +272,17 @@ impl ClientError {
                     | ErrorCode::UnsupportedSaslMechanism
             ),
             Self::NotDelivered { cause, .. } => cause.is_fatal(),
-            Self::UnsupportedVersion { .. } | Self::Closed => true,
+            Self::UnsupportedVersion { .. } | Self::ProducerFailed { .. } | Self::Closed => true,
             _ => false,
+        }
+    }
+
+    /// Whether the application has to abort its transaction, and can then begin another one.
+    #[must_use]
+    pub fn is_abortable(&self) -> bool {
+        match self {
+            Self::NotDelivered { cause, .. } => cause.is_abortable(),
+            _ => matches!(self, Self::MustAbort { .. }),
         }
     }
 
@@ -277,7 +300,9 @@ impl ClientError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Broker { code, .. } => Some(*code),
-            Self::NotDelivered { cause, .. } => cause.code(),
+            Self::NotDelivered { cause, .. } | Self::MustAbort { cause } | Self::ProducerFailed { cause } => {
+                cause.code()
+            }
             Self::Timeout { cause, .. } => cause.as_ref().and_then(|cause| cause.code()),
             Self::NoLeader { .. } => Some(ErrorCode::LeaderNotAvailable),
             _ => None,

@@ -86,11 +86,12 @@ mod wire;
 pub use admin::Admin;
 pub use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
+pub use config::TransactionConfig;
 pub use config::{Acks, Assignor, ClientConfig, ConsumerConfig, Isolation, OffsetReset, ProducerConfig};
 pub use consumer::{Consumer, RebalanceListener};
 pub use error::{ClientError, OtherProtocol, Result};
 pub use model::{Broker, ConsumerRecord, FoundOffset, Header, OffsetAndMetadata, OffsetSpec, PartitionDescription};
-pub use model::{ProducerRecord, RecordMetadata, TopicPartition};
-pub use producer::{Delivery, Producer};
+pub use model::{GroupOffsets, ProducerRecord, RecordMetadata, TopicPartition};
+pub use producer::{Delivery, Producer, TransactionalProducer};
 pub use record::Codec;
 pub use wire::FrameReader;

@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -163,6 +164,29 @@ pub struct OffsetAndMetadata {
 impl From<Offset> for OffsetAndMetadata {
     fn from(offset: Offset) -> Self {
         Self { offset, leader_epoch: -1, metadata: String::new() }
+    }
+}
+
+/// Offsets of a consumer group that a producer commits as part of a transaction.
+///
+/// The value from [`Consumer::group_offsets`](crate::Consumer::group_offsets) also identifies the group member. The
+/// coordinator refuses the offsets if that member has meanwhile lost its partitions (KIP-447).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupOffsets {
+    /// For each partition, the offset of the next record to read.
+    pub offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
+    pub(crate) group_id: String,
+    /// The member's generation or member epoch, or -1 without a member.
+    pub(crate) generation: i32,
+    pub(crate) member_id: String,
+    pub(crate) instance_id: Option<String>,
+}
+
+impl GroupOffsets {
+    /// Offsets that belong to no member, as for a consumer with manually assigned partitions.
+    #[must_use]
+    pub fn new(group_id: impl Into<String>, offsets: BTreeMap<TopicPartition, OffsetAndMetadata>) -> Self {
+        Self { offsets, group_id: group_id.into(), generation: -1, member_id: String::new(), instance_id: None }
     }
 }
 

@@ -1,5 +1,7 @@
 //! The producer on tokio.
 
+mod transactional;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
@@ -12,6 +14,7 @@ use futures_util::future::Shared;
 use millrace_types::Timestamp;
 use tokio::sync::{Notify, oneshot};
 
+pub use self::transactional::TransactionalProducer;
 use crate::config::ProducerConfig;
 use crate::core::Random;
 use crate::core::cluster::Goal;
@@ -171,15 +174,14 @@ impl Producer {
     /// # Errors
     /// The configuration is invalid. If no broker can be reached, the first record fails with that error.
     pub fn connect_lazy(config: ProducerConfig) -> Result<Self> {
-        let (client, max_block) = (config.client.clone(), config.max_block);
+        Ok(Self::start(ProducerCore::new(config.clone(), Random::new(seed()))?, &config))
+    }
+
+    fn start(core: ProducerCore, config: &ProducerConfig) -> Self {
         let changed = Arc::new(Notify::new());
-        let front = ProducerFront {
-            core: ProducerCore::new(config, Random::new(seed()))?,
-            batches: BTreeMap::new(),
-            flushes: BTreeMap::new(),
-            changed: Arc::clone(&changed),
-        };
-        Ok(Self { host: Host::start(front, &client), changed, max_block })
+        let front =
+            ProducerFront { core, batches: BTreeMap::new(), flushes: BTreeMap::new(), changed: Arc::clone(&changed) };
+        Self { host: Host::start(front, &config.client), changed, max_block: config.max_block }
     }
 
     /// Adds `record` to the buffer, and returns a future for its outcome. Waits if the topic's metadata is not known

@@ -2,7 +2,22 @@
 
 use std::time::Duration;
 
-use millrace_types::Random;
+use millrace_types::{ErrorCode, Random};
+
+use crate::config::ClientConfig;
+use crate::error::ClientError;
+
+/// Initial backoff while a coordinator is still writing the markers of the producer's previous transaction.
+const MARKER_WAIT: Duration = Duration::from_millis(2);
+
+/// Returns the initial backoff after `error`.
+///
+/// A producer that begins a transaction right after a commit often gets CONCURRENT_TRANSACTIONS. That state ends within
+/// milliseconds, and the usual backoff would limit the producer to about ten transactions per second.
+pub(crate) fn first_backoff(config: &ClientConfig, error: &ClientError) -> Duration {
+    let is_brief = error.code() == Some(ErrorCode::ConcurrentTransactions);
+    if is_brief { config.retry_backoff.min(MARKER_WAIT) } else { config.retry_backoff }
+}
 
 pub(crate) trait Backoff {
     /// Returns the backoff before attempt number `attempt` (from 0). It is `first`, doubled per attempt up to

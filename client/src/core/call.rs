@@ -7,7 +7,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_types::{ErrorCode, Instant};
 
-use super::backoff::Backoff;
+use super::backoff::{Backoff, first_backoff};
 use super::cluster::{Cluster, RequestId, Target};
 use crate::error::{ClientError, Result, code_is_retriable};
 use crate::wire::api_of;
@@ -75,6 +75,11 @@ impl Calls {
         self.calls.get(&id).is_some_and(|call| call.running.is_some())
     }
 
+    /// The error of the call's last failed attempt.
+    pub(crate) fn last_error(&self, id: CallId) -> Option<ClientError> {
+        self.calls.get(&id)?.last_error.clone()
+    }
+
     /// Drops a call. Its response will be ignored.
     pub(crate) fn cancel(&mut self, id: CallId) {
         if let Some(request) = self.calls.remove(&id).and_then(|call| call.running) {
@@ -105,12 +110,14 @@ impl Calls {
             self.done.push_back((id, result));
             return None;
         };
-        if let Target::Coordinator(group) = &call.target
-            && coordinator_moved(&error)
-        {
-            cluster.forget_coordinator(group);
+        match &call.target {
+            Target::Coordinator(group) if coordinator_moved(&error) => cluster.forget_coordinator(group),
+            Target::TransactionCoordinator(id) if coordinator_moved(&error) => {
+                cluster.forget_transaction_coordinator(id);
+            }
+            _ => {}
         }
-        let (first, longest) = (cluster.config.retry_backoff, cluster.config.retry_backoff_max);
+        let (first, longest) = (first_backoff(&cluster.config, &error), cluster.config.retry_backoff_max);
         call.retry_at = now.after(cluster.random.backoff(first, longest, call.attempts));
         call.attempts = call.attempts.saturating_add(1);
         call.last_error = Some(error);
@@ -161,7 +168,7 @@ impl Calls {
     }
 }
 
-/// Whether the error requires a new lookup of the group's coordinator.
+/// Whether the error requires a new lookup of the coordinator.
 pub(crate) fn coordinator_moved(error: &ClientError) -> bool {
     match error.code() {
         Some(code) => matches!(code, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable),
@@ -174,10 +181,11 @@ pub(crate) fn coordinator_moved(error: &ClientError) -> bool {
 fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
     let first = |code: Option<i16>| code.unwrap_or(0);
     let code = match response {
-        ResponseKind::InitProducerId(response) => response.error_code,
         ResponseKind::OffsetFetch(response) => {
             let partition = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
-            let unstable = partition.map(|p| p.error_code).find(|code| *code == ErrorCode::UnstableOffsetCommit.code());
+            let before_v8 = response.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code);
+            let mut codes = partition.map(|p| p.error_code).chain(before_v8);
+            let unstable = codes.find(|code| *code == ErrorCode::UnstableOffsetCommit.code());
             let group = response.groups.first().map_or(response.error_code, |group| group.error_code);
             if group == 0 { first(unstable) } else { group }
         }
@@ -199,11 +207,37 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
             uniform(response.results.iter().map(|topic| topic.error_code))
                 .filter(|code| *code == ErrorCode::NotController.code()),
         ),
-        _ => 0,
+        other => transaction_error(other),
     };
     let code = ErrorCode::from_code(code);
     // REBALANCE_IN_PROGRESS is not retried: repeating an OffsetCommit cannot help until the member has rejoined.
     (code != ErrorCode::None && code != ErrorCode::RebalanceInProgress && code_is_retriable(code)).then_some(code)
+}
+
+/// Returns the error code of a response to a transactional producer, or 0 for a response of another API. If partitions
+/// have different errors, an error that retries cannot resolve takes precedence.
+pub(crate) fn transaction_error(response: &ResponseKind) -> i16 {
+    let codes: Vec<i16> = match response {
+        ResponseKind::InitProducerId(response) => return response.error_code,
+        ResponseKind::AddOffsetsToTxn(response) => return response.error_code,
+        ResponseKind::EndTxn(response) => return response.error_code,
+        ResponseKind::AddPartitionsToTxn(response) => {
+            let rows = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+            rows.map(|row| row.partition_error_code).collect()
+        }
+        ResponseKind::TxnOffsetCommit(response) => {
+            response.topics.iter().flat_map(|topic| &topic.partitions).map(|row| row.error_code).collect()
+        }
+        _ => return 0,
+    };
+    let severity = |code: &i16| match ErrorCode::from_code(*code) {
+        ErrorCode::None => 0,
+        // This code only says that another partition of the request has an error.
+        ErrorCode::OperationNotAttempted => 1,
+        code if code_is_retriable(code) => 2,
+        _ => 3,
+    };
+    codes.into_iter().max_by_key(severity).unwrap_or(0)
 }
 
 /// Returns the broker's error message from a response with a retriable error. If the retries then time out, this

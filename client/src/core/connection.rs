@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, MetadataRequest, RequestKind, ResponseKind};
 use kafka_protocol::protocol::StrBytes;
-use millrace_types::{ErrorCode, Instant};
+use millrace_types::{ErrorCode, Instant, TransactionFlow};
 
 use crate::error::{ClientError, Result};
 use crate::wire::{ApiVersions, api_of, decode_response, encode_request, text};
@@ -67,6 +67,8 @@ pub(crate) struct Connection {
     pub(crate) address: Arc<str>,
     /// The cluster id that the broker must report before the connection is ready. `None` skips this check.
     pub(crate) expected_cluster: Option<Arc<str>>,
+    /// The version of the transaction protocol. It limits the API versions of transactional requests.
+    pub(crate) transaction_flow: TransactionFlow,
     client_id: StrBytes,
     state: State,
     in_flight: VecDeque<InFlight>,
@@ -87,6 +89,7 @@ impl Connection {
         Self {
             address,
             expected_cluster: None,
+            transaction_flow: TransactionFlow::V1,
             client_id,
             state: State::Opening,
             in_flight: VecDeque::new(),
@@ -124,6 +127,12 @@ impl Connection {
 
     pub(crate) fn is_ready(&self) -> bool {
         matches!(self.state, State::Ready(_))
+    }
+
+    /// The epoch of the finalized features that the broker has reported, and their `transaction.version`.
+    pub(crate) fn transaction_version(&self) -> Option<(i64, i16)> {
+        let State::Ready(versions) = &self.state else { return None };
+        Some(versions.transaction_version)
     }
 
     /// Whether the socket is connected, but the broker has not responded yet.
@@ -167,7 +176,8 @@ impl Connection {
         let State::Ready(versions) = &self.state else {
             return Err(ClientError::Disconnected { address: Arc::clone(&self.address) });
         };
-        let version = versions.choose(api, ceiling(&request)).ok_or(ClientError::UnsupportedVersion { api: name })?;
+        let ceiling = ceiling(&request, self.transaction_flow);
+        let version = versions.choose(api, ceiling).ok_or(ClientError::UnsupportedVersion { api: name })?;
         let bytes = self.encode(now, request, version, Some(id), now.after(timeout))?;
         if !expects_answer {
             self.unwritten.extend(self.in_flight.pop_back());
@@ -320,8 +330,12 @@ fn waits(request: &RequestKind) -> Duration {
 }
 
 /// Returns an upper bound for the API version of `request`, or `i16::MAX` if there is none.
-fn ceiling(request: &RequestKind) -> i16 {
+fn ceiling(request: &RequestKind, flow: TransactionFlow) -> i16 {
+    let is_v1 = flow == TransactionFlow::V1;
     match request {
+        // Brokers take higher versions of these requests as a sign that the client uses transactions v2 (KIP-890).
+        RequestKind::Produce(produce) if is_v1 && produce.transactional_id.is_some() => 11,
+        RequestKind::EndTxn(_) | RequestKind::TxnOffsetCommit(_) if is_v1 => 4,
         // From version 13 on, these requests identify topics only by id (KIP-516). Use 12 at most if an id is unknown.
         RequestKind::Fetch(fetch) if fetch.topics.iter().any(|topic| topic.topic_id.is_nil()) => 12,
         RequestKind::Produce(produce) if produce.topic_data.iter().any(|topic| topic.topic_id.is_nil()) => 12,

@@ -24,7 +24,7 @@ pub(crate) struct Sent {
     pub(crate) port: u16,
     pub(crate) request: RequestKind,
     correlation_id: i32,
-    version: i16,
+    pub(crate) version: i16,
 }
 
 /// The simulated network: its clock, its brokers, and the requests that have not been answered yet.
@@ -50,6 +50,8 @@ pub(crate) struct Net {
     pub(crate) recreated: u64,
     /// If set, Metadata and FindCoordinator requests get no automatic response, and the test must answer them.
     pub(crate) manual: bool,
+    /// The finalized level of `transaction.version` in ApiVersions responses.
+    pub(crate) transaction_version: i16,
 }
 
 impl Net {
@@ -140,7 +142,12 @@ impl Net {
     fn default_response(&self, sent: &Sent) -> Option<ResponseKind> {
         match &sent.request {
             _ if self.stopped.contains(&sent.port) => None,
-            RequestKind::ApiVersions(_) => Some(ResponseKind::ApiVersions(versions())),
+            RequestKind::ApiVersions(_) => {
+                let feature = m::api_versions_response::FinalizedFeatureKey::default()
+                    .with_name(text("transaction.version"))
+                    .with_max_version_level(self.transaction_version);
+                Some(ResponseKind::ApiVersions(versions().with_finalized_features(vec![feature])))
+            }
             RequestKind::Metadata(_) if !self.manual => Some(ResponseKind::Metadata(self.metadata())),
             RequestKind::FindCoordinator(_) if !self.manual => {
                 let row = m::find_coordinator_response::Coordinator::default()

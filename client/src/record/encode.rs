@@ -108,6 +108,11 @@ impl SealedBatch {
         batch.records(i32::MAX as usize)?.collect()
     }
 
+    /// Marks the batch as part of a transaction, from the next call of `stamp` on.
+    pub(crate) fn mark_transactional(&mut self) {
+        self.0.mark_transactional();
+    }
+
     /// Writes `stamp` into the header and returns the encoded batch. Repeated calls with the same stamp return the same
     /// buffer without copying.
     pub fn stamp(&mut self, stamp: ProducerStamp) -> Bytes {

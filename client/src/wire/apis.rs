@@ -60,5 +60,10 @@ apis!(
     IncrementalAlterConfigs,
     CreatePartitions,
     DeleteGroups,
-    OffsetDelete
+    OffsetDelete,
+    AddPartitionsToTxn,
+    AddOffsetsToTxn,
+    EndTxn,
+    TxnOffsetCommit,
+    ConsumerGroupHeartbeat
 );

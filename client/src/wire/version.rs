@@ -27,7 +27,13 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
         ApiKey::CreateTopics => (2, 7),
         ApiKey::DeleteTopics => (1, 6),
         ApiKey::DeleteRecords => (0, 2),
-        ApiKey::InitProducerId => (0, 4),
+        ApiKey::InitProducerId => (0, 5),
+        // Later versions of AddPartitionsToTxn are only for requests between brokers.
+        ApiKey::AddPartitionsToTxn => (0, 3),
+        ApiKey::AddOffsetsToTxn => (0, 4),
+        ApiKey::EndTxn => (0, 5),
+        ApiKey::TxnOffsetCommit => (0, 5),
+        ApiKey::ConsumerGroupHeartbeat => (0, 1),
         ApiKey::OffsetForLeaderEpoch => (2, 4),
         ApiKey::DescribeConfigs => (1, 4),
         ApiKey::IncrementalAlterConfigs => (0, 1),
@@ -43,6 +49,8 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ApiVersions {
     ranges: BTreeMap<i16, VersionRange>,
+    /// The epoch of the cluster's finalized features, and the level of `transaction.version` in them.
+    pub(crate) transaction_version: (i64, i16),
 }
 
 impl ApiVersions {
@@ -50,7 +58,12 @@ impl ApiVersions {
         let row = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
             (api.api_key, VersionRange { min: api.min_version, max: api.max_version })
         };
-        Self { ranges: response.api_keys.iter().map(row).collect() }
+        let feature = response.finalized_features.iter().find(|feature| &*feature.name == "transaction.version");
+        let level = feature.map_or(0, |feature| feature.max_version_level);
+        Self {
+            ranges: response.api_keys.iter().map(row).collect(),
+            transaction_version: (response.finalized_features_epoch, level),
+        }
     }
 
     /// Returns the newest version that both sides support, but at most `ceiling`.

@@ -1,14 +1,14 @@
-//! Caches group coordinators, and queues requests until their group's coordinator is known.
+//! Caches coordinators, and queues requests until their coordinator is known. In this file, a transactional id counts
+//! as a group.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::{FindCoordinatorRequest, RequestKind, ResponseKind};
 use millrace_types::{ErrorCode, Instant};
 
 use super::link::Queued;
-use super::{Own, QUEUE_MAX, RequestId};
+use super::{CoordinatorKey, Own, QUEUE_MAX, RequestId};
 use crate::error::{ClientError, Result};
 use crate::wire::text;
 
@@ -37,34 +37,34 @@ struct Group {
 /// The cache of group coordinators, including lookups in progress.
 #[derive(Debug, Default)]
 pub(super) struct Coordinators {
-    groups: BTreeMap<Arc<str>, Group>,
+    groups: BTreeMap<CoordinatorKey, Group>,
     /// The groups that have requests waiting for a coordinator. The cache may hold thousands of groups, so only these
     /// are checked for timeouts and for due lookups.
-    waited_for: BTreeSet<Arc<str>>,
+    waited_for: BTreeSet<CoordinatorKey>,
     /// Responses to the Metadata and FindCoordinator requests that `Cluster` has sent for itself, until it handles
     /// them.
     pub(super) answered: VecDeque<(Own, Result<ResponseKind>)>,
 }
 
 impl Coordinators {
-    pub(super) fn known(&self, group: &str) -> Option<i32> {
+    pub(super) fn known(&self, group: &CoordinatorKey) -> Option<i32> {
         self.groups.get(group)?.broker
     }
 
-    pub(super) fn failures(&self, group: &str) -> u32 {
+    pub(super) fn failures(&self, group: &CoordinatorKey) -> u32 {
         self.groups.get(group).map_or(0, |group| group.failures)
     }
 
     /// Queues the request until the coordinator of `group` is known. Returns the request to the caller if the group's
     /// queue or the group cache is full.
-    pub(super) fn wait(&mut self, now: Instant, group: Arc<str>, queued: Queued) -> Option<Queued> {
+    pub(super) fn wait(&mut self, now: Instant, group: CoordinatorKey, queued: Queued) -> Option<Queued> {
         if !self.groups.contains_key(&group) && self.groups.len() >= GROUPS_MAX {
             self.groups.retain(|_, group| group.asking || !group.waiting.is_empty());
             if self.groups.len() >= GROUPS_MAX {
                 return Some(queued);
             }
         }
-        let name = Arc::clone(&group);
+        let name = group.clone();
         let group = self.groups.entry(group).or_default();
         if group.waiting.len() >= QUEUE_MAX {
             return Some(queued);
@@ -77,7 +77,7 @@ impl Coordinators {
         None
     }
 
-    pub(super) fn forget(&mut self, group: &str) {
+    pub(super) fn forget(&mut self, group: &CoordinatorKey) {
         if let Some(group) = self.groups.get_mut(group) {
             group.broker = None;
         }
@@ -90,19 +90,19 @@ impl Coordinators {
     }
 
     /// Returns the groups that `broker` coordinates.
-    pub(super) fn of_broker(&self, broker: i32) -> Vec<Arc<str>> {
+    pub(super) fn of_broker(&self, broker: i32) -> Vec<CoordinatorKey> {
         let own = self.groups.iter().filter(|(_, group)| group.broker == Some(broker));
-        own.map(|(name, _)| Arc::clone(name)).collect()
+        own.map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns the groups that need a FindCoordinator request now, and marks their lookups as in progress.
-    pub(super) fn due(&mut self, now: Instant) -> Vec<Arc<str>> {
+    pub(super) fn due(&mut self, now: Instant) -> Vec<CoordinatorKey> {
         let mut names = Vec::new();
         for name in &self.waited_for {
             let group = self.groups.get_mut(name).filter(|group| group.broker.is_none() && !group.asking);
             if let Some(group) = group.filter(|group| group.next_try <= now) {
                 group.asking = true;
-                names.push(Arc::clone(name));
+                names.push(name.clone());
             }
         }
         names
@@ -133,7 +133,7 @@ impl Coordinators {
     }
 
     /// Records the error of the last FindCoordinator request for `group`. `None` clears the error.
-    pub(super) fn refused(&mut self, group: &str, refusal: Option<ClientError>) {
+    pub(super) fn refused(&mut self, group: &CoordinatorKey, refusal: Option<ClientError>) {
         if let Some(group) = self.groups.get_mut(group) {
             group.refusal = refusal;
         }
@@ -145,7 +145,7 @@ impl Coordinators {
     pub(super) fn found(
         &mut self,
         now: Instant,
-        group: &str,
+        group: &CoordinatorKey,
         broker: Option<i32>,
         pause: Duration,
         fatal: bool,
@@ -171,8 +171,13 @@ impl Coordinators {
 }
 
 /// Builds the request for the coordinator of `group`.
-pub(super) fn request(group: &str) -> RequestKind {
-    RequestKind::FindCoordinator(FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]))
+pub(super) fn request(group: &CoordinatorKey) -> RequestKind {
+    let (key_type, name) = match group {
+        CoordinatorKey::Group(name) => (0, name),
+        CoordinatorKey::Transaction(name) => (1, name),
+    };
+    let request = FindCoordinatorRequest::default().with_key_type(key_type).with_coordinator_keys(vec![text(name)]);
+    RequestKind::FindCoordinator(request)
 }
 
 /// Extracts the coordinator's id and address from a FindCoordinator response.

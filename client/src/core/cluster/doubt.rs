@@ -14,7 +14,7 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_types::Instant;
 
 use super::link::LinkKey;
-use super::{Cluster, ConnectionId, Own, RequestId, Target, coordinators};
+use super::{Cluster, ConnectionId, CoordinatorKey, Own, RequestId, Target, coordinators};
 use crate::core::backoff::Backoff;
 use crate::core::connection::Connection;
 use crate::error::{ClientError, Result};
@@ -121,7 +121,7 @@ impl Cluster {
         }
     }
 
-    fn probe(&mut self, now: Instant, group: Arc<str>) {
+    fn probe(&mut self, now: Instant, group: CoordinatorKey) {
         let is_pending = |own: &Own| matches!(own, Own::Probe(other) if *other == group);
         if !self.own.values().any(is_pending) {
             let request: RequestKind = coordinators::request(&group);
@@ -134,7 +134,7 @@ impl Cluster {
     ///
     /// If the response names another broker, removes the old coordinator from the cache. The connection to the old
     /// coordinator is closed too, if that broker is still unresponsive.
-    pub(super) fn probe_answer(&mut self, now: Instant, group: &str, result: Result<ResponseKind>) {
+    pub(super) fn probe_answer(&mut self, now: Instant, group: &CoordinatorKey, result: Result<ResponseKind>) {
         let (Ok(found), Some(known)) = (coordinators::read(result), self.coordinators.known(group)) else { return };
         if found.id != known {
             self.metadata.add_node(found.id, &found.host, found.port, None);

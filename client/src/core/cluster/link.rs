@@ -18,7 +18,7 @@ pub(super) enum LinkKey {
     Bootstrap(usize),
     /// The data connection to this broker: Produce, Fetch and other requests.
     Data(i32),
-    /// The connection to this broker for requests about the groups that it coordinates.
+    /// The connection to this broker for requests about the groups and transactions that it coordinates.
     Group(i32),
 }
 
@@ -156,6 +156,7 @@ impl Cluster {
             self.answer(queued.id, Err(ClientError::State { reason: "the broker is not connected" }));
             return;
         };
+        connection.transaction_flow = self.transaction_flow;
         match connection.send(now, queued.id, queued.request, queued.timeout, queued.expects_answer) {
             Ok(frame) => self.outputs.push_back(NetOutput::Write { connection: id, frame }),
             Err(error) => self.answer(queued.id, Err(error)),

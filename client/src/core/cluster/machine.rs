@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::{ProduceResponse, RequestKind, ResponseKind};
 use kafka_protocol::protocol::StrBytes;
-use millrace_types::{Instant, Random};
+use millrace_types::{Instant, Random, TransactionFlow};
 
 use super::coordinators::{self, Coordinators};
 use super::doubt::Doubt;
 use super::link::{Link, LinkKey, Queued, take_expired};
 use super::reach::Reach;
-use super::{Answer, ConnectionId, Metadata, NetOutput, Own, QUEUE_MAX, RequestId, Target};
+use super::{Answer, ConnectionId, CoordinatorKey, Metadata, NetOutput, Own, QUEUE_MAX, RequestId, Target};
 use crate::config::ClientConfig;
 use crate::core::backoff::Backoff;
 use crate::core::connection::{Arrival, Connection};
@@ -26,6 +26,8 @@ pub struct Cluster {
     pub(crate) config: ClientConfig,
     pub(crate) random: Random,
     pub(crate) metadata: Metadata,
+    /// The version of the transaction protocol that a transactional producer has chosen.
+    pub(crate) transaction_flow: TransactionFlow,
     pub(super) max_in_flight: usize,
     pub(super) client_id: StrBytes,
     pub(super) next_id: u64,
@@ -56,6 +58,7 @@ impl Cluster {
             config,
             random,
             metadata: Metadata::new(auto_create),
+            transaction_flow: TransactionFlow::V1,
             max_in_flight,
             next_id: 0,
             connections: BTreeMap::new(),
@@ -90,15 +93,22 @@ impl Cluster {
             }
             Target::Any => Some(queued),
             Target::Broker(broker) => self.enqueue(LinkKey::Data(broker), queued),
-            Target::Coordinator(group) => match self.coordinators.known(&group) {
-                Some(broker) => self.enqueue(LinkKey::Group(broker), queued),
-                None => self.coordinators.wait(now, group, queued),
-            },
+            Target::Coordinator(group) => self.enqueue_at_coordinator(now, CoordinatorKey::Group(group), queued),
+            Target::TransactionCoordinator(id) => {
+                self.enqueue_at_coordinator(now, CoordinatorKey::Transaction(id), queued)
+            }
         };
         if let Some(refused) = refused {
             self.answer(refused.id, Err(ClientError::State { reason: "too many requests wait for a connection" }));
         }
         id
+    }
+
+    fn enqueue_at_coordinator(&mut self, now: Instant, key: CoordinatorKey, queued: Queued) -> Option<Queued> {
+        match self.coordinators.known(&key) {
+            Some(broker) => self.enqueue(LinkKey::Group(broker), queued),
+            None => self.coordinators.wait(now, key, queued),
+        }
     }
 
     /// Sends `request` immediately. [`Cluster::ready`] must just have returned true for `broker`. If `expects_answer`
@@ -136,12 +146,23 @@ impl Cluster {
 
     /// Removes the coordinator of `group` from the cache.
     pub(crate) fn forget_coordinator(&mut self, group: &str) {
-        self.coordinators.forget(group);
+        self.coordinators.forget(&CoordinatorKey::Group(Arc::from(group)));
+    }
+
+    /// Removes the coordinator of the transactional id `id` from the cache.
+    pub(crate) fn forget_transaction_coordinator(&mut self, id: &Arc<str>) {
+        self.coordinators.forget(&CoordinatorKey::Transaction(Arc::clone(id)));
+    }
+
+    /// The finalized level of `transaction.version`, according to the connected broker with the newest features.
+    pub(crate) fn transaction_version(&self) -> i16 {
+        let reported = self.connections.values().filter_map(|(_, connection)| connection.transaction_version());
+        reported.max().map_or(0, |(_, level)| level)
     }
 
     /// The coordinator of `group`, if known.
     pub(crate) fn coordinator(&self, group: &str) -> Option<i32> {
-        self.coordinators.known(group)
+        self.coordinators.known(&CoordinatorKey::Group(Arc::from(group)))
     }
 
     /// Throttles the data connection to `broker` for the time that the broker has requested (KIP-219).
@@ -153,6 +174,11 @@ impl Cluster {
         {
             connection.throttle(now, pause);
         }
+    }
+
+    /// Whether [`Cluster::poll_answer`] has a response or an error to return.
+    pub(crate) fn has_answers(&self) -> bool {
+        !self.answers.is_empty()
     }
 
     /// Returns the next response.
@@ -401,7 +427,7 @@ impl Cluster {
         }
     }
 
-    fn coordinator_answer(&mut self, now: Instant, group: &Arc<str>, result: Result<ResponseKind>) {
+    fn coordinator_answer(&mut self, now: Instant, group: &CoordinatorKey, result: Result<ResponseKind>) {
         let (first, longest) = (self.config.retry_backoff, self.config.retry_backoff_max);
         let pause = self.random.backoff(first, longest, self.coordinators.failures(group));
         let found = coordinators::read(result);

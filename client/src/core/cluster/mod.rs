@@ -66,6 +66,15 @@ pub(crate) enum Target {
     Broker(i32),
     /// The coordinator of this group, on the connection for group requests.
     Coordinator(Arc<str>),
+    /// The coordinator of this transactional id, on the connection for group requests.
+    TransactionCoordinator(Arc<str>),
+}
+
+/// A name that has a coordinator. A group and a transactional id with the same name may have different coordinators.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum CoordinatorKey {
+    Group(Arc<str>),
+    Transaction(Arc<str>),
 }
 
 /// The response to a request, or an error.
@@ -79,9 +88,9 @@ pub(crate) struct Answer {
 #[derive(Debug)]
 enum Own {
     Metadata,
-    FindCoordinator(Arc<str>),
-    /// A FindCoordinator request that checks whether this group's unresponsive coordinator has been replaced.
-    Probe(Arc<str>),
+    FindCoordinator(CoordinatorKey),
+    /// A FindCoordinator request that checks whether an unresponsive coordinator has been replaced.
+    Probe(CoordinatorKey),
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::{Instant, Now};
+use millrace_types::{ErrorCode, Instant, Now};
 
 use super::commits::Reason;
 use super::reader::Stage;
@@ -13,14 +13,18 @@ use crate::core::admin::request::offset_fetch;
 use crate::core::call::CallId;
 use crate::core::cluster::Target;
 use crate::error::{ClientError, Result};
-use crate::model::{OffsetAndMetadata, TopicPartition};
+use crate::model::{GroupOffsets, OffsetAndMetadata, TopicPartition};
 
 impl ConsumerCore {
     /// Returns the offsets to commit: for each partition with a valid position, the offset of the next record that the
     /// application will receive.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
-        let reading = self.readers.iter().filter(|(_, reader)| reader.stage == Stage::Reading);
+        self.positions_in(|stage| *stage == Stage::Reading)
+    }
+
+    fn positions_in(&self, counts: fn(&Stage) -> bool) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
+        let reading = self.readers.iter().filter(|(_, reader)| counts(&reader.stage));
         let not_returned = self.not_returned();
         let offset = |(partition, reader): (&TopicPartition, &super::Reader)| {
             let position = (reader.position, reader.leader_epoch);
@@ -28,6 +32,42 @@ impl ConsumerCore {
             (partition.clone(), OffsetAndMetadata { offset, leader_epoch, metadata: String::new() })
         };
         reading.map(offset).collect()
+    }
+
+    /// Returns the positions together with this consumer's membership, for a producer to commit in a transaction.
+    ///
+    /// # Errors
+    /// There is no group. If this consumer has been removed from its group, the error is abortable.
+    pub fn group_offsets(&self) -> Result<GroupOffsets> {
+        let group = self.group.as_ref().ok_or(ClientError::State { reason: "committing needs a group_id" })?;
+        // A partition that is being checked for truncation must not be left out. The transaction would then contain the
+        // results of its records without their offset.
+        let positions = self.positions_in(|stage| matches!(stage, Stage::Reading | Stage::Validating(_)));
+        let offsets = GroupOffsets::new(&*group.id, positions);
+        if self.selection == Selection::Partitions {
+            return Ok(offsets);
+        }
+        // A coordinator would accept generation -1 without checking who owns the partitions.
+        if group.generation < 0 {
+            let cause = ClientError::broker("TxnOffsetCommit", ErrorCode::UnknownMemberId);
+            return Err(ClientError::MustAbort { cause: Box::new(cause) });
+        }
+        let (member_id, instance_id) = (group.member_id.clone(), self.config.group_instance_id.clone());
+        Ok(GroupOffsets { generation: group.generation, member_id, instance_id, ..offsets })
+    }
+
+    /// Moves all partitions back to the group's committed offsets, and drops the fetched records. Call it after
+    /// aborting a transaction. `offset_reset` applies to a partition without a committed offset.
+    pub fn rewind(&mut self) {
+        self.ahead.clear();
+        // A lookup that is in flight may have been answered before the last commit.
+        if let Some((call, _)) = self.committed_call.take() {
+            self.calls.cancel(call);
+        }
+        for reader in self.readers.values_mut() {
+            reader.find(Stage::Committed);
+            reader.processed = None;
+        }
     }
 
     /// Whether closing should commit the positions first. True if `auto_commit` is on and the consumer is either a

@@ -389,8 +389,8 @@ impl Reader {
     }
 }
 
-/// Returns the records of `batch`, or `None` if the batch must be skipped: a control batch or, under `ReadCommitted`,
-/// part of an aborted transaction.
+/// Returns the records of `batch`, or `None` if the batch must be skipped: an empty batch, a control batch or, under
+/// `ReadCommitted`, part of an aborted transaction.
 fn open(
     chunk: &mut Chunk,
     batch: &Batch,
@@ -400,6 +400,10 @@ fn open(
         batch.verify()?;
     }
     let header = &batch.header;
+    // Compaction leaves batches without records, including control batches whose marker it has removed.
+    if header.count == 0 {
+        return Ok(None);
+    }
     if config.isolation == Isolation::ReadCommitted {
         while chunk.aborted.front().is_some_and(|(first, _)| *first <= header.last_offset()) {
             chunk.open_aborted.extend(chunk.aborted.pop_front().map(|(_, producer)| producer));

@@ -35,14 +35,20 @@ impl Identities {
     /// Bumps the producer epoch.
     ///
     /// `spent` is the producer id and epoch that a partition can no longer use. Does nothing if `spent` differs from
-    /// the current id and epoch. If the epoch is at its maximum, drops the id so that a new id is requested.
+    /// the current id and epoch. If the epoch is at its maximum, drops the id so that a new id is requested. A
+    /// transactional producer gets its epochs only from its coordinator.
     pub(super) fn raise(&mut self, spent: Option<Identity>) {
-        if spent.is_none() || self.current != spent {
+        if spent.is_none_or(|spent| spent.is_transactional) || self.current != spent {
             return;
         }
         self.current = self.current.and_then(|current| {
             current.epoch.checked_add(1).filter(|epoch| *epoch < i16::MAX).map(|epoch| Identity { epoch, ..current })
         });
+    }
+
+    /// Uses the producer id and epoch that a transaction coordinator has issued.
+    pub(super) fn set(&mut self, identity: Identity) {
+        self.current = Some(identity);
     }
 
     /// Discards the producer id, because the brokers no longer accept it.
@@ -73,7 +79,9 @@ impl ProducerCore {
         self.identities.asking = None;
         let identity = match result {
             Ok(ResponseKind::InitProducerId(response)) => match ErrorCode::from_code(response.error_code) {
-                ErrorCode::None => Ok(Identity { id: response.producer_id.0, epoch: response.producer_epoch }),
+                ErrorCode::None => {
+                    Ok(Identity { id: response.producer_id.0, epoch: response.producer_epoch, is_transactional: false })
+                }
                 code => Err(ClientError::broker("InitProducerId", code)),
             },
             Ok(_) => Err(ClientError::protocol("InitProducerId", "a response to another request")),

@@ -10,6 +10,7 @@ use super::accumulator::{Accumulator, Appended, Place};
 use super::identity::Identities;
 use super::queue::BatchId;
 use super::split::Split;
+use super::transaction::Transactions;
 use super::{Part, ProducerEvent};
 use crate::config::{Acks, ProducerConfig};
 use crate::core::call::Calls;
@@ -26,6 +27,8 @@ pub struct ProducerCore {
     pub(super) calls: Calls,
     pub(super) accumulator: Accumulator,
     pub(super) identities: Identities,
+    /// The state of transactions, if the producer has a transactional id.
+    pub(super) transactions: Option<Transactions>,
     /// Broker and partitions of each request in flight.
     pub(super) requests: BTreeMap<RequestId, (i32, Vec<Place>)>,
     /// The pending flushes, as `(flush id, limit)`. A flush waits for all batches whose id is below its limit.
@@ -59,6 +62,7 @@ impl ProducerCore {
             calls: Calls::default(),
             accumulator: Accumulator::default(),
             identities: Identities::new(config.idempotence),
+            transactions: None,
             requests: BTreeMap::new(),
             flushes: Vec::new(),
             next_flush: 0,
@@ -74,13 +78,21 @@ impl ProducerCore {
         })
     }
 
+    pub(super) fn with_transactions(self, transactions: Transactions) -> Self {
+        Self { transactions: Some(transactions), ..self }
+    }
+
     /// Adds a record to the buffer. Returns `None` while the topic's metadata is not known.
     ///
     /// # Errors
-    /// The record is invalid, or the buffer is full ([`ClientError::BufferFull`]).
+    /// The record is invalid, or the buffer is full ([`ClientError::BufferFull`]). A transactional producer also needs
+    /// an open transaction.
     pub fn append(&mut self, now: Now, record: &ProducerRecord) -> Result<Option<Appended>> {
         if let Some(error) = &self.fatal {
             return Err(error.clone());
+        }
+        if let Some(transactions) = &self.transactions {
+            transactions.check_open()?;
         }
         self.cluster.metadata.want(now.instant, &record.topic);
         let Some(topic) = self.cluster.metadata.topics.get(&record.topic) else { return Ok(None) };
@@ -173,17 +185,8 @@ impl ProducerCore {
     pub(super) fn active(&self) -> BTreeSet<Place> {
         self.accumulator.active.clone()
     }
-}
 
-impl Machine for ProducerCore {
-    type Event = ProducerEvent;
-
-    fn cluster(&mut self) -> &mut Cluster {
-        &mut self.cluster
-    }
-
-    fn advance(&mut self, now: Now) {
-        let instant = now.instant;
+    fn step(&mut self, instant: Instant) {
         loop {
             self.cluster.advance(instant);
             self.calls.advance(instant, &mut self.cluster);
@@ -192,8 +195,12 @@ impl Machine for ProducerCore {
                 self.produced(instant, response.id, result);
             }
         }
-        while let Some((_, result)) = self.calls.poll() {
-            self.identified(instant, result);
+        while let Some((call, result)) = self.calls.poll() {
+            if self.transactions.is_some() {
+                self.transaction_answered(instant, call, result);
+            } else {
+                self.identified(instant, result);
+            }
         }
         if self.cluster.metadata.version != self.metadata_version {
             self.metadata_version = self.cluster.metadata.version;
@@ -204,8 +211,26 @@ impl Machine for ProducerCore {
         self.expire(instant);
         self.identify(instant);
         self.drain(instant);
+        self.advance_transaction(instant);
         self.finish_flushes();
         self.cluster.advance(instant);
+    }
+}
+
+impl Machine for ProducerCore {
+    type Event = ProducerEvent;
+
+    fn cluster(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
+
+    fn advance(&mut self, now: Now) {
+        self.step(now.instant);
+        // A request can fail without reaching a socket, for example if the broker lacks its API. No timer or frame
+        // would then cause another call of this method.
+        if self.cluster.has_answers() {
+            self.step(now.instant);
+        }
     }
 
     fn deadline(&self, now: Now) -> Instant {

@@ -7,12 +7,14 @@ pub mod partitioner;
 mod queue;
 mod sender;
 mod split;
+mod transaction;
 
 use millrace_types::{Offset, Timestamp};
 
 pub use self::accumulator::Appended;
 pub use self::machine::ProducerCore;
 pub use self::queue::BatchId;
+pub use self::transaction::TransactionState;
 use crate::error::Result;
 
 /// Offset and timestamp of an acknowledged batch.
@@ -43,7 +45,8 @@ pub enum ProducerEvent {
     Batch(BatchId, Result<Written>),
     /// The flush with this id is complete: every record appended before it has been acknowledged or has failed.
     Flushed(u64),
-    /// The metadata has changed, or memory was freed. An `append` that had to wait may now succeed.
+    /// The metadata has changed, or memory was freed. An `append` that had to wait may now succeed. A transactional
+    /// producer also emits this when [`ProducerCore::transaction_state`] may have changed.
     Changed,
 }
 

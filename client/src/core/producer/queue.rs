@@ -30,6 +30,8 @@ pub struct BatchId(pub u64);
 pub(super) struct Identity {
     pub(super) id: ProducerId,
     pub(super) epoch: i16,
+    /// Whether the id belongs to a transactional id, so that all its batches are parts of transactions.
+    pub(super) is_transactional: bool,
 }
 
 #[derive(Debug)]
@@ -152,7 +154,12 @@ impl Batch {
             sequence,
         });
         match &mut self.contents {
-            Contents::Sealed(sealed) => Ok(sealed.stamp(stamp)),
+            Contents::Sealed(sealed) => {
+                if self.stamp.is_some_and(|(identity, _)| identity.is_transactional) {
+                    sealed.mark_transactional();
+                }
+                Ok(sealed.stamp(stamp))
+            }
             Contents::Broken(error) => Err(error.clone()),
             Contents::Open(_) => Err(ClientError::protocol("record batch", "sent before it was sealed")),
         }

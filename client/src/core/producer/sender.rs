@@ -15,7 +15,7 @@ use super::queue::{Batch, PartitionQueue, Taken};
 use super::split::is_about_records;
 use super::{ProducerCore, Written};
 use crate::config::Acks;
-use crate::core::backoff::Backoff;
+use crate::core::backoff::{Backoff, first_backoff};
 use crate::core::cluster::RequestId;
 use crate::error::{ClientError, Result};
 use crate::wire::text;
@@ -37,6 +37,9 @@ impl ProducerCore {
         let Some(_) = self.identities.stamp() else { return };
         let mut brokers: BTreeMap<i32, (bool, Vec<Place>)> = BTreeMap::new();
         for place in self.active() {
+            if self.transactions.as_ref().is_some_and(|transactions| !transactions.may_write(place)) {
+                continue;
+            }
             self.restart_sequence(place);
             let idempotent = self.identities.enabled();
             let Some(queue) = self.accumulator.peek(place).filter(|queue| queue.may_send(now, idempotent)) else {
@@ -136,8 +139,11 @@ impl ProducerCore {
             TopicProduceData::default().with_name(TopicName(text(&name))).with_topic_id(id).with_partition_data(data)
         };
         let timeout = self.config.client.request_timeout;
+        if let Some(transactions) = &mut self.transactions {
+            transactions.batch_sent();
+        }
         let request = ProduceRequest::default()
-            .with_transactional_id(None)
+            .with_transactional_id(self.transactions.as_ref().map(|transactions| text(&transactions.id).into()))
             .with_acks(self.config.acks.wire())
             .with_timeout_ms(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX))
             .with_topic_data(topics.into_iter().map(topic).collect());
@@ -226,6 +232,9 @@ impl ProducerCore {
                 if let Some(queue) = self.accumulator.queue(place) {
                     queue.acknowledged(&batch);
                 }
+                if let Some(transactions) = &mut self.transactions {
+                    transactions.batch_written();
+                }
                 self.accumulator.learn(place, batch.charge, true);
                 self.acknowledged(&batch, written);
             }
@@ -237,6 +246,9 @@ impl ProducerCore {
                 if queue.has_older(&batch) {
                     return self.retry(now, place, batch, error);
                 }
+                if self.transactions.is_some() {
+                    return self.refused(place, batch, error);
+                }
                 match queue.out_of_order(&mut batch) {
                     None => self.retry(now, place, batch, error),
                     Some(uncertain) => {
@@ -245,7 +257,12 @@ impl ProducerCore {
                     }
                 }
             }
-            ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch if idempotent => {
+            // The leader cannot add the partition to the transaction until the previous transaction is complete.
+            ErrorCode::ConcurrentTransactions => self.retry(now, place, batch, error),
+            // A transactional producer cannot restart its sequence numbers within a transaction, so its batch fails.
+            ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch
+                if idempotent && self.transactions.is_none() =>
+            {
                 // The leader has not written the batch: either it does not know this producer, or it knows a later
                 // producer epoch.
                 if code == ErrorCode::InvalidProducerEpoch {
@@ -286,7 +303,7 @@ impl ProducerCore {
     fn retry(&mut self, now: Instant, place: Place, mut batch: Batch, error: ClientError) {
         let client = &self.config.client;
         let attempt = batch.attempts.saturating_sub(1);
-        let pause = self.cluster.random.backoff(client.retry_backoff, client.retry_backoff_max, attempt);
+        let pause = self.cluster.random.backoff(first_backoff(client, &error), client.retry_backoff_max, attempt);
         batch.last_error = Some(error);
         if let Some(queue) = self.accumulator.queue(place) {
             queue.requeue(batch, now.after(pause));
@@ -305,7 +322,10 @@ impl ProducerCore {
     }
 
     /// Reports that a batch has failed. The caller has already updated its queue.
-    pub(super) fn give_up(&mut self, batch: Batch, error: ClientError) {
+    pub(super) fn give_up(&mut self, batch: Batch, mut error: ClientError) {
+        if let Some(transactions) = self.transactions.as_mut().filter(|_| self.fatal.is_none()) {
+            error = transactions.part_failed(error, batch.attempts > 0);
+        }
         let error = ClientError::NotDelivered { cause: Box::new(error), possibly_written: batch.possibly_written };
         self.settled(&batch, Err(error));
     }
