@@ -3,6 +3,8 @@
 //! Each handle is looked up once, here, so the request path only has to update it. Values kept elsewhere, such as queue
 //! lengths and sizes, are sampled when the HTTP interface renders `/metrics`.
 
+mod transactions;
+
 use std::collections::VecDeque;
 
 use kafka_protocol::messages::ApiKey;
@@ -13,6 +15,8 @@ use millrace_node::wire::Frame;
 use millrace_types::Instant;
 
 use crate::error::StartError;
+
+use transactions::TransactionMeters;
 
 /// The kind of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,6 +84,20 @@ metrics! {
         "Arbiters blocked for more than a second, as by a disk that hangs. Other brokers lead meanwhile.";
     BROKER_READY = "millrace_broker_ready", Gauge, Count, "",
         "1 while clients are served. 0 during start and stop, and while the disk hangs.";
+    COMPACTION_FAILURES = "millrace_compaction_failures_total", Counter, Count, "",
+        "Passes of compaction that were cut short by corruption, a disk error or lack of space.";
+    COMPACTION_MAP_BYTES = "millrace_compaction_map_bytes", Gauge, Bytes, "",
+        "Memory that the running pass of compaction has reserved for keys.";
+    COMPACTION_PASSES = "millrace_compaction_passes_total", Counter, Count, "",
+        "Passes of compaction that ran to their end.";
+    COMPACTION_QUEUED_LOGS = "millrace_compaction_queued_logs", Gauge, Count, "",
+        "Logs that are being compacted or wait for their turn.";
+    COMPACTION_READ_BYTES = "millrace_compaction_read_bytes_total", Counter, Bytes, "",
+        "Bytes of segments that compaction has read.";
+    COMPACTION_REMOVED_RECORDS = "millrace_compaction_removed_records_total", Counter, Count, "",
+        "Records that compaction has removed.";
+    COMPACTION_WRITTEN_BYTES = "millrace_compaction_written_bytes_total", Counter, Bytes, "",
+        "Bytes of new segments that compaction has written.";
     CONNECTIONS = "millrace_connections", Gauge, Count, "",
         "Client connections.";
     CONNECTIONS_ACCEPTED = "millrace_connections_accepted_total", Counter, Count, "",
@@ -128,6 +146,8 @@ metrics! {
         "Replicas that have joined the in-sync replicas of a partition led by this broker.";
     IN_SYNC_SHRINKS = "millrace_in_sync_shrinks_total", Counter, Count, "",
         "Replicas that have left the in-sync replicas of a partition led by this broker. Replicas that a new leader does not include are not counted.";
+    LAST_STABLE_OFFSET_LAG = "millrace_last_stable_offset_max_lag_records", Gauge, Count, "",
+        "The most records that open transactions hide from read_committed consumers, in a partition led by this broker.";
     LOG_DAMAGE_FOUND_BYTES = "millrace_log_damage_found_bytes_total", Counter, Bytes, "cause",
         "Bytes of corrupt records. Records that a start truncates are not included, since their size is unknown.";
     LOG_DAMAGE_FOUND = "millrace_log_damage_found_total", Counter, Count, "cause",
@@ -236,6 +256,8 @@ metrics! {
         "Bytes of unanswered requests. A connection with 32 MiB of them is not read.";
     REQUESTS_REFUSED = "millrace_requests_refused_total", Counter, Count, "",
         "Connections closed because of a request that is malformed or not supported.";
+    HANGING_TRANSACTIONS = "millrace_hanging_transactions_aborted_total", Counter, Count, "",
+        "Transactions that a partition has aborted because their marker was lost.";
     ROUTED_CALLS = "millrace_routed_calls", Gauge, Count, "",
         "Transaction markers and checks between brokers that wait for an answer; at most 65,536.";
     STORAGE_COMMITS = "millrace_storage_commits_total", Counter, Count, "",
@@ -262,6 +284,18 @@ metrics! {
         "Bytes of record batches in a topic's partitions on this broker, for the first thousand topics.";
     TOPICS = "millrace_topics", Gauge, Count, "",
         "Topics of the cluster.";
+    TRANSACTION_MARKERS = "millrace_transaction_pending_markers", Gauge, Count, "",
+        "Markers of decided transactions that their partitions have not committed yet. They hold back read_committed consumers.";
+    TRANSACTION_QUEUED_BYTES = "millrace_transaction_queued_bytes", Gauge, Bytes, "",
+        "Bytes of transaction records that wait for the log. A coordinator with 64 MiB of them refuses requests.";
+    TRANSACTION_WAITING = "millrace_transaction_waiting_requests", Gauge, Count, "",
+        "Unanswered requests to transaction coordinators. A coordinator with 200,000 of them refuses others.";
+    TRANSACTIONAL_IDS = "millrace_transactional_ids", Gauge, Count, "",
+        "Transactional ids that this broker coordinates.";
+    TRANSACTIONS_OPEN = "millrace_transactions_open", Gauge, Count, "",
+        "Transactions that this broker coordinates and that are not complete.";
+    TRANSACTIONS_TIMED_OUT = "millrace_transactions_timed_out_total", Counter, Count, "",
+        "Transactions that this broker has aborted because they exceeded their timeout.";
     UNCLEAN_RECOVERY = "millrace_unclean_recovery_total", Counter, Count, "",
         "Leaders of this broker elected by the votes of all data voters, because too few voters were clean. Records may be lost.";
     WITNESSES = "millrace_witnesses", Gauge, Count, "",
@@ -293,6 +327,8 @@ pub(crate) struct Meters {
     pub(crate) storage_parked: Gauge,
     /// Witnesses (voters without records) on this broker ([`WITNESSES`]).
     pub(crate) witnesses: Gauge,
+    /// The figures of the transaction coordinators.
+    pub(crate) transactions: TransactionMeters,
     /// Groups that this broker coordinates ([`GROUPS`]).
     pub(crate) groups: Gauge,
     /// Members of the groups that this broker coordinates ([`GROUP_MEMBERS`]).
@@ -307,6 +343,8 @@ pub(crate) struct Meters {
     pub(crate) metadata_commands: Gauge,
     /// Calls between brokers that wait for an answer ([`ROUTED_CALLS`]).
     pub(crate) routed_calls: Gauge,
+    /// Transactions that were aborted because their marker was lost ([`HANGING_TRANSACTIONS`]).
+    pub(crate) hanging_transactions: Counter,
     /// Logs whose incomplete end was truncated at startup ([`RECOVERY_CUTS`]).
     pub(crate) recovery_cuts: Counter,
     /// Logs that may have lost acknowledged records ([`RECOVERY_LOSSES`]).
@@ -380,6 +418,7 @@ impl Meters {
             calls_refused: metrics::counter!(ARBITER_CALLS_REFUSED),
             storage_parked: metrics::gauge!(STORAGE_PARKED),
             witnesses: metrics::gauge!(WITNESSES),
+            transactions: TransactionMeters::new(),
             groups: metrics::gauge!(GROUPS),
             group_members: metrics::gauge!(GROUP_MEMBERS),
             group_offsets: metrics::gauge!(GROUP_OFFSETS),
@@ -387,6 +426,7 @@ impl Meters {
             group_queued_bytes: metrics::gauge!(GROUP_QUEUED_BYTES),
             metadata_commands: metrics::gauge!(METADATA_COMMANDS),
             routed_calls: metrics::gauge!(ROUTED_CALLS),
+            hanging_transactions: metrics::counter!(HANGING_TRANSACTIONS),
             recovery_cuts: metrics::counter!(RECOVERY_CUTS),
             recovery_losses: metrics::counter!(RECOVERY_LOSSES),
             logs_damaged: metrics::counter!(LOGS_DAMAGED),

@@ -19,6 +19,10 @@ pub enum Mutation {
     AnswerMetadataBeforeDurable,
     /// A group coordinator answers before its record is committed.
     AnswerGroupBeforeCommit,
+    /// Transactions T15: a transaction is aborted as hanging although a coordinator has not answered.
+    AbortWithoutAllCoordinators,
+    /// A producer's later batch is appended although its earlier one was refused for lack of a coordinator.
+    OvertakeRefusedBatch,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -27,6 +27,8 @@ pub struct Standing {
     /// The largest lag, in records, of a follower of a partition led here. Followers that have not reported their
     /// position don't count.
     pub max_lag: u64,
+    /// The largest gap between the high watermark and the last stable offset of a partition led here.
+    pub max_unstable: usize,
 }
 
 impl Standing {
@@ -59,6 +61,8 @@ impl Standing {
         self.under_min_in_sync += usize::from(in_sync < needed);
         self.at_min_in_sync += usize::from(in_sync == needed && assignment.replicas.len() > 1);
         self.max_lag = self.max_lag.max(view.max_lag());
+        let unstable = view.log.high_watermark() - view.log.last_stable_offset();
+        self.max_unstable = self.max_unstable.max(usize::try_from(unstable).unwrap_or(0));
     }
 }
 

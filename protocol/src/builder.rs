@@ -47,6 +47,19 @@ impl BatchBuilder {
         self
     }
 
+    /// Marks the batch as part of its producer's transaction.
+    #[must_use]
+    pub const fn transactional(mut self) -> Self {
+        self.header.attributes |= crate::header::TRANSACTIONAL;
+        self
+    }
+
+    /// Marks the batch as a control batch of its producer's transaction.
+    pub(crate) const fn control(mut self) -> Self {
+        self.header.attributes |= crate::header::TRANSACTIONAL | crate::header::CONTROL;
+        self
+    }
+
     /// Appends a record with the batch's timestamp and no headers.
     #[must_use]
     pub fn push(self, key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
@@ -141,6 +154,12 @@ impl SealedBatch {
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.batch
+    }
+
+    /// Marks the batch as part of a transaction. The next call of [`Self::stamp`] writes the mark into the header.
+    pub const fn mark_transactional(&mut self) {
+        self.is_stamped &= self.header.is_transactional();
+        self.header.attributes |= crate::header::TRANSACTIONAL;
     }
 
     /// Writes the producer id, epoch and sequence into the header and returns the batch. Further calls with the same

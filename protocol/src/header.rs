@@ -20,8 +20,9 @@ const MAGIC: i8 = 2;
 
 const CODEC_MASK: i16 = 0x07;
 const LOG_APPEND_TIME: i16 = 0x08;
-const TRANSACTIONAL: i16 = 0x10;
-const CONTROL: i16 = 0x20;
+pub(crate) const TRANSACTIONAL: i16 = 0x10;
+pub(crate) const CONTROL: i16 = 0x20;
+const DELETE_HORIZON: i16 = 0x40;
 
 /// The bytes of a header.
 pub(crate) type RawHeader = [u8; HEADER_LEN];
@@ -242,7 +243,24 @@ impl BatchHeader {
     #[must_use]
     pub fn has_max_timestamp(&self) -> bool {
         let is_set = self.max_timestamp > 0 && self.max_timestamp >= self.base_timestamp;
-        is_set || self.records <= 0 || self.timestamp_type() == TimestampType::LogAppendTime
+        let is_rewritten = self.records <= 0 || self.delete_horizon().is_some();
+        is_set || is_rewritten || self.timestamp_type() == TimestampType::LogAppendTime
+    }
+
+    /// The time from which compaction may remove the batch's tombstones or its transaction marker (KIP-534), if
+    /// compaction has set one.
+    #[must_use]
+    pub const fn delete_horizon(&self) -> Option<Timestamp> {
+        if self.attributes & DELETE_HORIZON == 0 { None } else { Some(self.base_timestamp) }
+    }
+
+    /// Sets or clears the delete horizon. A horizon takes the place of the base timestamp.
+    pub(crate) const fn set_delete_horizon(&mut self, horizon: Option<Timestamp>) {
+        self.attributes &= !DELETE_HORIZON;
+        if let Some(horizon) = horizon {
+            self.attributes |= DELETE_HORIZON;
+            self.base_timestamp = horizon;
+        }
     }
 
     /// Returns the header's max timestamp. If that value is implausible, returns the first record's timestamp instead,

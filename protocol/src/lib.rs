@@ -11,16 +11,19 @@
 mod builder;
 mod check;
 mod compress;
+mod control;
 mod crc;
 mod header;
 pub mod lengths;
 mod raw_record;
 mod record;
+mod rewrite;
 mod varint;
 
 pub use builder::{BatchBuilder, SealedBatch};
 pub use check::{BatchError, BatchLimits, CheckJob, ValidBatches};
 pub use compress::{Codec, CodecError, Levels};
+pub use control::{MarkerRecord, marker_batch};
 pub use crc::crc32c;
 pub use header::{BatchHeader, CRC_START, HEADER_LEN, HeaderError, TimestampType};
 pub use raw_record::{HeaderFields, RawHeaders, RawRecord, RecordFields};

@@ -21,6 +21,8 @@ pub enum Caller {
     Metadata,
     /// The state machine that passes on the calls of other brokers.
     Calls,
+    /// The search for transactions that no coordinator will end.
+    Hanging,
 }
 
 /// The address for an answer: the caller, and the token that the caller uses to look up its pending request.
@@ -73,6 +75,15 @@ pub enum PartitionOp {
         /// The marker.
         marker: Marker,
         /// The time at which the request fails with `REQUEST_TIMED_OUT`. The marker may still be committed.
+        deadline: Instant,
+    },
+    /// As `WriteMarker`, but refused if the producer has written to the partition since `token` was taken.
+    WriteVerifiedMarker {
+        /// The marker that aborts a hanging transaction.
+        marker: Marker,
+        /// Taken before the coordinators said that they do not know the transaction.
+        token: VerificationToken,
+        /// The time at which the request fails with `REQUEST_TIMED_OUT`.
         deadline: Instant,
     },
     /// List the producers that the log knows (`DescribeProducers`).

@@ -7,9 +7,13 @@
 //! | `truncation.rs` | a truncation and its steps |
 //! | `recovery.rs` | the results of opening the log, and the repair of a corrupt end |
 //! | `retention.rs` | the log start offset, and when old records are deleted |
+//! | `compaction.rs` | when the log is compacted, and the steps of a pass |
 //! | `scrub.rs` | checks of flushed records |
+//! | `copied.rs` | how far the logs were compacted from which records are copied |
 //! | `disk_health.rs` | whether the disk hangs or is full |
 
+mod compaction;
+mod copied;
 mod disk_health;
 mod recovery;
 mod retention;
@@ -23,9 +27,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::ValidBatches;
+use millrace_storage::VerificationToken;
 use millrace_storage::{AppendError, Appended, DiskError, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob};
-use millrace_types::{Instant, LeaderEpoch, Now, Offset};
+use millrace_types::{Instant, LeaderEpoch, Marker, Now, Offset};
 
+use self::compaction::Compacting;
 use self::disk_health::DiskHealth;
 use self::recovery::Findings;
 use self::retention::Retention;
@@ -43,6 +49,15 @@ use crate::view::PartitionView;
 #[must_use]
 pub(crate) struct LogFailed;
 
+/// The content of a leader's append.
+#[derive(Debug)]
+pub(crate) enum Entry {
+    /// A producer's batch, with the token that it needs if it begins a transaction.
+    Batches(ValidBatches, Option<VerificationToken>),
+    /// The end of a transaction. With a token, the producer must not have written since the token was taken.
+    Marker(Marker, Option<VerificationToken>),
+}
+
 /// A replica's log, together with its pending flushes, truncations and WAL writes.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
@@ -52,6 +67,7 @@ pub(crate) struct LogWriter {
     flushing: Flushing,
     truncating: Truncating,
     retention: Retention,
+    compacting: Compacting,
     health: DiskHealth,
     findings: Findings,
 }
@@ -73,6 +89,7 @@ impl LogWriter {
             flushing: Flushing::default(),
             truncating: Truncating::default(),
             retention: Retention::new(check_interval),
+            compacting: Compacting::default(),
             health: DiskHealth::default(),
             findings: Findings::new(recovery, lacks_epochs),
         }
@@ -109,14 +126,13 @@ impl LogWriter {
         !self.log.is_poisoned() && self.view.readable_end() == Offset::MAX
     }
 
-    /// Appends the batches of a producer in this epoch.
-    pub(crate) fn append(
-        &mut self,
-        batches: ValidBatches,
-        epoch: LeaderEpoch,
-        now: Now,
-    ) -> Result<Appended, AppendError> {
-        let appended = self.log.append(batches, epoch, now);
+    /// Appends a producer's batch or a marker in this epoch.
+    pub(crate) fn append(&mut self, entry: Entry, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
+        let appended = match entry {
+            Entry::Batches(batches, token) => self.log.append_verified(batches, token, epoch, now),
+            Entry::Marker(marker, None) => self.log.append_marker(marker, epoch, now),
+            Entry::Marker(marker, Some(token)) => self.log.append_verified_marker(marker, token, epoch, now),
+        };
         match &appended {
             Ok(_) => self.health.appended(),
             Err(error @ AppendError::Full(_)) => self.refused_for_space(now, error),

@@ -3,7 +3,7 @@
 //!
 //! | request | waits for | file |
 //! | --- | --- | --- |
-//! | produce with acks=all | the high watermark | `purgatory.rs` |
+//! | produce with acks=all, transaction marker | the high watermark | `purgatory.rs` |
 //! | produce with acks=1 | this replica alone, as durable as the topic requires | `purgatory.rs` |
 //! | deletion of records | the deletion at every in-sync replica: else another leader would bring the records back | `deletions.rs` |
 //! | watch | the high watermark, or another leader | `watchers.rs` |
@@ -17,19 +17,18 @@ mod watchers;
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_protocol::ValidBatches;
 use millrace_raft::Refusal;
 use millrace_storage::Appended;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
 
 use self::deletions::Deletions;
 use self::early::Early;
-use self::purgatory::{Purgatory, Waiting};
+use self::purgatory::{Purgatory, Reply, Waiting};
 use self::watchers::Watchers;
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo};
 use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
-use crate::log::LogFailed;
+use crate::log::{Entry, LogFailed};
 use crate::state::State;
 
 /// How long a request may wait for the local disk, even if the client's timeout is shorter.
@@ -80,6 +79,9 @@ impl Requests {
                 refuse(out, from, ErrorCode::NotLeaderOrFollower);
             }
             (_, Phase::Failed) => refuse(out, from, ErrorCode::KafkaStorageError),
+            (PartitionOp::DescribeProducers, _) => {
+                answer(out, from, PartitionAnswer::Producers(state.log.stored().producers().collect()));
+            }
             (PartitionOp::Watch { beyond }, _) => {
                 // If the high watermark is already above `beyond`, the watch is answered at the end of this step.
                 if !self.watchers.add(from, beyond) {
@@ -94,7 +96,16 @@ impl Requests {
                 }
             }
             (PartitionOp::Produce { batches, acks, deadline }, Phase::Opened | Phase::Running) => {
-                return self.produce(now, from, (batches, acks, deadline), state, out);
+                return self.produce(now, from, (Entry::Batches(batches, None), acks, deadline), state, out);
+            }
+            (PartitionOp::ProduceVerified { batches, token, acks, deadline }, Phase::Opened | Phase::Running) => {
+                return self.produce(now, from, (Entry::Batches(batches, Some(token)), acks, deadline), state, out);
+            }
+            (PartitionOp::WriteMarker { marker, deadline }, Phase::Opened | Phase::Running) => {
+                return self.produce(now, from, (Entry::Marker(marker, None), Acks::All, deadline), state, out);
+            }
+            (PartitionOp::WriteVerifiedMarker { marker, token, deadline }, Phase::Opened | Phase::Running) => {
+                return self.produce(now, from, (Entry::Marker(marker, Some(token)), Acks::All, deadline), state, out);
             }
             (PartitionOp::DeleteRecords { before, deadline }, Phase::Opened | Phase::Running) => {
                 // On a sole replica, the request waits only for the local disk. So it may wait for at least
@@ -107,13 +118,13 @@ impl Requests {
         Next::Nothing
     }
 
-    /// Appends a producer's batches. With acks=all, the answer waits for the high watermark to pass them. With acks=1,
-    /// it waits until they are as durable on this replica as the topic requires.
+    /// Appends a batch or a marker. With acks=all, the answer waits for the high watermark to pass it. With acks=1, the
+    /// answer waits until the batch is as durable on this replica as the topic requires.
     fn produce(
         &mut self,
         now: Now,
         from: ReplyTo,
-        (batches, acks, deadline): (ValidBatches, Acks, Instant),
+        (entry, acks, deadline): (Entry, Acks, Instant),
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) -> Next {
@@ -124,7 +135,7 @@ impl Requests {
         let epoch = match admit(acks, state) {
             Ok(epoch) => epoch,
             Err(Refusal::Transferring) => {
-                self.keep_early(now, from, PartitionOp::Produce { batches, acks, deadline }, out);
+                self.keep_early(now, from, operation(entry, acks, deadline), out);
                 return Next::Nothing;
             }
             Err(Refusal::NotEnoughReplicas) => {
@@ -136,8 +147,11 @@ impl Requests {
                 return Next::Nothing;
             }
         };
-        let bytes = batches.size();
-        let appended = match state.log.append(batches, epoch, now) {
+        let (bytes, is_marker) = match &entry {
+            Entry::Batches(batches, _) => (batches.size(), false),
+            Entry::Marker(..) => (0, true),
+        };
+        let appended = match state.log.append(entry, epoch, now) {
             Ok(appended) => appended,
             Err(error) => {
                 let failed = state.log.append_failed(&error);
@@ -150,7 +164,11 @@ impl Requests {
             from,
             base_offset: appended.base_offset,
             end: acknowledged_at(&appended),
-            log_append_time: appended.log_append_time,
+            reply: if is_marker {
+                Reply::Marker { is_repeated: appended.duplicate }
+            } else {
+                Reply::Records { log_append_time: appended.log_append_time }
+            },
             bytes,
             deadline: if waits_for_others { deadline } else { deadline.max(now.instant.after(FLUSH_PATIENCE)) },
         };
@@ -289,6 +307,16 @@ impl Requests {
     }
 }
 
+/// Turns an append back into the operation that asked for it, so that it can wait for the end of a leadership transfer.
+fn operation(entry: Entry, acks: Acks, deadline: Instant) -> PartitionOp {
+    match entry {
+        Entry::Batches(batches, None) => PartitionOp::Produce { batches, acks, deadline },
+        Entry::Batches(batches, Some(token)) => PartitionOp::ProduceVerified { batches, token, acks, deadline },
+        Entry::Marker(marker, None) => PartitionOp::WriteMarker { marker, deadline },
+        Entry::Marker(marker, Some(token)) => PartitionOp::WriteVerifiedMarker { marker, token, deadline },
+    }
+}
+
 /// Returns the epoch in which to append a batch, or the reason to refuse it. Only acks=all requires enough in-sync
 /// replicas.
 fn admit(acks: Acks, state: &State) -> Result<LeaderEpoch, Refusal> {
@@ -307,10 +335,14 @@ fn acknowledged_at(appended: &Appended) -> Offset {
 
 /// Sends the success answer for a produce that has met its `acks` requirement.
 fn produced(request: &Waiting, state: &State, out: &mut Vec<ReplicaEffect>) {
-    let produced = PartitionAnswer::Produced {
-        base_offset: request.base_offset,
-        log_append_time: request.log_append_time,
-        log_start: state.log.stored().log_start(),
+    let base_offset = request.base_offset;
+    let produced = match request.reply {
+        Reply::Records { log_append_time } => {
+            PartitionAnswer::Produced { base_offset, log_append_time, log_start: state.log.stored().log_start() }
+        }
+        Reply::Marker { is_repeated } => {
+            PartitionAnswer::MarkerCommitted { offset: (!is_repeated).then_some(base_offset) }
+        }
     };
     answer(out, request.from, produced);
 }

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use millrace_storage::LogView;
-use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use millrace_storage::{LogView, VerificationToken};
+use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, TransactionFlow};
 
 /// A counter that increases whenever the topics, brokers or partition leaders known to this broker change.
 ///
@@ -104,6 +104,13 @@ impl PartitionView {
     #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.leadership().epoch
+    }
+
+    /// Returns the token that lets a batch begin a transaction in this partition. Take it before asking the
+    /// coordinator whether the transaction is ongoing: a marker that is appended after this call voids the token.
+    #[must_use]
+    pub fn verification_token(&self, flow: TransactionFlow) -> VerificationToken {
+        VerificationToken { leader_epoch: self.epoch(), log_end: self.log.log_end(), flow }
     }
 
     /// A number that grows with each change of the leader or of the in-sync replicas. A host remembers the last value,

@@ -1,9 +1,45 @@
 //! The settings of one log, from the configuration of its topic and of the broker.
 
+use std::time::Duration;
+
 use millrace_protocol::TimestampType;
 
 use crate::segment::OpenSegments;
 use crate::upkeep::Upkeep;
+
+/// The settings of a log's compaction. Times are in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct CompactionConfig {
+    /// Time for which tombstones and transaction markers stay after their first pass (`delete.retention.ms`).
+    pub delete_retention_ms: i64,
+    /// Age that all records of a segment must have before it is compacted (`min.compaction.lag.ms`).
+    pub min_lag_ms: i64,
+    /// Age of a record at which it is compacted whatever the dirty ratio is (`max.compaction.lag.ms`).
+    pub max_lag_ms: i64,
+    /// Share of bytes that are not compacted yet at which a pass begins (`min.cleanable.dirty.ratio`).
+    pub min_dirty_ratio: f64,
+    /// Maximum size of the key map in bytes (`log.cleaner.dedupe.buffer.size`).
+    pub map_bytes: u64,
+    /// Maximum rate of reads and writes together (`log.cleaner.io.max.bytes.per.second`).
+    pub bytes_per_second: u64,
+    /// Time between two checks whether a pass is due (`log.cleaner.backoff.ms`).
+    pub backoff: Duration,
+}
+
+impl Default for CompactionConfig {
+    /// The defaults of Kafka, except for the byte rate, which Kafka does not limit.
+    fn default() -> Self {
+        Self {
+            delete_retention_ms: 24 * 3_600_000,
+            min_lag_ms: 0,
+            max_lag_ms: i64::MAX,
+            min_dirty_ratio: 0.5,
+            map_bytes: 128 << 20,
+            bytes_per_second: 256 << 20,
+            backoff: Duration::from_secs(15),
+        }
+    }
+}
 
 /// Settings of a log. Sizes are in bytes, times in milliseconds.
 #[derive(Debug, Clone)]
@@ -21,6 +57,8 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// Log size above which the oldest segments are deleted (`retention.bytes`). A negative value means no limit.
     pub retention_bytes: i64,
+    /// The settings of compaction; `None` if the log is not compacted.
+    pub compaction: Option<CompactionConfig>,
     /// Maximum size of a batch (`max.message.bytes`).
     pub max_message_bytes: usize,
     /// Bytes of log between two entries of the offset index (`index.interval.bytes`).
@@ -37,7 +75,8 @@ pub struct LogConfig {
     pub file_delete_delay_ms: i64,
     /// Time after which an idle producer is forgotten (`producer.id.expiration.ms`).
     pub producer_expiration_ms: i64,
-    /// Maximum number of known producers; those idle for the longest time are forgotten first.
+    /// Maximum number of known producers; those idle for the longest time are forgotten first. Producers with an open
+    /// transaction are never forgotten, and the same limit applies to them separately.
     pub max_producers: usize,
     /// The limit on the number of open segment files, shared by all logs of a disk.
     pub open_segments: OpenSegments,
@@ -56,6 +95,7 @@ impl Default for LogConfig {
             segment_jitter_ms: 0,
             retention_ms: 7 * 24 * 3_600_000,
             retention_bytes: -1,
+            compaction: None,
             max_message_bytes: 1024 * 1024 + 12,
             index_interval_bytes: 4096,
             flush_messages: 1,

@@ -50,6 +50,22 @@ pub enum AppendError {
     /// The producer has an open transaction, but sent a batch that is not part of it.
     #[error("producer {0} has an open transaction and sent a batch outside of it")]
     InvalidTransactionState(ProducerId),
+    /// The batch would begin a transaction, but the coordinator's confirmation is missing or out of date.
+    #[error("the transaction of producer {0} has changed while it was verified; send the batch again")]
+    Unverified(ProducerId),
+    /// The batch would begin a transaction, but the partition has reached its limit of open ones.
+    #[error("the partition has {0} open transactions already")]
+    TooManyTransactions(usize),
+    /// The marker comes from a former coordinator.
+    #[error("the marker of producer {producer_id} has coordinator epoch {epoch}, which is older than {current}")]
+    CoordinatorFenced {
+        /// The producer.
+        producer_id: ProducerId,
+        /// The coordinator epoch of the marker.
+        epoch: i32,
+        /// The coordinator epoch of the producer's latest marker.
+        current: i32,
+    },
     /// The batch is larger than a segment.
     #[error("a batch of {size} bytes does not fit into a segment of {limit}")]
     RecordListTooLarge {
@@ -99,6 +115,9 @@ impl AppendError {
             Self::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             Self::DuplicateSequence { .. } => ErrorCode::DuplicateSequenceNumber,
             Self::InvalidTransactionState(_) => ErrorCode::InvalidTxnState,
+            // Every client retries this code, and knows that nothing was appended.
+            Self::Unverified(_) | Self::TooManyTransactions(_) => ErrorCode::NotEnoughReplicas,
+            Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::RecordListTooLarge { .. } => ErrorCode::RecordListTooLarge,
             Self::FencedEpoch { .. } => ErrorCode::NotLeaderOrFollower,
             Self::NotContiguous { .. } => ErrorCode::UnknownServerError,

@@ -7,14 +7,19 @@ use millrace_protocol::crc32c;
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 use thiserror::Error;
 
+use crate::aborted::{AbortedList, AbortedTransaction};
+
 /// The maximum timestamp of an empty set of batches. It is lower than any record's timestamp.
 pub(crate) const NO_MAX: Timestamp = i64::MIN;
 
 const MAGIC: [u8; 4] = *b"MRIX";
-/// The only format version read and written.
-const FORMAT_VERSION: u16 = 1;
+/// The latest format version. It adds the segment's aborted transactions.
+const FORMAT_VERSION: u16 = 2;
+/// The version that is written for a segment without aborted transactions, so that earlier releases can read it.
+const WITHOUT_ABORTED: u16 = 1;
 const HEAD_LEN: usize = 48;
 const EPOCH_LEN: usize = 12;
+const ABORTED_LEN: usize = 24;
 const ENTRY_LEN: usize = 16;
 const CRC_LEN: usize = 4;
 
@@ -123,6 +128,8 @@ pub(crate) struct Summary {
     pub(crate) estimated: bool,
     /// The leader epochs of the segment's batches, each with its first offset in this segment.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The transactions whose abort markers are in this segment.
+    pub(crate) aborted: AbortedList,
 }
 
 /// Why a sidecar is not used. The segment is scanned instead.
@@ -135,7 +142,7 @@ pub(crate) enum SidecarError {
     #[error("the index sidecar has a wrong magic number")]
     Magic,
     /// The format is unknown to this version.
-    #[error("the index sidecar has format version {0}, but this release reads version {FORMAT_VERSION}")]
+    #[error("the index sidecar has format version {0}, but this release reads versions up to {FORMAT_VERSION}")]
     Version(u16),
     /// A checksum does not match.
     #[error("a checksum of the index sidecar does not match")]
@@ -150,7 +157,7 @@ pub(crate) fn encode_sidecar(summary: &Summary, index: &Index) -> Vec<u8> {
     let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
     let mut out = Vec::with_capacity(HEAD_LEN + summary.epochs.len() * EPOCH_LEN + index.entries.len() * ENTRY_LEN + 8);
     out.put_slice(&MAGIC);
-    out.put_u16(FORMAT_VERSION);
+    out.put_u16(if summary.aborted.is_empty() { WITHOUT_ABORTED } else { FORMAT_VERSION });
     out.put_u16(u16::from(summary.estimated));
     out.put_i64(summary.base);
     out.put_i64(summary.next);
@@ -158,6 +165,14 @@ pub(crate) fn encode_sidecar(summary: &Summary, index: &Index) -> Vec<u8> {
     out.put_i64(summary.max_timestamp);
     out.put_u32(count(summary.epochs.len()));
     out.put_u32(count(index.entries.len()));
+    if !summary.aborted.is_empty() {
+        out.put_u32(count(summary.aborted.iter().len()));
+    }
+    for transaction in summary.aborted.iter() {
+        out.put_i64(transaction.producer_id);
+        out.put_i64(transaction.first_offset);
+        out.put_i64(transaction.marker_offset);
+    }
     for (epoch, start) in &summary.epochs {
         out.put_i32(*epoch);
         out.put_i64(*start);
@@ -235,7 +250,7 @@ fn split_summary(bytes: &[u8]) -> Result<(Summary, usize, &[u8]), SidecarError> 
     }
     head.advance(MAGIC.len());
     let version = head.get_u16();
-    if version != FORMAT_VERSION {
+    if !(WITHOUT_ABORTED..=FORMAT_VERSION).contains(&version) {
         return Err(SidecarError::Version(version));
     }
     let estimated = head.get_u16() == 1;
@@ -246,15 +261,18 @@ fn split_summary(bytes: &[u8]) -> Result<(Summary, usize, &[u8]), SidecarError> 
         max_timestamp: head.get_i64(),
         estimated,
         epochs: Vec::new(),
+        aborted: AbortedList::default(),
     };
     let (epochs, entries) = (head.get_u32() as usize, head.get_u32() as usize);
-    let covered = HEAD_LEN + epochs.saturating_mul(EPOCH_LEN);
+    let aborted = aborted_range(bytes).ok_or(SidecarError::Short)?;
+    let covered = aborted.end.saturating_add(epochs.saturating_mul(EPOCH_LEN));
     let (sum, rest) = bytes.split_at_checked(covered).ok_or(SidecarError::Short)?;
     let (crc, rest) = rest.split_first_chunk::<CRC_LEN>().ok_or(SidecarError::Short)?;
     if u32::from_be_bytes(*crc) != crc32c(sum) {
         return Err(SidecarError::Crc);
     }
-    let mut body = sum.get(HEAD_LEN..).unwrap_or_default();
+    let mut body = sum.get(aborted.end..).unwrap_or_default();
+    summary.aborted = decode_aborted(sum.get(aborted).unwrap_or_default())?;
     while body.len() >= EPOCH_LEN {
         summary.epochs.push((body.get_i32(), body.get_i64()));
     }
@@ -265,6 +283,28 @@ fn split_summary(bytes: &[u8]) -> Result<(Summary, usize, &[u8]), SidecarError> 
         return Ok((summary, rest.len(), rest));
     }
     Ok((summary, entries, rest))
+}
+
+/// The positions of the aborted transactions in the sidecar that begins with `front`; `None` if `front` is too short to
+/// tell.
+pub(crate) fn aborted_range(front: &[u8]) -> Option<Range<usize>> {
+    if front.get(MAGIC.len()..)?.try_get_u16().ok()? == WITHOUT_ABORTED {
+        return Some(HEAD_LEN..HEAD_LEN);
+    }
+    let count = front.get(HEAD_LEN..)?.try_get_u32().ok()? as usize;
+    let start = HEAD_LEN + size_of::<u32>();
+    Some(start..start.saturating_add(count.saturating_mul(ABORTED_LEN)))
+}
+
+fn decode_aborted(bytes: &[u8]) -> Result<AbortedList, SidecarError> {
+    let transactions =
+        bytes.chunks(ABORTED_LEN).filter(|fields| fields.len() == ABORTED_LEN).map(|mut fields| AbortedTransaction {
+            producer_id: fields.get_i64(),
+            first_offset: fields.get_i64(),
+            marker_offset: fields.get_i64(),
+        });
+    let is_sorted = transactions.clone().is_sorted_by_key(|transaction| transaction.marker_offset);
+    if is_sorted { Ok(transactions.collect()) } else { Err(SidecarError::Order) }
 }
 
 #[cfg(test)]
@@ -281,7 +321,16 @@ mod tests {
     }
 
     fn summary() -> Summary {
-        Summary { base: 7, next: 207, used: 5000, max_timestamp: 900, estimated: true, epochs: vec![(1, 7), (3, 20)] }
+        let aborted = [(4, 30, 31), (5, 2, 90)].into_iter();
+        let aborted = aborted
+            .map(|(producer_id, first_offset, marker_offset)| AbortedTransaction {
+                producer_id,
+                first_offset,
+                marker_offset,
+            })
+            .collect();
+        let epochs = vec![(1, 7), (3, 20)];
+        Summary { base: 7, next: 207, used: 5000, max_timestamp: 900, estimated: true, epochs, aborted }
     }
 
     #[test]
@@ -305,6 +354,14 @@ mod tests {
         assert_eq!(decode_head(&bytes), Ok(SidecarHead { summary: summary(), last }));
         let empty = encode_sidecar(&summary(), &Index::default());
         assert_eq!(decode_sidecar(&empty), Ok((summary(), Index::default())));
+    }
+
+    #[test]
+    fn a_segment_without_aborted_transactions_gets_the_first_format() {
+        let plain = Summary { aborted: AbortedList::default(), ..summary() };
+        let bytes = encode_sidecar(&plain, &index());
+        assert_eq!((bytes[5], bytes.len()), (1, HEAD_LEN + 2 * EPOCH_LEN + 50 * ENTRY_LEN + 2 * CRC_LEN));
+        assert_eq!(decode_sidecar(&bytes), Ok((plain, index())));
     }
 
     #[test]

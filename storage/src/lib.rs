@@ -6,12 +6,16 @@
 
 #![deny(unsafe_code)]
 
+mod aborted;
 mod check;
+mod cleaner;
+mod compaction;
 mod config;
 mod corruption;
 mod disk;
 mod epoch_cache;
 mod error;
+mod exchange;
 mod flusher;
 mod index;
 mod journal;
@@ -26,13 +30,17 @@ mod upkeep;
 mod view;
 pub mod wal;
 
+pub use aborted::AbortedTransaction;
 pub use check::{Finding, LogCheck, Severity, check_log};
-pub use config::LogConfig;
+pub use cleaner::{Cleaner, CleanerStats, Ticket};
+pub use compaction::{Pass, PassEnd, PassResult};
+pub use config::{CompactionConfig, LogConfig};
 pub use corruption::Corruption;
 pub use disk::{CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, SimDisk, mapped_count};
 pub use disk::{DirEntry, Disk, DiskError, File, FileRef, Space};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, LogError};
+pub use exchange::Exchange;
 pub use flusher::{Done, FlushJob, FlushWork, QueueFull, StorageHandle, StorageJob, StorageOptions, StorageStats};
 pub use flusher::{StatsSnapshot, StorageThreads};
 pub use journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
@@ -41,11 +49,12 @@ pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, part
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
 pub use log::{SegmentCheck, Truncation, TruncationDone, TruncationJob};
 pub use poison::Poison;
-pub use producer_state::ProducerSummary;
+pub use producer_state::{OpenTransaction, ProducerSummary, VerificationToken};
 pub use recovery::{Known, Recovery, TruncatedTail};
 pub use segment::OpenSegments;
 pub use upkeep::{
     CorruptRange, DetectedBy, ScrubPosition, ScrubTurn, SegmentRepair, Upkeep, UpkeepJob, UpkeepResult, UpkeepSnapshot,
     intact_prefix,
 };
+pub use upkeep::{Rebuild, RebuildStep};
 pub use view::{ByTime, LogView, ReadError, Slice, WarmJob};

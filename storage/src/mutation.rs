@@ -56,6 +56,54 @@ pub enum Mutation {
     TruncVoidsNothing,
     /// A process uses its incarnation number, which counts the broker's starts, before that number is durable.
     IncarnationNotFlushed,
+    /// A filler spans removed records of several leader epochs (compaction K2).
+    FillerOverEpochs,
+    /// New segments replace old ones before they are durable (compaction K11).
+    ExchangeNotFlushed,
+    /// Segments are replaced without the note that lets recovery finish the exchange (compaction K11).
+    NoExchangeNote,
+    /// New segments replace old ones although the log was truncated in the meantime (compaction K11).
+    ExchangeTooLate,
+    /// New segments may take the disk space that appends need (compaction K12).
+    ExchangeTakesAllSpace,
+    /// Compaction relies on records above the last stable offset (compaction K1).
+    CompactToLogEnd,
+    /// Compaction does not verify the batches that it rewrites.
+    CompactUnverified,
+    /// Compaction may remove the last record of the log (compaction K5).
+    CompactLastRecord,
+    /// A consumer's read may return only batches without records (compaction K5).
+    ServeFillersAlone,
+    /// Compaction takes aborted records for committed ones (compaction K6).
+    CompactByAborted,
+    /// A transaction marker is removed while batches of its transaction are left (compaction K7).
+    MarkerBeforeItsBatches,
+    /// The first pass that reaches a tombstone or marker removes it (compaction K8).
+    PurgeInOnePass,
+    /// Compaction removes the headers of a known producer's last batches (compaction K10).
+    ForgetRecentBatches,
+    /// Compaction removes a known producer's last marker (compaction K10).
+    ForgetLastMarker,
+    /// Compaction merges segments that retention would delete at different times (compaction K15).
+    MergeAcrossRetention,
+    /// A transaction begins without a valid verification token, so its first batch can land behind its marker.
+    NoVerificationToken,
+    /// A repeated marker is appended again, and so can end the producer's next transaction.
+    TakeMarkerTwice,
+    /// A marker is appended although a later coordinator has written one for the same producer.
+    TakeMarkerOfFormerCoordinator,
+    /// With KIP-890, a marker ends a transaction of the marker's own producer epoch.
+    TakeMarkerOfSameEpoch,
+    /// The last stable offset passes a transaction as soon as its marker is appended, committed or not.
+    StableAtAppendedMarker,
+    /// A read lists only the aborted transactions whose markers are in the segment that it reads.
+    AbortedOfOneSegment,
+    /// Recovery does not find the aborted transactions of the segments that it scans.
+    ForgetAbortedAtStart,
+    /// A truncation keeps the aborted transactions whose markers it removes.
+    KeepTruncatedAborts,
+    /// A repair borrows the records of an aborted transaction that the log does not list as aborted.
+    BorrowUnlistedAborts,
 }
 
 millrace_types::mutation_switch!(Mutation);

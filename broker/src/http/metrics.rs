@@ -43,6 +43,7 @@ pub(crate) async fn render(state: Data<State>) -> HttpResponse {
     sample(&state.shared);
     sample_storage(&state.shared);
     sample_upkeep(&state.shared);
+    sample_compaction(&state.shared);
     sample_peers(&state.shared);
     sample_replication(&state.shared);
     let mut text = state.recorder.render();
@@ -116,6 +117,18 @@ fn sample_storage(shared: &ServerState) {
     counter!(names::STORAGE_FLUSHES).absolute(stats.grouped_jobs);
 }
 
+fn sample_compaction(shared: &ServerState) {
+    let stats = shared.upkeep.cleaner().stats();
+    let size = |count: u64| figure(usize::try_from(count).unwrap_or(usize::MAX));
+    counter!(names::COMPACTION_FAILURES).absolute(stats.failures);
+    gauge!(names::COMPACTION_MAP_BYTES).set(size(stats.map_bytes));
+    counter!(names::COMPACTION_PASSES).absolute(stats.passes);
+    gauge!(names::COMPACTION_QUEUED_LOGS).set(size(stats.queued_logs));
+    counter!(names::COMPACTION_READ_BYTES).absolute(stats.read_bytes);
+    counter!(names::COMPACTION_REMOVED_RECORDS).absolute(stats.removed_records);
+    counter!(names::COMPACTION_WRITTEN_BYTES).absolute(stats.written_bytes);
+}
+
 fn sample_upkeep(shared: &ServerState) {
     let upkeep = shared.upkeep.snapshot();
     let directory = &shared.node.directory;
@@ -160,6 +173,7 @@ fn sample_peers(shared: &ServerState) {
 
 fn sample_replication(shared: &ServerState) {
     let standing = Standing::of(&shared.node.directory);
+    gauge!(names::LAST_STABLE_OFFSET_LAG).set(figure(standing.max_unstable));
     gauge!(names::PARTITIONS_LED).set(figure(standing.led));
     gauge!(names::PARTITIONS_LED_ELSEWHERE).set(figure(standing.led_elsewhere));
     gauge!(names::PARTITIONS_LEADERLESS).set(figure(standing.leaderless));

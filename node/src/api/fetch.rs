@@ -6,6 +6,9 @@
 //!
 //! In a fetch session, the watch of a partition without new records stays set. Later fetches skip that partition until
 //! its high watermark moves, so idle partitions add nothing to the cost of a fetch.
+//!
+//! A `read_committed` fetch uses the same watches. New records become stable only when the high watermark passes them
+//! or a marker, so the last stable offset needs no watch of its own.
 
 mod open;
 mod read;

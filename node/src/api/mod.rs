@@ -4,6 +4,8 @@
 //! [`Waiting`] that is resumed with each answer to its calls. Handlers keep no state between requests; the state of a
 //! connection is in its [`ConnectionState`](crate::connection_state::ConnectionState).
 
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
@@ -25,11 +27,14 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
+mod describe_transactions;
 mod elect_leaders;
 mod elections;
+mod end_txn;
 mod features;
 mod fetch;
 mod find_coordinator;
+mod gather;
 mod groups;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -41,6 +46,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod list_transactions;
 mod lookup;
 mod metadata;
 mod metadata_call;
@@ -56,6 +62,7 @@ mod sync_group;
 mod table;
 #[cfg(test)]
 mod tests;
+mod transaction_call;
 mod txn_offset_commit;
 mod unregister_broker;
 mod write_txn_markers;

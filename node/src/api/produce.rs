@@ -2,21 +2,23 @@
 //!
 //! Each partition's batch is validated on the connection's thread, or on a worker thread if records must be
 //! decompressed or compressed. The partition's replica then assigns offsets, appends the batch, and answers once the
-//! request's `acks` setting is satisfied.
+//! request's `acks` setting is satisfied. A batch that begins a transaction first waits for the transaction coordinator.
 
 mod legacy;
 mod respond;
+mod verify;
 mod waiting;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
 use millrace_metadata::Topic;
 use millrace_metadata::config::{Compression, TimestampType as TopicTimestampType};
-use millrace_protocol::{BatchHeader, BatchLimits, CheckJob, Codec, Levels, TimestampType};
+use millrace_protocol::{BatchLimits, CheckJob, Codec, Levels, TimestampType};
 use millrace_replica::{Acks, MAX_BATCH};
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
 use self::respond::Verdict;
+use self::verify::Verifier;
 use self::waiting::{Append, Producing};
 use super::{Api, Context, Step, lookup};
 use crate::deadline;
@@ -53,7 +55,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         _ => Instant::NEVER,
     };
     let image = cx.directory.image();
-    let mut producing = Producing::new(acks == Ok(Acks::None));
+    let verifier = Verifier::new(request.transactional_id.as_ref().map(|id| id.as_str()));
+    let mut producing = Producing::new(acks == Ok(Acks::None), verifier);
     for topic in request.topic_data {
         let found = if cx.version >= TOPIC_IDS_FROM {
             lookup::topic_by_id(&image, topic.topic_id)
@@ -106,10 +109,6 @@ fn accept(
         return Err(Verdict::refused(ErrorCode::NotEnoughReplicas));
     }
     let records = records.unwrap_or_default();
-    if BatchHeader::parse(&records).is_ok_and(|header| header.is_transactional()) {
-        // Transactions are not supported, so no producer has an open one.
-        return Err(Verdict::refused(ErrorCode::InvalidTxnState));
-    }
     let check = CheckJob::new(records, limits(target.topic, cx.version), cx.now.wall);
     Ok((Append { partition, acks: target.acks, deadline: target.deadline }, check))
 }

@@ -65,8 +65,8 @@ impl Connection {
     #[must_use]
     pub fn new(id: ConnectionId, origin: Origin, shared: Arc<FrontState>) -> Self {
         Self {
+            state: ConnectionState { serial: shared.count_connection(), ..ConnectionState::new(id, origin) },
             shared,
-            state: ConnectionState::new(id, origin),
             requests: VecDeque::new(),
             front: 0,
             tokens: HashMap::new(),
@@ -97,7 +97,7 @@ impl Connection {
     }
 
     /// Whether the connection has only Produce requests in flight, and still holds some of their records. Records are
-    /// held back from the replicas while a worker thread validates a batch.
+    /// held back from the replicas while a worker thread validates a batch, or a coordinator verifies a transaction.
     #[must_use]
     pub fn holds_records(&self) -> bool {
         self.requests.iter().all(Request::is_produce) && !self.requests.iter().all(Request::lets_produce_follow)

@@ -1,11 +1,13 @@
 //! The state of a connection between its requests.
 
+mod refused_batches;
 mod watches;
 
 use std::sync::Arc;
 
 use millrace_replica::ConnectionId;
 
+use refused_batches::RefusedBatches;
 use watches::Watches;
 
 /// The origin of a connection.
@@ -22,16 +24,20 @@ pub struct Origin {
 pub struct ConnectionState {
     /// The connection's id.
     pub id: ConnectionId,
+    /// The number of connections that this process had accepted before. Unlike the id, it shows which one is newer.
+    pub serial: u64,
     /// The connection's listener and client address.
     pub origin: Origin,
     /// The connection's high watermark watches.
     pub(crate) watches: Watches,
+    /// The transactional batches that the client has to send again before later ones are accepted.
+    pub(crate) refused_batches: RefusedBatches,
 }
 
 impl ConnectionState {
     /// The state of a new connection.
     #[must_use]
     pub fn new(id: ConnectionId, origin: Origin) -> Self {
-        Self { id, origin, watches: Watches::default() }
+        Self { id, serial: 0, origin, watches: Watches::default(), refused_batches: RefusedBatches::default() }
     }
 }

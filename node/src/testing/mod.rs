@@ -5,6 +5,7 @@
 pub(crate) mod admin;
 mod neighbours;
 mod requests;
+mod routed;
 mod world;
 
 pub(crate) use millrace_replica::testing::{BROKER, Cluster, DIRECTORY, Dice, START_WALL, at_ms, batch, sequenced};

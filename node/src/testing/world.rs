@@ -7,6 +7,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Request};
 use millrace_cluster::Directory;
+use millrace_cluster::calls::RoutedCall;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{
     Broker, BrokerRole, Change, Command, CreateTopics, Endpoint, Entry, Image, Local, NewTopic, TopicIds, apply, plan,
@@ -70,6 +71,8 @@ pub(crate) struct World {
     pub(crate) answers: BTreeMap<u64, PartitionAnswer>,
     /// The `Call::Elect` calls that the test has yet to answer: caller, partition, and the broker that should lead.
     pub(crate) elections: VecDeque<(ReplyTo, TopicPartition, BrokerId)>,
+    /// The routed calls that the test has yet to answer, with their callers.
+    pub(crate) routed: VecDeque<(ReplyTo, RoutedCall)>,
     /// While set, calls to replicas fail as if their queues were full.
     pub(crate) refuse_calls: bool,
     pub(crate) stopped: BTreeSet<TopicPartition>,
@@ -126,6 +129,7 @@ impl World {
             hold: false,
             refuse_calls: false,
             elections: VecDeque::new(),
+            routed: VecDeque::new(),
             answers: BTreeMap::new(),
             stopped: BTreeSet::new(),
             log: Vec::new(),
@@ -199,7 +203,7 @@ impl World {
         &self.replicas[&partition]
     }
 
-    pub(super) fn start_replica(&mut self, partition: TopicPartition) {
+    pub(crate) fn start_replica(&mut self, partition: TopicPartition) {
         let image = self.shared.directory.image();
         let topic = image.topic_by_id(partition.topic).expect("the topic exists");
         let replica = self.storage.replica(partition, log_config(&topic.settings, &image), self.now);
@@ -386,11 +390,14 @@ impl World {
         let (partition, op) = match call {
             Call::Partition(partition, op) => (partition, op),
             Call::Elect { partition, to, .. } => return self.elections.push_back((from, partition, to)),
-            Call::Group(..) | Call::Transaction(..) | Call::Metadata(_) | Call::Routed(_) => panic!("no other core is hosted"),
+            Call::Routed(call) => return self.routed.push_back((from, call)),
+            Call::Group(..) | Call::Transaction(..) | Call::Metadata(_) => {
+                panic!("no other core is hosted")
+            }
         };
         let kind = match &op {
             PartitionOp::Produce { .. } | PartitionOp::ProduceVerified { .. } => "produce",
-            PartitionOp::WriteMarker { .. } => "marker",
+            PartitionOp::WriteMarker { .. } | PartitionOp::WriteVerifiedMarker { .. } => "marker",
             PartitionOp::Watch { .. } => "watch",
             PartitionOp::DeleteRecords { .. } => "delete",
             PartitionOp::Describe | PartitionOp::DescribeProducers => "describe",

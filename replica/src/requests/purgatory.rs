@@ -12,6 +12,13 @@ const MAX_WAITING: usize = 20_000;
 /// The maximum bytes of record batches awaiting acknowledgement. Exceeding it means that the disk cannot keep up.
 const MAX_BYTES: usize = 256 << 20;
 
+/// The kind of answer that a waiting append gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reply {
+    Records { log_append_time: Timestamp },
+    Marker { is_repeated: bool },
+}
+
 /// A request that waits for an offset to reach `end`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Waiting {
@@ -19,7 +26,7 @@ pub(super) struct Waiting {
     pub(super) base_offset: Offset,
     /// The offset after the request's last record.
     pub(super) end: Offset,
-    pub(super) log_append_time: Timestamp,
+    pub(super) reply: Reply,
     /// The size of the request's batch in bytes.
     pub(super) bytes: usize,
     pub(super) deadline: Instant,
@@ -28,7 +35,7 @@ pub(super) struct Waiting {
 impl Waiting {
     /// A DeleteRecords request that waits for the log start offset to reach `start`.
     pub(super) const fn for_deletion(from: ReplyTo, start: Offset, deadline: Instant) -> Self {
-        Self { from, base_offset: start, end: start, log_append_time: -1, bytes: 0, deadline }
+        Self { from, base_offset: start, end: start, reply: Reply::Records { log_append_time: -1 }, bytes: 0, deadline }
     }
 }
 
@@ -117,7 +124,7 @@ mod tests {
     fn waiting(token: u64, end: Offset, deadline: u64) -> Waiting {
         let from = ReplyTo { caller: Caller::Connection(ConnectionId(1)), token };
         let deadline = if deadline == 0 { Instant::NEVER } else { Instant::from_micros(deadline) };
-        Waiting { from, base_offset: end - 1, end, log_append_time: -1, bytes: 100, deadline }
+        Waiting { from, base_offset: end - 1, end, reply: Reply::Records { log_append_time: -1 }, bytes: 100, deadline }
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod records;
 mod rejoin;
 mod repair;
 mod stall;
+mod transactions;
 
 use std::collections::BTreeMap;
 

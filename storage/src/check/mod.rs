@@ -1,5 +1,6 @@
 //! Checks a log without modifying it: reads all of its files, and runs recovery on a disk that keeps changes in memory.
 
+mod aborted;
 mod files;
 mod judge;
 mod segment;
@@ -12,8 +13,10 @@ use millrace_types::{Now, Offset, TopicPartition};
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::error::LogError;
+use crate::exchange::{NOTE, finish_interrupted};
 use crate::log::Log;
 use crate::recovery::Known;
+use crate::segment::Home;
 use files::Files;
 
 /// How bad a finding is.
@@ -73,6 +76,8 @@ pub fn check_log(
     known: &Known,
     now: Now,
 ) -> Result<LogCheck, LogError> {
+    let home = Home { disk: disk.clone(), dir: dir.to_owned(), pool: config.open_segments.clone() };
+    let was_interrupted = finish_interrupted(&home)?;
     let files = Files::list(disk, dir)?;
     let segments = files.scan(disk, dir, known.log_start.unwrap_or(0))?;
     let (log, recovery) = Log::open(disk, dir, tp, config.clone(), known, now)?;
@@ -83,6 +88,14 @@ pub fn check_log(
         bytes: segments.iter().map(|segment| segment.position).sum(),
         findings: Vec::new(),
     };
+    check.findings.extend(was_interrupted.then(|| Finding {
+        severity: Severity::Recovery,
+        file: dir.join(NOTE),
+        position: None,
+        offset: None,
+        what: "the replacement of segments by compacted ones was interrupted".to_owned(),
+        next_start: "finishes it, which loses no record".to_owned(),
+    }));
     judge::recovery(&mut check, dir, known, &recovery);
     judge::segments(&mut check, known, &recovery, &segments);
     files.judge(disk, dir, &mut check)?;

@@ -3,8 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use millrace_protocol::HEADER_LEN;
 use millrace_types::Offset;
 
+use super::aborted::AbortMarkers;
 use crate::disk::{Disk, DiskError};
 use crate::index::{Index, Summary, decode_sidecar};
 use crate::recovery::{Bad, Epochs, Expected, scan};
@@ -65,7 +67,8 @@ impl Comparison {
         self.content.is_estimated() && !self.summary.estimated
     }
 
-    fn verdict(mut self) -> Sidecar {
+    fn verdict(mut self, markers: AbortMarkers) -> Sidecar {
+        let aborted = std::mem::take(&mut self.summary.aborted);
         let found = self.content.summary();
         if self.leaves_out_times() {
             (self.summary.max_timestamp, self.summary.estimated) = (found.max_timestamp, found.estimated);
@@ -79,7 +82,7 @@ impl Comparison {
         }
         match self.index.entries().get(self.matched) {
             Some(entry) => Sidecar::Wrong(format!("no such batch begins at position {}", entry.position)),
-            None => Sidecar::Good,
+            None => markers.contradiction(&aborted).map_or(Sidecar::Good, Sidecar::Wrong),
         }
     }
 }
@@ -109,7 +112,10 @@ pub(super) fn scan_segment(
     let epochs = Epochs::default();
     let (upto, why, file) = (Offset::MAX, "", None);
     let expected = Expected { offset: base, epoch: 0, epochs, trusted_below: base, whole_tail: false, upto, why, file };
+    let mut markers = AbortMarkers::default();
     let found = scan(&bytes, expected, |header| {
+        let position = usize::try_from(content.used()).unwrap_or(0);
+        markers.add(header, bytes.get(position + HEADER_LEN..position + header.size()).unwrap_or_default());
         content.add(header);
         if let Some(comparison) = &mut comparison {
             comparison.compare(header.base_offset);
@@ -118,7 +124,7 @@ pub(super) fn scan_segment(
     });
     // A corrupt segment cannot show whether its index file (sidecar) is right, so the sidecar then counts as good.
     if let Some(comparison) = comparison {
-        sidecar = if found.bad.is_some() { Sidecar::Good } else { comparison.verdict() };
+        sidecar = if found.bad.is_some() { Sidecar::Good } else { comparison.verdict(markers) };
     }
     let (position, next) = (content.used(), content.next());
     Ok(Scanned { file: path, base, following, position, next, bad: found.bad, sidecar })

@@ -12,7 +12,7 @@ use crate::config::LogConfig;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::error::AppendError;
-use crate::producer_state::Sequence;
+use crate::producer_state::{Sequence, VerificationToken};
 use crate::segment::{Content, Segment};
 
 /// The result of an append.
@@ -34,20 +34,54 @@ impl Log {
     ///
     /// # Errors
     /// See [`AppendError`]. After [`AppendError::Full`] the log is as before.
-    pub fn append(&mut self, mut batches: ValidBatches, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
-        self.check_writable()?;
-        if epoch < self.latest_epoch {
-            return Err(AppendError::FencedEpoch { epoch, current: self.latest_epoch });
-        }
+    pub fn append(&mut self, batches: ValidBatches, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
+        self.append_verified(batches, None, epoch, now)
+    }
+
+    /// As [`Log::append`]. A batch that begins a transaction needs `token`, which must have been taken before the
+    /// coordinator confirmed the transaction.
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn append_verified(
+        &mut self,
+        batches: ValidBatches,
+        token: Option<VerificationToken>,
+        epoch: LeaderEpoch,
+        now: Now,
+    ) -> Result<Appended, AppendError> {
+        self.check_leads(epoch)?;
         let size = batches.size() as u64;
         let limit = self.config.segment_limit();
         if size > limit {
             return Err(AppendError::RecordListTooLarge { size, limit });
         }
-        if let Sequence::Duplicate { base_offset, last_offset, timestamp } = self.producers.check(batches.header())? {
+        let token = token.filter(|token| token.leader_epoch == epoch);
+        let sequence = self.producers.check(batches.header(), token, self.config.max_producers)?;
+        if let Sequence::Duplicate { base_offset, last_offset, timestamp } = sequence {
             let log_append_time = if batches.is_stamped() { timestamp } else { -1 };
             return Ok(Appended { base_offset, last_offset, log_append_time, duplicate: true });
         }
+        self.append_checked(batches, epoch, now)
+    }
+
+    /// Checks that the log takes writes, and has no leader epoch after `epoch`.
+    pub(super) fn check_leads(&self, epoch: LeaderEpoch) -> Result<(), AppendError> {
+        self.check_writable()?;
+        if epoch < self.latest_epoch {
+            return Err(AppendError::FencedEpoch { epoch, current: self.latest_epoch });
+        }
+        Ok(())
+    }
+
+    /// Appends a batch that the producer state allows.
+    pub(super) fn append_checked(
+        &mut self,
+        mut batches: ValidBatches,
+        epoch: LeaderEpoch,
+        now: Now,
+    ) -> Result<Appended, AppendError> {
+        let size = batches.size() as u64;
         // Set the append time first: `make_room` uses it to decide whether the segment is old enough to roll.
         batches.stamp(now.wall);
         let room = self.ahead.room();
@@ -176,9 +210,8 @@ impl Log {
         self.published.add_size(header.size() as u64);
         self.ahead.pace.appended(header.size() as u64, now.instant);
         self.add_epoch(header.leader_epoch, header.base_offset);
-        self.producers.update(header, payload, self.config.max_producers);
-        if header.is_transactional() || header.is_control() {
-            self.published.set_first_undecided(self.producers.first_undecided());
+        if let Some(transition) = self.producers.update(header, payload, self.config.max_producers) {
+            self.publish_transition(header, transition);
         }
         self.flush.appended(&self.active, now.instant);
         self.published.set_end(header.last_offset() + 1);

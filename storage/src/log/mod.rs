@@ -6,13 +6,16 @@
 
 mod allocation;
 mod append;
+mod compaction;
 mod epochs;
+mod exchange;
 mod flush;
 mod open;
 mod prepare;
 mod removal;
 mod retention;
 mod roll;
+mod transactions;
 mod truncate;
 mod upkeep;
 
@@ -21,12 +24,15 @@ use std::sync::Arc;
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
+use crate::compaction::Backlog;
 use crate::config::LogConfig;
 use crate::disk::DiskError;
+use crate::exchange::ExchangeGate;
 use crate::poison::Poison;
 use crate::producer_state::{ProducerState, ProducerSummary};
 use crate::segment::{Home, Segment};
 use crate::view::{LogView, PublishedLog};
+use crate::wal::CompactionState;
 
 pub use append::Appended;
 use flush::FlushState;
@@ -64,6 +70,11 @@ pub struct Log {
     /// How far the scrub, the background check for corruption, has read this log.
     scrub_at: upkeep::ScrubAt,
     removal: Removal,
+    exchanges: ExchangeGate,
+    compacted: CompactionState,
+    backlog: Backlog,
+    /// See [`Log::removals`].
+    removals: u64,
 }
 
 impl Log {

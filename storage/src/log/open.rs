@@ -10,9 +10,11 @@ use super::flush::FlushState;
 use super::prepare::Ahead;
 use super::removal::Removal;
 use super::roll::GROWTH_MAX;
+use crate::compaction::Backlog;
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::error::LogError;
+use crate::exchange::{ExchangeGate, finish_interrupted};
 use crate::flusher::FlushWork;
 use crate::poison::Poison;
 use crate::recovery::{Known, Recovery, open};
@@ -37,6 +39,7 @@ impl Log {
         now: Now,
     ) -> Result<(Self, Recovery), LogError> {
         let home = Home { disk: disk.clone(), dir: dir.to_owned(), pool: config.open_segments.clone() };
+        finish_interrupted(&home)?;
         let opened = open(&home, partition, &config, known, now)?;
         let mut recovery = opened.recovery;
         let latest_epoch = opened.epochs.latest();
@@ -56,7 +59,9 @@ impl Log {
         for segment in &recovery.corrupt_segments {
             published.quarantine(segment.offset..segment.flushed);
         }
-        published.set_first_undecided(opened.producers.first_undecided());
+        if let Some(last_marker) = opened.producers.last_marker_bound() {
+            published.unstable.hold(opened.start, last_marker);
+        }
         let mut ahead = Ahead::new(opened.unfinished);
         // If the log was growing fast before the restart, its active segment may still have much unused preallocated
         // space. Remember this, so that the space is freed once the log is no longer growing fast.
@@ -64,6 +69,8 @@ impl Log {
             && active.file().is_ok_and(|file| file.len() > active.used().saturating_add(GROWTH_MAX));
         let (producers, poison) = (opened.producers, Poison::default());
         let removal = Removal::new(opened.odd_snapshot);
+        let mut compacted = known.compacted;
+        compacted.truncate(opened.end);
         let log = Self {
             home,
             partition,
@@ -78,7 +85,12 @@ impl Log {
             grown_from: opened.end,
             scrub_at: None,
             removal,
+            exchanges: ExchangeGate::default(),
+            compacted,
+            backlog: Backlog::of(&compacted),
+            removals: 0,
         };
+        log.restore_transactions();
         Ok((log, recovery))
     }
 }

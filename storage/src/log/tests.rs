@@ -1,6 +1,7 @@
 //! The log on the simulated disk: appends, rolls, disk space, flushes, retention and corruption.
 
 mod corrupt_end;
+mod transactions;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
 
 use super::Log;
+use crate::aborted::AbortedList;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::error::LogError;
@@ -91,7 +93,10 @@ impl Log {
         Some(Truncation { records, to, epoch, reset: None, to_corruption: true })
     }
 
+    /// Checks that the log can be truncated. Also cancels exchanges of segments, since the plan of a truncation is
+    /// valid only for the present batches.
     fn check_truncatable(&self) -> Result<(), LogError> {
+        self.exchanges.revoke();
         if let Some(corruption) = &*self.published.corruption.load() {
             return Err(LogError::Corrupt(Box::new(Corruption::clone(corruption))));
         }
@@ -134,6 +139,8 @@ impl Log {
     pub fn begin_truncation(&mut self, truncation: Truncation) -> TruncationJob {
         let to = truncation.to;
         self.ahead.void();
+        self.exchanges.revoke();
+        self.compacted.truncate(to);
         // If `known` is `Some`, the job removes every segment file that is not in that list. For a corrupt log, the
         // list holds the current segments, so the job removes the files that recovery did not load. For a reset, the
         // list is empty. This also removes leftover files of deleted segments, whose names new segments may reuse.
@@ -208,7 +215,7 @@ impl Log {
             // Queue the sealed segment again: the truncation may have cancelled the job that writes its sidecar.
             self.ahead.seal(sealed, to, &self.producers);
         }
-        self.published.set_first_undecided(self.producers.first_undecided());
+        self.restore_transactions();
         Ok(wal::Record::Truncated { tp: self.partition, to, epoch })
     }
 }
@@ -302,12 +309,20 @@ impl TruncationJob {
             return Err(DiskError::io(segment.path(), "truncate", why));
         }
         let position = content.used();
+        let aborted = aborted_below(segment.content().read().aborted(), to);
+        content.set_aborted(aborted);
         *segment.content().write() = content;
         segment.reopen(self.limit);
         let file = segment.file()?;
         zero_from(&file, position)?;
         flush_truncated(&file)
     }
+}
+
+/// The aborted transactions that remain after a truncation to `to`. A transaction that loses its marker is open again.
+#[mutation(KeepTruncatedAborts => aborted.clone())]
+fn aborted_below(aborted: &AbortedList, to: Offset) -> AbortedList {
+    aborted.iter().filter(|transaction| transaction.marker_offset < to).collect()
 }
 
 #[cfg(test)]

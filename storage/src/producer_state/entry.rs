@@ -2,8 +2,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::Buf;
-use millrace_protocol::{BatchHeader, RawRecord};
+use millrace_protocol::{BatchHeader, MarkerRecord};
 use millrace_types::{Offset, Timestamp};
 
 use super::Sequence;
@@ -31,6 +30,8 @@ pub(super) struct Entry {
     /// Offset of the producer's latest record, -1 before the first.
     pub(super) last_offset: Offset,
     pub(super) coordinator_epoch: i32,
+    /// The offset in the coordinator's log that the producer's latest marker names, see `Marker::decided_at`.
+    pub(super) decided_at: Option<Offset>,
     /// First offset of the producer's open transaction.
     pub(super) transaction_start: Option<Offset>,
 }
@@ -43,6 +44,7 @@ impl Default for Entry {
             last_timestamp: -1,
             last_offset: -1,
             coordinator_epoch: -1,
+            decided_at: None,
             transaction_start: None,
         }
     }
@@ -54,9 +56,8 @@ impl Entry {
         self.window.back().map_or(-1, |batch| batch.last_sequence)
     }
 
-    /// Checks whether the batch may be appended next. The order of the checks is that of Kafka: duplicate, epoch,
-    /// sequence, transaction.
-    pub(super) fn check(&self, header: &BatchHeader) -> Result<Sequence, AppendError> {
+    /// Checks whether the batch is a duplicate, and that its epoch is not fenced.
+    pub(super) fn check_epoch(&self, header: &BatchHeader) -> Result<Sequence, AppendError> {
         let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         let sequences = (header.base_sequence, header.last_sequence());
         let same = |batch: &&Batch| (batch.first_sequence, batch.last_sequence) == sequences;
@@ -67,6 +68,12 @@ impl Entry {
         if epoch < self.epoch {
             return Err(AppendError::InvalidProducerEpoch { producer_id, epoch, current: self.epoch });
         }
+        Ok(Sequence::Due)
+    }
+
+    /// Checks that the batch continues the producer's sequence, and is part of its open transaction if there is one.
+    pub(super) fn check_sequence(&self, header: &BatchHeader) -> Result<Sequence, AppendError> {
+        let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
         // Skip the sequence check for batches that the broker writes itself: they have a producer id but no sequence.
         if header.base_sequence >= 0 && !header.is_control() {
             let expected = if epoch == self.epoch { self.due() } else { 0 };
@@ -107,12 +114,13 @@ impl Entry {
         }
     }
 
-    /// Adds the marker that ends a transaction.
-    pub(super) fn end_transaction(&mut self, header: &BatchHeader, coordinator_epoch: Option<i32>) {
+    /// Adds a marker. Returns the first offset of the transaction that it ends, if one was open.
+    pub(super) fn end_transaction(&mut self, header: &BatchHeader, marker: &MarkerRecord) -> Option<Offset> {
         self.enter(header.producer_epoch);
-        self.coordinator_epoch = coordinator_epoch.unwrap_or(self.coordinator_epoch);
+        self.coordinator_epoch = marker.coordinator_epoch;
+        self.decided_at = marker.decided_at.or(self.decided_at);
         self.last_timestamp = header.max_timestamp;
-        self.transaction_start = None;
+        self.transaction_start.take()
     }
 
     fn enter(&mut self, epoch: i16) {
@@ -121,16 +129,4 @@ impl Entry {
             self.window.clear();
         }
     }
-}
-
-/// The coordinator epoch in an end-of-transaction marker: the key is `version i16, type i16`, the value
-/// `version i16, coordinator epoch i32`.
-pub(super) fn end_marker(payload: &[u8]) -> Option<i32> {
-    let record = RawRecord::take(&mut &*payload).ok()?;
-    let mut value = record.value?;
-    if value.len() < 6 {
-        return None;
-    }
-    value.advance(2);
-    Some(value.get_i32())
 }

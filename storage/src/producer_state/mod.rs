@@ -8,21 +8,22 @@ mod entry;
 mod rebuild;
 mod snapshot;
 mod summary;
+mod transaction;
+mod update;
 
 use std::collections::BTreeMap;
 
 use millrace_protocol::BatchHeader;
-use millrace_types::{Offset, ProducerId, Timestamp};
+use millrace_types::{Offset, Producer, ProducerId, Timestamp};
 
 use crate::error::AppendError;
 
-use entry::{Entry, end_marker};
-pub(crate) use rebuild::{has_snapshot, list_snapshots, rebuild};
+use entry::Entry;
+pub(crate) use rebuild::{find_aborted, has_snapshot, list_snapshots, rebuild};
 pub(crate) use snapshot::{decode_snapshot, encode_snapshot};
 pub use summary::ProducerSummary;
-
-/// To evict a producer, the log searches this many of the longest-idle ones for one without an open transaction.
-const EVICTION_ROUNDS: usize = 64;
+pub(crate) use transaction::{MarkerCheck, Transition};
+pub use transaction::{OpenTransaction, VerificationToken};
 
 /// Whether a batch continues the sequence of its producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,64 +41,41 @@ pub(crate) enum Sequence {
     },
 }
 
-/// Producers by their ids. Invariant: `entries` and `by_activity` hold the same producers.
+/// Producers by their ids. Invariant: `by_activity` holds exactly the producers without an open transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerState {
     entries: BTreeMap<ProducerId, Entry>,
     /// Producers keyed by their latest offset, so the longest-idle producer comes first. Two producers never have the
     /// same offset.
     by_activity: BTreeMap<Offset, ProducerId>,
+    /// The highest offset of a producer that has expired or was evicted.
+    last_forgotten: Option<Offset>,
 }
 
 impl ProducerState {
-    /// Checks whether the batch of a client may be appended.
+    /// Checks whether a data batch may be appended. The order of the checks is that of Kafka: duplicate, epoch,
+    /// verification, sequence. A batch that begins a transaction needs `token`, and fewer than `max_open` open ones.
     ///
     /// # Errors
     /// The batch breaks a sequence, epoch or transaction rule.
-    pub(crate) fn check(&self, header: &BatchHeader) -> Result<Sequence, AppendError> {
-        match self.entries.get(&header.producer_id) {
-            Some(entry) if header.has_producer() => entry.check(header),
-            // As in Kafka, an unknown producer may begin with any sequence: its state may have been lost by retention,
-            // DeleteRecords or expiry (KIP-360).
-            _ => Ok(Sequence::Due),
+    pub(crate) fn check(
+        &self,
+        header: &BatchHeader,
+        token: Option<VerificationToken>,
+        max_open: usize,
+    ) -> Result<Sequence, AppendError> {
+        let entry = self.entries.get(&header.producer_id).filter(|_| header.has_producer());
+        if let Some(duplicate @ Sequence::Duplicate { .. }) =
+            entry.map(|entry| entry.check_epoch(header)).transpose()?
+        {
+            return Ok(duplicate);
         }
-    }
-
-    /// Updates the state with a batch that is in the log. `payload` holds the bytes after the batch header.
-    pub(crate) fn update(&mut self, header: &BatchHeader, payload: &[u8], max_producers: usize) {
-        if !header.has_producer() {
-            return;
+        if header.is_transactional() && !header.is_control() {
+            self.check_transactional(header, token, max_open)?;
         }
-        let entry = self.entries.entry(header.producer_id).or_default();
-        if entry.last_offset >= 0 {
-            self.by_activity.remove(&entry.last_offset);
-        }
-        if header.is_control() {
-            entry.end_transaction(header, end_marker(payload));
-        } else {
-            entry.add(header);
-        }
-        entry.last_offset = header.last_offset();
-        self.by_activity.insert(entry.last_offset, header.producer_id);
-        while self.entries.len() > max_producers.max(1) {
-            self.evict_one();
-        }
-    }
-
-    /// Forgets the longest idle producer, if possible one without an open transaction.
-    fn evict_one(&mut self) {
-        let idle = |id: &&ProducerId| self.entries.get(id).is_some_and(|entry| entry.transaction_start.is_none());
-        let victim =
-            self.by_activity.values().take(EVICTION_ROUNDS).find(idle).or_else(|| self.by_activity.values().next());
-        if let Some(id) = victim.copied() {
-            self.forget(id);
-        }
-    }
-
-    fn forget(&mut self, id: ProducerId) {
-        if let Some(entry) = self.entries.remove(&id) {
-            self.by_activity.remove(&entry.last_offset);
-        }
+        // As in Kafka, an unknown producer may begin with any sequence: its state may have been lost by retention,
+        // DeleteRecords or expiry (KIP-360).
+        entry.map_or(Ok(Sequence::Due), |entry| entry.check_sequence(header))
     }
 
     /// Forgets producers without an open transaction that are idle for `expiration_ms` or longer.
@@ -117,15 +95,31 @@ impl ProducerState {
         expirable.map(|entry| entry.last_timestamp.saturating_add(expiration_ms)).min()
     }
 
-    /// First offset of the oldest open transaction.
-    pub(crate) fn first_undecided(&self) -> Option<Offset> {
-        self.entries.values().filter_map(|entry| entry.transaction_start).min()
+    /// The open transactions, in the order of their producer ids.
+    pub(crate) fn open_transactions(&self) -> impl Iterator<Item = OpenTransaction> + '_ {
+        self.entries.iter().filter_map(|(id, entry)| {
+            let producer = Producer { id: *id, epoch: entry.epoch };
+            Some(OpenTransaction { producer, first_offset: entry.transaction_start? })
+        })
+    }
+
+    /// An offset at or above the latest marker of every known producer; `None` if no producer has a marker.
+    pub(crate) fn last_marker_bound(&self) -> Option<Offset> {
+        let with_marker = self.entries.values().filter(|entry| entry.coordinator_epoch >= 0);
+        with_marker.map(|entry| entry.transaction_start.map_or(entry.last_offset, |first| first - 1)).max()
     }
 
     /// Number of producers.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Returns, for each producer, the offsets from the oldest batch that it may still retry to its last record or
+    /// marker.
+    pub(crate) fn recent_offsets(&self) -> BTreeMap<ProducerId, std::ops::Range<Offset>> {
+        let first = |entry: &Entry| entry.window.front().map_or(entry.last_offset, |batch| batch.base_offset);
+        self.entries.iter().map(|(id, entry)| (*id, first(entry)..entry.last_offset + 1)).collect()
     }
 
     /// Whether no producer is known.

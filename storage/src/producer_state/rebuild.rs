@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use millrace_mutation::mutation;
 use millrace_types::Offset;
 
-use super::{ProducerState, decode_snapshot};
+use super::{ProducerState, Transition, decode_snapshot};
+use crate::aborted::AbortedList;
 use crate::disk::DiskError;
 use crate::segment::{FileKind, Home, Segment, file_name, parse_file_name, read_whole};
 
-/// Rebuilds the producer state at offset `upto`, the end of `segments`. `snapshots` are the offsets of the existing
-/// snapshots, sorted. If a snapshot cannot be read, an older one is used.
+/// Rebuilds the producer state at offset `upto`, where one of `segments` begins or ends. `snapshots` are the offsets of
+/// the existing snapshots, sorted. If a snapshot cannot be read, an older one is used.
 ///
 /// Snapshots below the first segment are ignored. The batches right after such a snapshot have been deleted, so its
 /// sequence numbers may be stale. With a stale sequence, the log would reject the producer's valid batches. Forgetting
@@ -27,17 +29,59 @@ pub(crate) fn rebuild(
     let first = segments.first().map_or(0, |segment| segment.base());
     let snapshots = snapshots.into_iter().rev().filter(|offset| (first..=upto).contains(offset));
     let (mut state, from) = newest_snapshot(home, snapshots);
-    for segment in segments.iter().filter(|segment| segment.next() > from && segment.used() > 0) {
-        let mut walk = segment.walk()?;
-        while let Some(walked) = walk.next()? {
-            if walked.header.base_offset >= from {
-                // Only a transaction marker's payload is needed, since it holds the coordinator epoch.
-                let payload = if walked.header.is_control() { walk.payload(&walked)? } else { &[] };
-                state.update(&walked.header, payload, max_producers);
+    for segment in segments.iter().filter(|segment| segment.next() > from && segment.base() < upto) {
+        replay(&mut state, segment, from, max_producers)?;
+    }
+    Ok(state)
+}
+
+/// Finds the aborted transactions of the segments that recovery has scanned, by a replay from the producer state at the
+/// start of each. The other segments have their lists from their sidecars. The arguments are those of [`rebuild`].
+///
+/// # Errors
+/// When a segment cannot be read.
+#[mutation(ForgetAbortedAtStart => Ok(()))]
+pub(crate) fn find_aborted(
+    home: &Home,
+    segments: &[Arc<Segment>],
+    max_producers: usize,
+    snapshots: &[Offset],
+) -> Result<(), DiskError> {
+    let mut replayed: Option<(Offset, ProducerState)> = None;
+    for segment in segments.iter().filter(|segment| segment.content().read().has_added_markers()) {
+        let mut state = match replayed.take() {
+            Some((end, state)) if end == segment.base() => state,
+            _ => rebuild(home, segments, segment.base(), max_producers, snapshots.to_vec())?,
+        };
+        let aborted = replay(&mut state, segment, segment.base(), max_producers)?;
+        segment.content().write().set_aborted(aborted);
+        replayed = Some((segment.next(), state));
+    }
+    Ok(())
+}
+
+/// Applies the segment's batches from offset `from` on to `state`. Returns the transactions that they abort.
+fn replay(
+    state: &mut ProducerState,
+    segment: &Arc<Segment>,
+    from: Offset,
+    max_producers: usize,
+) -> Result<AbortedList, DiskError> {
+    let mut aborted = AbortedList::default();
+    if segment.used() == 0 {
+        return Ok(aborted);
+    }
+    let mut walk = segment.walk()?;
+    while let Some(walked) = walk.next()? {
+        if walked.header.base_offset >= from {
+            // Only a transaction marker's payload is needed, since it holds the outcome.
+            let payload = if walked.header.is_control() { walk.payload(&walked)? } else { &[] };
+            if let Some(Transition::Aborted(transaction)) = state.update(&walked.header, payload, max_producers) {
+                aborted.push(transaction);
             }
         }
     }
-    Ok(state)
+    Ok(aborted)
 }
 
 /// Whether there is a good snapshot at `offset`.

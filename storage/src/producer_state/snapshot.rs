@@ -9,8 +9,10 @@ use super::ProducerState;
 use super::entry::{Batch, Entry, WINDOW};
 
 const MAGIC: [u8; 4] = *b"MRPS";
-/// The only format version read and written.
-const FORMAT_VERSION: u16 = 1;
+/// The latest format version. It adds the offset that each producer's latest marker names.
+const FORMAT_VERSION: u16 = 2;
+/// The version that is written if no marker names an offset, so that earlier releases can read the snapshot.
+const WITHOUT_MARKERS: u16 = 1;
 const HEAD_LEN: usize = 20;
 const ENTRY_LEN: usize = 40;
 const BATCH_LEN: usize = 32;
@@ -25,7 +27,7 @@ pub(crate) enum SnapshotError {
     #[error("the producer snapshot has a wrong magic number")]
     Magic,
     /// The format is unknown to this version.
-    #[error("the producer snapshot has format version {0}, but this release reads version {FORMAT_VERSION}")]
+    #[error("the producer snapshot has format version {0}, but this release reads versions up to {FORMAT_VERSION}")]
     Version(u16),
     /// The checksum does not match.
     #[error("the checksum of the producer snapshot does not match")]
@@ -39,7 +41,8 @@ pub(crate) enum SnapshotError {
 pub(crate) fn encode_snapshot(offset: Offset, state: &ProducerState) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEAD_LEN + state.entries.len() * (ENTRY_LEN + BATCH_LEN) + 4);
     out.put_slice(&MAGIC);
-    out.put_u16(FORMAT_VERSION);
+    let has_markers = state.entries.values().any(|entry| entry.decided_at.is_some());
+    out.put_u16(if has_markers { FORMAT_VERSION } else { WITHOUT_MARKERS });
     out.put_u16(0);
     out.put_i64(offset);
     out.put_u32(u32::try_from(state.entries.len()).unwrap_or(u32::MAX));
@@ -51,6 +54,9 @@ pub(crate) fn encode_snapshot(offset: Offset, state: &ProducerState) -> Vec<u8> 
         out.put_i64(entry.last_timestamp);
         out.put_i64(entry.last_offset);
         out.put_i64(entry.transaction_start.unwrap_or(-1));
+        if has_markers {
+            out.put_i64(entry.decided_at.unwrap_or(-1));
+        }
         for batch in &entry.window {
             out.put_i32(batch.first_sequence);
             out.put_i32(batch.last_sequence);
@@ -76,7 +82,7 @@ pub(crate) fn decode_snapshot(offset: Offset, bytes: &[u8]) -> Result<ProducerSt
     let expected = crc32c(body);
     body.advance(MAGIC.len());
     let version = body.get_u16();
-    if version != FORMAT_VERSION {
+    if !(WITHOUT_MARKERS..=FORMAT_VERSION).contains(&version) {
         return Err(SnapshotError::Version(version));
     }
     if crc.get_u32() != expected {
@@ -90,20 +96,24 @@ pub(crate) fn decode_snapshot(offset: Offset, bytes: &[u8]) -> Result<ProducerSt
     let count = body.get_u32();
     let mut state = ProducerState::default();
     for _ in 0..count {
-        let (id, entry) = take_entry(&mut body).ok_or(SnapshotError::Length)?;
-        state.by_activity.insert(entry.last_offset, id);
+        let (id, entry) = take_entry(&mut body, version).ok_or(SnapshotError::Length)?;
+        if entry.transaction_start.is_none() {
+            state.by_activity.insert(entry.last_offset, id);
+        }
         state.entries.insert(id, entry);
     }
     if body.is_empty() { Ok(state) } else { Err(SnapshotError::Length) }
 }
 
-fn take_entry(body: &mut &[u8]) -> Option<(i64, Entry)> {
+fn take_entry(body: &mut &[u8], version: u16) -> Option<(i64, Entry)> {
     if body.len() < ENTRY_LEN {
         return None;
     }
     let (id, epoch, batches) = (body.get_i64(), body.get_i16(), usize::from(body.get_u16()));
     let (coordinator_epoch, last_timestamp, last_offset) = (body.get_i32(), body.get_i64(), body.get_i64());
     let start = body.get_i64();
+    let decided_at = if version == WITHOUT_MARKERS { -1 } else { body.try_get_i64().ok()? };
+    let decided_at = (decided_at >= 0).then_some(decided_at);
     if batches > WINDOW || body.len() < batches * BATCH_LEN {
         return None;
     }
@@ -117,5 +127,5 @@ fn take_entry(body: &mut &[u8]) -> Option<(i64, Entry)> {
         })
         .collect();
     let transaction_start = (start >= 0).then_some(start);
-    Some((id, Entry { epoch, window, last_timestamp, last_offset, coordinator_epoch, transaction_start }))
+    Some((id, Entry { epoch, window, last_timestamp, last_offset, coordinator_epoch, decided_at, transaction_start }))
 }

@@ -1,11 +1,13 @@
 //! Kafka's rules for sequences and epochs, the window of remembered batches, the limit on producers, expiry, and the
 //! snapshot's format.
 
-use millrace_types::ErrorCode;
+use millrace_types::{ErrorCode, TransactionFlow};
 use proptest::prelude::*;
 
 use super::snapshot::SnapshotError;
 use super::*;
+
+const TOKEN: VerificationToken = VerificationToken { leader_epoch: 1, log_end: Offset::MAX, flow: TransactionFlow::V1 };
 
 /// A batch of one or more records of producer 7.
 fn batch(epoch: i16, sequence: i32, records: i32, offset: Offset) -> BatchHeader {
@@ -29,26 +31,26 @@ fn batch(epoch: i16, sequence: i32, records: i32, offset: Offset) -> BatchHeader
 fn state(batches: &[BatchHeader]) -> ProducerState {
     let mut state = ProducerState::default();
     for header in batches {
-        assert_eq!(state.check(header).expect("due"), Sequence::Due);
+        assert_eq!(state.check(header, Some(TOKEN), 100).expect("due"), Sequence::Due);
         state.update(header, &[], 100);
     }
     state
 }
 
 fn code(state: &ProducerState, header: &BatchHeader) -> ErrorCode {
-    state.check(header).expect_err("refused").error_code()
+    state.check(header, Some(TOKEN), 100).expect_err("refused").error_code()
 }
 
 #[test]
 fn an_unknown_producer_may_begin_with_any_sequence() {
-    assert_eq!(ProducerState::default().check(&batch(0, 55, 1, 0)).expect("accepted"), Sequence::Due);
+    assert_eq!(ProducerState::default().check(&batch(0, 55, 1, 0), Some(TOKEN), 100).expect("accepted"), Sequence::Due);
 }
 
 #[test]
 fn a_repeated_batch_returns_its_first_offsets() {
     let state = state(&[batch(0, 0, 3, 10), batch(0, 3, 2, 20)]);
     let duplicate = Sequence::Duplicate { base_offset: 10, last_offset: 12, timestamp: 10 };
-    assert_eq!(state.check(&batch(0, 0, 3, 99)).expect("known"), duplicate);
+    assert_eq!(state.check(&batch(0, 0, 3, 99), Some(TOKEN), 100).expect("known"), duplicate);
     assert_eq!(
         code(&state, &batch(0, 0, 2, 99)),
         ErrorCode::OutOfOrderSequenceNumber,
@@ -60,7 +62,7 @@ fn a_repeated_batch_returns_its_first_offsets() {
 fn five_batches_are_remembered() {
     let batches: Vec<_> = (0..6).map(|at| batch(0, at, 1, i64::from(at))).collect();
     let state = state(&batches);
-    assert!(matches!(state.check(&batches[1]), Ok(Sequence::Duplicate { base_offset: 1, .. })));
+    assert!(matches!(state.check(&batches[1], Some(TOKEN), 100), Ok(Sequence::Duplicate { base_offset: 1, .. })));
     assert_eq!(code(&state, &batches[0]), ErrorCode::OutOfOrderSequenceNumber, "only the last five are remembered");
 }
 
@@ -68,13 +70,13 @@ fn five_batches_are_remembered() {
 fn a_gap_is_out_of_order() {
     let state = state(&[batch(0, 0, 3, 0)]);
     assert_eq!(code(&state, &batch(0, 4, 1, 3)), ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(state.check(&batch(0, 3, 1, 3)).expect("due"), Sequence::Due);
+    assert_eq!(state.check(&batch(0, 3, 1, 3), Some(TOKEN), 100).expect("due"), Sequence::Due);
 }
 
 #[test]
 fn sequences_wrap_to_zero() {
     let state = state(&[batch(0, i32::MAX - 1, 2, 0)]);
-    assert_eq!(state.check(&batch(0, 0, 1, 2)).expect("due"), Sequence::Due);
+    assert_eq!(state.check(&batch(0, 0, 1, 2), Some(TOKEN), 100).expect("due"), Sequence::Due);
     let wrapped = batch(0, i32::MAX, 3, 2);
     assert_eq!(wrapped.last_sequence(), 1);
 }
@@ -83,7 +85,7 @@ fn sequences_wrap_to_zero() {
 fn epochs_begin_at_sequence_zero_and_never_fall() {
     let mut state = state(&[batch(3, 0, 1, 0)]);
     assert_eq!(code(&state, &batch(4, 1, 1, 1)), ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(state.check(&batch(4, 0, 1, 1)).expect("due"), Sequence::Due);
+    assert_eq!(state.check(&batch(4, 0, 1, 1), Some(TOKEN), 100).expect("due"), Sequence::Due);
     assert_eq!(code(&state, &batch(2, 0, 1, 1)), ErrorCode::InvalidProducerEpoch);
     state.update(&batch(4, 0, 1, 1), &[], 100);
     assert_eq!(code(&state, &batch(3, 0, 1, 2)), ErrorCode::InvalidProducerEpoch, "no duplicate of a fenced epoch");
@@ -94,7 +96,7 @@ fn an_open_transaction_limits_the_last_stable_offset() {
     let mut open = batch(0, 0, 1, 5);
     open.attributes = 0x10;
     let mut state = state(&[open]);
-    assert_eq!(state.first_undecided(), Some(5));
+    assert_eq!(state.open_transactions().next().map(|open| open.first_offset), Some(5));
     assert_eq!(code(&state, &batch(0, 1, 1, 6)), ErrorCode::InvalidTxnState);
     state.expire(i64::MAX, 1);
     assert_eq!(state.len(), 1, "an open transaction does not expire");
@@ -104,7 +106,7 @@ fn an_open_transaction_limits_the_last_stable_offset() {
     // (version, coordinator epoch 9).
     let payload = [32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 9, 0];
     state.update(&marker, &payload, 100);
-    assert_eq!(state.first_undecided(), None);
+    assert_eq!(state.open_transactions().next().map(|open| open.first_offset), None);
     assert_eq!(state.summaries().next().expect("one").coordinator_epoch, 9);
 }
 
@@ -141,8 +143,8 @@ fn a_snapshot_is_read_back_and_corruption_is_detected() {
         assert!(decode_snapshot(22, &bytes[..at]).is_err(), "truncated to {at}");
     }
     let mut later = bytes;
-    later[5] = 2;
-    assert_eq!(decode_snapshot(22, &later), Err(SnapshotError::Version(2)));
+    later[5] = 3;
+    assert_eq!(decode_snapshot(22, &later), Err(SnapshotError::Version(3)));
 }
 
 proptest! {

@@ -16,7 +16,7 @@ use crate::corruption::Corruption;
 use crate::disk::{DiskError, ReadAhead};
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
-use crate::producer_state::{ProducerState, rebuild};
+use crate::producer_state::{ProducerState, find_aborted, rebuild};
 use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::wal;
 
@@ -346,6 +346,7 @@ impl Opening<'_> {
         epochs.raise_start(start);
         let snapshots = std::mem::take(&mut self.snapshots);
         let odd_snapshot = snapshots.last().copied().filter(|offset| !self.has(*offset));
+        find_aborted(self.home, &self.segments, self.config.max_producers, &snapshots)?;
         let producers = rebuild(self.home, &self.segments, end, self.config.max_producers, snapshots)?;
         let flushed = self.flushed_after_scan(start, end);
         let suffix_lost = self.lacks_acknowledged();

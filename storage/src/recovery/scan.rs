@@ -141,7 +141,8 @@ fn good_batch(rest: &[u8], scan: &mut Scan, expected: &Expected<'_>) -> Result<B
     let Some(batch) = rest.get(..size) else {
         return wrong(format!("a batch of {size} bytes reaches beyond the file"));
     };
-    if header.last_offset() >= expected.trusted_below {
+    // A marker is always verified, because one flipped bit in it could turn an abort into a commit.
+    if header.last_offset() >= expected.trusted_below || header.is_control() {
         if !expected.delivers(scan.position, batch) {
             return wrong(NOT_DELIVERED.to_owned());
         }

@@ -5,7 +5,14 @@ use std::ops::Range;
 use millrace_protocol::BatchHeader;
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
+use crate::aborted::{AbortedList, AbortedTransaction};
 use crate::index::{Entry, Index, NO_MAX, Summary};
+
+/// Whether compaction has removed all records of the batch. Its timestamp then belongs to no record, so searches by
+/// time and retention ignore it.
+pub(super) const fn is_emptied(header: &BatchHeader) -> bool {
+    header.records == 0 && (header.has_producer() || header.max_timestamp < 0)
+}
 
 /// A segment's summary and index, updated with each batch. The index of a sealed segment is only in memory while it is
 /// used.
@@ -21,20 +28,21 @@ pub(crate) struct Content {
     /// Set only if an earlier version of Millrace wrote the index file. The timestamps in such a file ignore batches
     /// whose headers have no max timestamp.
     uncounted: Option<Timestamp>,
+    has_added_markers: bool,
 }
 
 impl Content {
     /// An empty segment with base offset `base`.
     pub(crate) fn new(base: Offset, interval: u32) -> Self {
-        let summary =
-            Summary { base, next: base, used: 0, max_timestamp: NO_MAX, estimated: false, epochs: Vec::new() };
-        Self { summary, index: Some(Index::default()), interval, first_timestamp: None, uncounted: None }
+        let (epochs, aborted) = (Vec::new(), AbortedList::default());
+        let summary = Summary { base, next: base, used: 0, max_timestamp: NO_MAX, estimated: false, epochs, aborted };
+        Self { index: Some(Index::default()), ..Self::sealed(summary, interval, None) }
     }
 
     /// A sealed segment with only its summary in memory. If the summary's max timestamp leaves out some batches,
     /// `uncounted` is the greatest timestamp that recovery saw in the segment.
     pub(crate) const fn sealed(summary: Summary, interval: u32, uncounted: Option<Timestamp>) -> Self {
-        Self { summary, index: None, interval, first_timestamp: None, uncounted }
+        Self { summary, index: None, interval, first_timestamp: None, uncounted, has_added_markers: false }
     }
 
     /// Updates the summary and the index for a batch that is appended at the end of the segment.
@@ -48,11 +56,34 @@ impl Content {
         if self.summary.epochs.last().is_none_or(|last| last.0 < header.leader_epoch) {
             self.summary.epochs.push((header.leader_epoch, header.base_offset));
         }
-        self.first_timestamp.get_or_insert_with(|| header.latest_timestamp());
-        self.summary.max_timestamp = self.summary.max_timestamp.max(header.latest_timestamp());
+        if !is_emptied(header) {
+            self.first_timestamp.get_or_insert_with(|| header.latest_timestamp());
+            self.summary.max_timestamp = self.summary.max_timestamp.max(header.latest_timestamp());
+        }
         self.summary.estimated |= !header.has_max_timestamp();
         self.summary.used += header.size() as u64;
         self.summary.next = header.last_offset() + 1;
+        self.has_added_markers |= header.is_control();
+    }
+
+    /// Whether [`Content::add`] has seen a transaction marker. The caller of `add` must list the aborted transactions
+    /// itself, because a batch header shows neither the outcome nor the first offset.
+    pub(crate) const fn has_added_markers(&self) -> bool {
+        self.has_added_markers
+    }
+
+    /// The transactions whose abort markers are in this segment.
+    pub(crate) const fn aborted(&self) -> &AbortedList {
+        &self.summary.aborted
+    }
+
+    /// Lists a transaction whose abort marker follows those of all listed ones.
+    pub(crate) fn add_aborted(&mut self, transaction: AbortedTransaction) {
+        self.summary.aborted.push(transaction);
+    }
+
+    pub(crate) fn set_aborted(&mut self, aborted: AbortedList) {
+        self.summary.aborted = aborted;
     }
 
     /// The epoch of the batch that holds `offset`.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use millrace_protocol::{BatchHeader, RecordIter, TimestampType};
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
+use super::content::is_emptied;
 use super::{Segment, Walk};
 use crate::disk::DiskError;
 use crate::index::NO_MAX;
@@ -113,7 +114,9 @@ impl Segment {
                     return Ok(Searched::Done(sought.among(&doubted)));
                 }
                 let is_newer = header.latest_timestamp() >= sought.timestamp;
-                let is_passed = header.last_offset() < sought.from || header.is_control();
+                // A transaction marker often has the log's greatest timestamp. It is then the answer, as in Kafka.
+                let is_hidden = header.is_control() && !sought.greatest;
+                let is_passed = header.last_offset() < sought.from || is_hidden || header.records == 0;
                 if is_passed || (!is_newer && header.has_max_timestamp()) {
                     continue;
                 }
@@ -154,6 +157,7 @@ impl Segment {
         }
         let Some(bytes) = self.batches(u64::from(entry.position)..end, pages)? else { return Ok(Searched::Cold) };
         let below = Walk::new(&bytes).take_while(|walked| walked.header.last_offset() < upto);
+        let below = below.filter(|walked| !is_emptied(&walked.header));
         Ok(Searched::Done(below.fold(entry.max_before, |max, walked| max.max(walked.header.latest_timestamp()))))
     }
 

@@ -57,8 +57,9 @@ pub(crate) fn sidecar_head(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> Op
     if len <= 2 * END {
         return crate::index::decode_head(&file.copy(0..len).ok()?).ok();
     }
-    // For a long file, load only its two ends into memory.
-    for end in [0..len.min(END), len.saturating_sub(END)..len] {
+    // For a long file, load only its two ends into memory. The front includes all aborted transactions.
+    let aborted = crate::index::aborted_range(&file.copy(0..END).ok()?)?;
+    for end in [0..len.min(END.saturating_add(aborted.end as u64)), len.saturating_sub(END)..len] {
         file.warm(end).ok()?;
     }
     crate::index::decode_head(&file.read(0, usize::try_from(len).ok()?).ok()?).ok()

@@ -3,7 +3,10 @@
 mod by_offset;
 mod by_time;
 mod published;
+mod records;
 mod slice;
+mod transactions;
+mod unstable;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +30,6 @@ impl LogView {
         Self { published }
     }
 
-    #[cfg(test)]
     pub(crate) fn segments(&self) -> Segments {
         self.published.segments.load().as_ref().clone()
     }
@@ -54,13 +56,6 @@ impl LogView {
     pub fn set_high_watermark(&self, to: Offset) {
         debug_assert!(to <= self.log_end(), "the high watermark {to} is above the log's end");
         self.published.set_high_watermark(to);
-    }
-
-    /// The end of the records that a `read_committed` consumer may read: the first offset of an open transaction, or
-    /// the high watermark.
-    #[must_use]
-    pub fn last_stable_offset(&self) -> Offset {
-        self.published.first_undecided().min(self.high_watermark())
     }
 
     /// The greatest record timestamp in the last two segments, in milliseconds since 1970. Negative if they have none.

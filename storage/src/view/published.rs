@@ -8,6 +8,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use millrace_types::Offset;
 use parking_lot::RwLock;
 
+use super::unstable::Unstable;
 use crate::corruption::Corruption;
 use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
@@ -29,8 +30,7 @@ pub(crate) struct PublishedLog {
     start: AtomicI64,
     end: AtomicI64,
     high_watermark: AtomicI64,
-    /// First offset of the oldest open transaction, `i64::MAX` if there is none.
-    first_undecided: AtomicI64,
+    pub(crate) unstable: Unstable,
     size: AtomicU64,
     /// Maximum size of a batch (`max.message.bytes`).
     max_message_bytes: AtomicUsize,
@@ -48,7 +48,7 @@ impl PublishedLog {
             start: AtomicI64::new(start),
             end: AtomicI64::new(end),
             high_watermark: AtomicI64::new(start),
-            first_undecided: AtomicI64::new(i64::MAX),
+            unstable: Unstable::default(),
             size: AtomicU64::new(size),
             max_message_bytes: AtomicUsize::new(usize::MAX),
         })
@@ -66,10 +66,6 @@ impl PublishedLog {
         self.high_watermark.load(Ordering::Acquire)
     }
 
-    pub(crate) fn first_undecided(&self) -> Offset {
-        self.first_undecided.load(Ordering::Acquire)
-    }
-
     pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Relaxed)
     }
@@ -84,6 +80,7 @@ impl PublishedLog {
 
     pub(crate) fn set_start(&self, start: Offset) {
         self.start.store(start, Ordering::Release);
+        self.unstable.commit(start);
         self.high_watermark.fetch_max(start, Ordering::AcqRel);
     }
 
@@ -101,11 +98,10 @@ impl PublishedLog {
     }
 
     pub(crate) fn set_high_watermark(&self, to: Offset) {
+        // The last stable offset is published first. A fetch that has seen the new high watermark waits for a higher
+        // one, so it would miss a later change of the last stable offset.
+        self.unstable.commit(to);
         self.high_watermark.store(to, Ordering::Release);
-    }
-
-    pub(crate) fn set_first_undecided(&self, offset: Option<Offset>) {
-        self.first_undecided.store(offset.unwrap_or(i64::MAX), Ordering::Release);
     }
 
     pub(crate) fn add_size(&self, bytes: u64) {
@@ -163,7 +159,32 @@ impl PublishedLog {
         Ok(next.map_or(upto, |next| next.min(upto)))
     }
 
-    /// Replaces the list of segments.
+    /// Whether all of `segments` are in the log.
+    pub(crate) fn holds(&self, segments: &[Arc<Segment>]) -> bool {
+        let all = self.segments.load();
+        segments.iter().all(|segment| {
+            let at = all.partition_point(|other| other.base() < segment.base());
+            all.get(at).is_some_and(|other| Arc::ptr_eq(other, segment))
+        })
+    }
+
+    /// Adds an empty segment at the end of the log. An exchange may replace older segments at the same time.
+    pub(crate) fn push_segment(&self, segment: &Arc<Segment>) {
+        self.segments.rcu(|all| all.iter().chain([segment]).cloned().collect::<Segments>());
+    }
+
+    /// Puts `new` in the place of the consecutive segments `old`. The owner may append and roll at the same time.
+    pub(crate) fn replace_segments(&self, old: &[Arc<Segment>], new: &[Arc<Segment>]) {
+        let base = old.first().map_or(0, |first| first.base());
+        self.segments.rcu(|all| {
+            let at = all.partition_point(|segment| segment.base() < base);
+            all.iter().take(at).chain(new).chain(all.iter().skip(at + old.len())).cloned().collect::<Segments>()
+        });
+        let size = |segments: &[Arc<Segment>]| segments.iter().map(|segment| segment.used()).sum::<u64>();
+        self.size.fetch_add(size(new).wrapping_sub(size(old)), Ordering::Relaxed);
+    }
+
+    /// Replaces the list of segments. No exchange may be committed at the same time.
     pub(crate) fn set_segments(&self, segments: Segments) {
         let size = segments.iter().map(|segment| segment.used()).sum();
         self.size.store(size, Ordering::Relaxed);

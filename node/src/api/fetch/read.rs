@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
-use millrace_storage::{ReadError, WarmJob};
+use millrace_storage::{AbortedTransaction, ReadError, WarmJob};
 use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use super::Target;
@@ -28,6 +28,8 @@ pub(super) struct Outcome {
     /// field `high_watermark` cannot serve that purpose, because it is -1 after an error.
     pub(super) seen: Offset,
     pub(super) records: Bytes,
+    /// For a `read_committed` consumer: the aborted transactions that have batches in `records`.
+    pub(super) aborted: Vec<AbortedTransaction>,
     /// Whether the fetch offset is at the readable end of the log. `records` can also be empty for another reason: the
     /// fetch has reached its size limit.
     pub(super) caught_up: bool,
@@ -78,6 +80,7 @@ impl Outcome {
             log_start: -1,
             seen: -1,
             records: Bytes::new(),
+            aborted: Vec::new(),
             caught_up: false,
             has_more: false,
             cold: None,
@@ -216,6 +219,8 @@ fn slice(
     }
     let log = &view.log;
     let (high_watermark, last_stable) = (log.high_watermark(), log.last_stable_offset());
+    // Both offsets may have risen between the two reads, but a response must not have them in the wrong order.
+    let last_stable = last_stable.min(high_watermark);
     let end = if committed_only { last_stable } else { high_watermark };
     let (from, log_start) = (target.wanted.offset, log.log_start());
     let readable = view.readable_end();
@@ -242,11 +247,16 @@ fn slice(
     let max_bytes = target.wanted.max_bytes.min(budget.left);
     let spent = max_bytes == 0 && !budget.at_least_one;
     if from < end && !spent && budget.cold < MAX_COLD {
-        let slice = log.read(from, end.min(readable), max_bytes, budget.at_least_one);
-        let slice = slice.map_err(|error| read_error(view, &error))?;
+        let read = if committed_only {
+            log.read_committed((from, end.min(readable)), max_bytes, budget.at_least_one)
+        } else {
+            log.read_records(from, end.min(readable), max_bytes, budget.at_least_one).map(|slice| (slice, Vec::new()))
+        };
+        let (slice, aborted) = read.map_err(|error| read_error(view, &error))?;
         budget.take(slice.bytes.len(), slice.cold.is_some());
         outcome.has_more = slice.is_older || slice.next < end.min(readable);
         outcome.records = slice.bytes;
+        outcome.aborted = aborted;
         outcome.cold = slice.cold;
     }
     Ok(outcome)

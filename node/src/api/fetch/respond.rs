@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_response::{
-    EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::ErrorCode;
@@ -63,13 +63,18 @@ fn topic(key: &TopicKey) -> FetchableTopicResponse {
 
 /// Returns a partition's entry. `records` is empty and never null, since librdkafka treats null as an error.
 fn partition(number: i32, outcome: &Outcome, committed_only: bool) -> PartitionData {
+    let aborted = outcome.aborted.iter().map(|aborted| {
+        AbortedTransaction::default()
+            .with_producer_id(aborted.producer_id.into())
+            .with_first_offset(aborted.first_offset)
+    });
     let data = PartitionData::default()
         .with_partition_index(number)
         .with_error_code(outcome.error.code())
         .with_high_watermark(outcome.high_watermark)
         .with_last_stable_offset(outcome.last_stable)
         .with_log_start_offset(outcome.log_start)
-        .with_aborted_transactions(committed_only.then(Vec::new))
+        .with_aborted_transactions(committed_only.then(|| aborted.collect()))
         .with_records(Some(outcome.records.clone()))
         .with_preferred_read_replica(outcome.preferred.map_or(-1, |broker| broker.0).into());
     match outcome.diverging {

@@ -47,6 +47,11 @@ impl Verdict {
         }
     }
 
+    /// The result when nothing was appended, with a message for the client.
+    pub(super) fn explained(error: ErrorCode, why: impl Into<String>) -> Self {
+        Self { message: Some(why.into()), ..Self::refused(error) }
+    }
+
     /// The result for an invalid batch.
     pub(super) fn bad_batch(error: &BatchError) -> Self {
         let record = match error {

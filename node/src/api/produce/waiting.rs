@@ -10,6 +10,7 @@ use millrace_types::{Instant, TopicPartition};
 use uuid::Uuid;
 
 use super::respond::{self, Verdict};
+use super::verify::{Admission, Batch, Verifier};
 use crate::api::elections::Wait;
 use crate::api::leaders::Leaders;
 use crate::api::{Context, Resume, Step, Waiting};
@@ -29,7 +30,7 @@ pub(super) struct Append {
 }
 
 /// The topic index and partition index of an entry in the response.
-type Place = (usize, usize);
+pub(super) type Place = (usize, usize);
 
 /// A call to a replica, and the response entry that its answer fills in.
 struct Slot {
@@ -56,12 +57,13 @@ pub(super) struct Producing {
     slow: VecDeque<(Append, Place, CheckJob)>,
     /// The append whose batch a worker thread is validating.
     checking: Option<(Append, Place)>,
+    verifier: Verifier,
     /// The number of partitions without a result.
     left: usize,
 }
 
 impl Producing {
-    pub(super) fn new(silent: bool) -> Self {
+    pub(super) fn new(silent: bool, verifier: Verifier) -> Self {
         Self {
             response: ProduceResponse::default(),
             led_elsewhere: Vec::new(),
@@ -71,6 +73,7 @@ impl Producing {
             slots: Vec::new(),
             slow: VecDeque::new(),
             checking: None,
+            verifier,
             left: 0,
         }
     }
@@ -94,16 +97,28 @@ impl Producing {
             Ok(batches) => {
                 let place = self.push(PartitionProduceResponse::default().with_index(number));
                 self.left += 1;
-                self.send(cx, append, place, batches);
+                let admission = self.verifier.admit(cx, Batch { append, place, batches });
+                self.proceed(cx, admission);
             }
             Err(error) => self.record_verdict(cx.version, number, Verdict::bad_batch(&error)),
         }
     }
 
-    fn send(&mut self, cx: &mut Context<'_>, append: Append, place: Place, batches: ValidBatches) {
-        let Append { partition, acks, deadline } = append;
-        let token = cx.call_partition(partition, PartitionOp::Produce { batches, acks, deadline });
-        self.slots.push(Slot { token, partition, place });
+    /// Sends a batch to its replica or stores its refusal, unless it waits for the transaction coordinator.
+    fn proceed(&mut self, cx: &mut Context<'_>, admission: Admission) {
+        match admission {
+            Admission::Send(Batch { append: Append { partition, acks, deadline }, place, batches }, token) => {
+                let op = match token {
+                    Some(token) => PartitionOp::ProduceVerified { batches, token, acks, deadline },
+                    None => PartitionOp::Produce { batches, acks, deadline },
+                };
+                self.slots.push(Slot { token: cx.call_partition(partition, op), partition, place });
+            }
+            Admission::Refuse(batch, verdict) => {
+                self.conclude(cx.version, batch.append.partition, batch.place, verdict)
+            }
+            Admission::Asked => {}
+        }
     }
 
     /// Hands the next queued batch to a worker thread for validation, unless a validation is already running.
@@ -176,21 +191,19 @@ impl Producing {
         if goes_on { Ok(Resume::Wait) } else { self.reply(cx) }
     }
 
-    /// Stores a partition's result at `place` in the response. Finishes the request if no other result is outstanding.
-    fn conclude(
-        &mut self,
-        cx: &mut Context<'_>,
-        partition: TopicPartition,
-        place: Place,
-        verdict: Verdict,
-    ) -> Result<Resume, WireError> {
+    /// Stores a partition's result at `place` in the response.
+    fn conclude(&mut self, version: i16, partition: TopicPartition, place: Place, verdict: Verdict) {
+        let verdict = verdict.at(partition);
         self.failed |= verdict.is_error();
         self.led_elsewhere.extend(verdict.led_elsewhere().map(|partition| (partition, place)));
-        let response = verdict.response(cx.version, partition.partition);
+        let response = verdict.response(version, partition.partition);
         if let Some(entry) = self.entry(place) {
             *entry = response;
         }
         self.left -= 1;
+    }
+
+    fn finish_if_complete(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.left == 0 { self.finish(cx) } else { Ok(Resume::Wait) }
     }
 
@@ -204,9 +217,15 @@ impl Waiting for Producing {
         if self.wait.as_ref().is_some_and(|wait| wait.is_for(token)) {
             return self.go_on(cx);
         }
+        if self.verifier.has_asked(token) {
+            let admission = self.verifier.answered(cx, token, answer.routed());
+            self.proceed(cx, admission);
+            return self.finish_if_complete(cx);
+        }
         let slot = self.slots.binary_search_by_key(&token, |slot| slot.token).ok().and_then(|at| self.slots.get(at));
         let Some(&Slot { partition, place, .. }) = slot else { return Ok(Resume::Wait) };
-        self.conclude(cx, partition, place, Verdict::of(answer).at(partition))
+        self.conclude(cx.version, partition, place, Verdict::of(answer));
+        self.finish_if_complete(cx)
     }
 
     fn checked(
@@ -218,15 +237,16 @@ impl Waiting for Producing {
         self.check_next(cx);
         match checked {
             Ok(batches) => {
-                self.send(cx, append, place, batches);
-                Ok(Resume::Wait)
+                let admission = self.verifier.admit(cx, Batch { append, place, batches });
+                self.proceed(cx, admission);
             }
-            Err(error) => self.conclude(cx, append.partition, place, Verdict::bad_batch(&error)),
+            Err(error) => self.conclude(cx.version, append.partition, place, Verdict::bad_batch(&error)),
         }
+        self.finish_if_complete(cx)
     }
 
     fn holds_records(&self) -> bool {
-        self.checking.is_some()
+        self.checking.is_some() || self.verifier.is_waiting()
     }
 
     fn lets_others_begin(&self) -> bool {

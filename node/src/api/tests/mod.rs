@@ -10,3 +10,4 @@ mod init_producer_id;
 mod leaders;
 mod list_offsets;
 mod produce;
+mod transactions;

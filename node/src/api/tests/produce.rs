@@ -156,8 +156,7 @@ fn refusals_have_kafkas_codes() {
     let mut corrupt = batch(&["a"]).to_vec();
     *corrupt.last_mut().expect("bytes") ^= 1;
     let old = BatchBuilder::new(START_WALL + 7_200_000, Codec::None).push(None, Some(b"x")).build().expect("a batch");
-    let mut transactional = sequenced(1, 0, 0, &["a"]).to_vec();
-    transactional[22] |= 0x10;
+    let transactional = BatchBuilder::new(START_WALL, Codec::None).producer(1, 0, 0).transactional().push(None, None);
     let mut control = batch(&["a"]).to_vec();
     control[22] |= 0x20;
     let two = [batch(&["a"]), batch(&["b"])].concat();
@@ -167,7 +166,7 @@ fn refusals_have_kafkas_codes() {
         ("a bad checksum", Bytes::from(corrupt), ErrorCode::CorruptMessage),
         ("too large", batch(&[&"x".repeat(1_000)]), ErrorCode::MessageTooLarge),
         ("a time in the future", old, ErrorCode::InvalidTimestamp),
-        ("a transaction", Bytes::from(transactional), ErrorCode::InvalidTxnState),
+        ("no transactional id", transactional.build().expect("a batch"), ErrorCode::TransactionalIdAuthorizationFailed),
         ("a gap in the sequence", sequenced(5, 0, 3, &["a"]), ErrorCode::OutOfOrderSequenceNumber),
     ];
     let first = one(&mut world, connection, 9, &produce(-1, "t", &[(0, sequenced(5, 0, 0, &["a"]))]));

@@ -1,0 +1,172 @@
+//! Asks the transaction coordinator before a batch begins a transaction in a partition (KIP-890, transactions T8).
+//!
+//! Without this question, a delayed batch could be appended behind its transaction's marker. It would then begin a
+//! transaction that no coordinator ends, and `read_committed` consumers would stop there.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_protocol::ValidBatches;
+use millrace_storage::VerificationToken;
+use millrace_types::{ErrorCode, Producer, TopicPartition, TransactionFlow};
+
+use super::respond::Verdict;
+use super::waiting::{Append, Place};
+use crate::api::Context;
+use crate::call::Call;
+
+/// First version whose clients know `TRANSACTION_ABORTABLE`.
+const ABORTABLE_FROM: i16 = 11;
+/// First version in which the broker adds the partition to the transaction.
+const IMPLICIT_ADD_FROM: i16 = 12;
+
+/// A checked batch, with its destination and its entry in the response.
+pub(super) struct Batch {
+    pub(super) append: Append,
+    pub(super) place: Place,
+    pub(super) batches: ValidBatches,
+}
+
+/// The next step for a batch.
+pub(super) enum Admission {
+    /// The batch goes to its replica, with a token if it may begin a transaction.
+    Send(Batch, Option<VerificationToken>),
+    /// The batch waits for the coordinator's answer.
+    Asked,
+    /// The batch is refused.
+    Refuse(Batch, Verdict),
+}
+
+struct Asked {
+    batch: Batch,
+    token: VerificationToken,
+    /// Whether the producer's previous transaction had no marker yet when the token was taken. That marker voids the
+    /// token.
+    follows_open: bool,
+}
+
+/// The batches of one Produce request that wait for the coordinator.
+pub(super) struct Verifier {
+    transactional_id: Option<Arc<str>>,
+    /// By the tokens of their calls.
+    asked: BTreeMap<u64, Asked>,
+}
+
+impl Verifier {
+    pub(super) fn new(transactional_id: Option<&str>) -> Self {
+        Self { transactional_id: transactional_id.map(Arc::from), asked: BTreeMap::new() }
+    }
+
+    /// Whether a batch waits for the coordinator.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.asked.is_empty()
+    }
+
+    /// Whether `call` is the token of a question to the coordinator.
+    pub(super) fn has_asked(&self, call: u64) -> bool {
+        self.asked.contains_key(&call)
+    }
+
+    /// Decides whether `batch` can go to its replica at once. If it begins a transaction, asks the coordinator.
+    pub(super) fn admit(&mut self, cx: &mut Context<'_>, batch: Batch) -> Admission {
+        if !batch.batches.header().is_transactional() {
+            return Admission::Send(batch, None);
+        }
+        match self.ask(cx, &batch) {
+            Ok(None) => Admission::Send(batch, None),
+            Ok(Some((call, token, follows_open))) => {
+                self.asked.insert(call, Asked { batch, token, follows_open });
+                Admission::Asked
+            }
+            Err(verdict) => Admission::Refuse(batch, verdict),
+        }
+    }
+
+    /// Calls the coordinator, unless the batch's transaction is open in the partition. Returns the token of the call,
+    /// the verification token, and whether an earlier transaction of the producer is open.
+    fn ask(&self, cx: &mut Context<'_>, batch: &Batch) -> Result<Option<(u64, VerificationToken, bool)>, Verdict> {
+        let (header, partition) = (batch.batches.header(), batch.append.partition);
+        let Some(transactional_id) = &self.transactional_id else {
+            let why = "a transactional batch needs a request with a transactional id";
+            return Err(Verdict::explained(ErrorCode::TransactionalIdAuthorizationFailed, why));
+        };
+        let view = cx.directory.partition(&partition);
+        let view = view.ok_or_else(|| Verdict::refused(ErrorCode::NotLeaderOrFollower))?;
+        let open = view.log.open_transaction(header.producer_id);
+        if open.is_some_and(|open| open.producer.epoch >= header.producer_epoch) {
+            return Ok(None);
+        }
+        let image = cx.directory.image();
+        if !image.membership().is_finalized() {
+            let why = "transactions need a finalized upgrade: run `millrace cluster finalize`";
+            return Err(Verdict::explained(ErrorCode::InvalidTxnState, why));
+        }
+        let topic = image.topic_by_id(partition.topic);
+        let topic = topic.ok_or_else(|| Verdict::refused(ErrorCode::UnknownTopicOrPartition))?;
+        if cx.connection.refused_batches.is_overtaken_by(cx.now.instant, partition, header) {
+            return Err(Verdict::explained(
+                ErrorCode::NotEnoughReplicas,
+                "an earlier batch has to be sent again first",
+            ));
+        }
+        let flow = if cx.version >= IMPLICIT_ADD_FROM { TransactionFlow::V2 } else { TransactionFlow::V1 };
+        let token = view.verification_token(flow);
+        let call = cx.call(Call::Routed(RoutedCall::Verify {
+            transactional_id: Arc::clone(transactional_id),
+            producer: Producer { id: header.producer_id, epoch: header.producer_epoch },
+            flow,
+            topic: Arc::clone(&topic.name),
+            partition: partition.partition,
+        }));
+        Ok(Some((call, token, open.is_some())))
+    }
+
+    /// Handles the coordinator's answer to `call`.
+    pub(super) fn answered(&mut self, cx: &mut Context<'_>, call: u64, answer: RoutedAnswer) -> Admission {
+        let Some(Asked { batch, token, follows_open }) = self.asked.remove(&call) else { return Admission::Asked };
+        let error = match answer {
+            RoutedAnswer::Done if follows_open && !has_earlier_open(cx, batch.append.partition, &batch.batches) => {
+                // The previous transaction's marker has voided the token, so a new token needs a new question.
+                return self.admit(cx, batch);
+            }
+            RoutedAnswer::Done => return Admission::Send(batch, Some(token)),
+            RoutedAnswer::TopicDeleted => ErrorCode::CoordinatorNotAvailable,
+            RoutedAnswer::Failed(error) => error,
+        };
+        let code = client_code(error, cx.version);
+        if matches!(code, ErrorCode::NotEnoughReplicas | ErrorCode::ConcurrentTransactions) {
+            cx.connection.refused_batches.add(cx.now.instant, batch.append.partition, batch.batches.header());
+        }
+        let why =
+            format!("the transaction coordinator has not confirmed that the partition is in the transaction: {error}");
+        Admission::Refuse(batch, Verdict::explained(code, why))
+    }
+}
+
+/// Whether the partition has an open transaction of the batch's producer from an earlier epoch.
+fn has_earlier_open(cx: &Context<'_>, partition: TopicPartition, batches: &ValidBatches) -> bool {
+    let header = batches.header();
+    let open = cx.directory.partition(&partition).and_then(|view| view.log.open_transaction(header.producer_id));
+    open.is_some_and(|open| open.producer.epoch < header.producer_epoch)
+}
+
+/// Translates the coordinator's error into one that a client of this Produce version handles.
+const fn client_code(error: ErrorCode, version: i16) -> ErrorCode {
+    match error {
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
+        ErrorCode::ConcurrentTransactions if version >= IMPLICIT_ADD_FROM => error,
+        // Clients do not expect a coordinator's errors in a Produce response, and some treat them as fatal. All of them
+        // retry after `NOT_ENOUGH_REPLICAS`.
+        ErrorCode::ConcurrentTransactions
+        | ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::NotCoordinator
+        | ErrorCode::NotLeaderOrFollower
+        | ErrorCode::NetworkException
+        | ErrorCode::RequestTimedOut
+        | ErrorCode::ThrottlingQuotaExceeded => ErrorCode::NotEnoughReplicas,
+        _ => error,
+    }
+}

@@ -1,0 +1,223 @@
+//! Tests of transactions on the data path. The test plays the transaction coordinator.
+
+use bytes::Bytes;
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use kafka_protocol::messages::{
+    DescribeProducersRequest, FetchRequest, ListOffsetsRequest, ProduceRequest, WriteTxnMarkersRequest,
+};
+use kafka_protocol::protocol::StrBytes;
+use millrace_cluster::calls::RoutedCall;
+use millrace_protocol::{BatchBuilder, Codec};
+use millrace_replica::{ConnectionId, PartitionOp};
+use millrace_types::{
+    ErrorCode, Instant, Marker, Offset, Producer, TopicPartition, TransactionFlow, TransactionOutcome,
+};
+
+use crate::mutation::{Mutation, assert_noticed};
+use crate::testing::{START_WALL, World, batch, fetch, produce, topic_name};
+
+const PRODUCER: i64 = 7;
+
+struct Scene {
+    world: World,
+    connection: ConnectionId,
+    partition: TopicPartition,
+    /// The version of Produce.
+    version: i16,
+}
+
+impl Scene {
+    fn new(version: i16) -> Self {
+        let mut world = World::new(1);
+        world.finalize();
+        let partition = TopicPartition::new(world.topic("t", 1, &[]), 0);
+        Self { connection: world.connect(), world, partition, version }
+    }
+
+    fn send(&mut self, epoch: i16, sequence: i32) {
+        let records = BatchBuilder::new(START_WALL, Codec::None).producer(PRODUCER, epoch, sequence).transactional();
+        let request = produce(-1, "t", &[(0, records.push(None, Some(b"x")).build().expect("a batch"))]);
+        let request = request.with_transactional_id(Some(StrBytes::from_static_str("id").into()));
+        self.world.send(self.connection, self.version, sequence, &request);
+    }
+
+    /// Answers the only question to the coordinator, and returns its flow.
+    fn coordinator_answers(&mut self, error: ErrorCode) -> TransactionFlow {
+        assert_eq!(self.world.routed.len(), 1);
+        let RoutedCall::Verify { flow, .. } = self.world.answer_routed(error.into()) else { panic!("no question") };
+        flow
+    }
+
+    fn produced(&mut self) -> Option<(ErrorCode, Offset)> {
+        let (_, response) = self.world.receive::<ProduceRequest>(self.connection, self.version)?;
+        let result = &response.responses[0].partition_responses[0];
+        Some((ErrorCode::from_code(result.error_code), result.base_offset))
+    }
+
+    /// Writes the first batch of a transaction.
+    fn begin(&mut self, epoch: i16, sequence: i32) {
+        self.send(epoch, sequence);
+        self.coordinator_answers(ErrorCode::None);
+        assert_eq!(self.produced().map(|(error, _)| error), Some(ErrorCode::None));
+    }
+
+    fn end(&mut self, epoch: i16, outcome: TransactionOutcome) {
+        let (producer, flow) = (Producer { id: PRODUCER, epoch }, TransactionFlow::V1);
+        let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: None };
+        self.world.call(self.partition, 1, PartitionOp::WriteMarker { marker, deadline: Instant::NEVER });
+    }
+
+    fn fetched(&mut self, consumer: ConnectionId) -> Option<(i32, PartitionData)> {
+        let (_, mut response) = self.world.receive::<FetchRequest>(consumer, 12)?;
+        Some((response.session_id, response.responses.remove(0).partitions.remove(0)))
+    }
+
+    /// The latest offset at an isolation level.
+    fn latest(&mut self, isolation_level: i8) -> Offset {
+        let wanted = ListOffsetsPartition::default().with_current_leader_epoch(-1).with_timestamp(-1);
+        let topic = ListOffsetsTopic::default().with_name(topic_name("t")).with_partitions(vec![wanted]);
+        let request = ListOffsetsRequest::default().with_isolation_level(isolation_level).with_topics(vec![topic]);
+        self.world.request(self.connection, 7, &request).topics[0].partitions[0].offset
+    }
+}
+
+#[test]
+fn only_the_first_batch_asks_and_later_ones_wait_behind_it() {
+    for (version, flow) in [(9, TransactionFlow::V1), (11, TransactionFlow::V1), (12, TransactionFlow::V2)] {
+        let mut scene = Scene::new(version);
+        scene.send(0, 0);
+        scene.send(0, 1);
+        assert_eq!((scene.produced(), scene.world.take_log().len()), (None, 0));
+        assert_eq!(scene.coordinator_answers(ErrorCode::None), flow);
+        // The second request began before the first batch was appended, so it has asked too.
+        scene.coordinator_answers(ErrorCode::None);
+        scene.send(0, 2);
+        assert!(scene.world.routed.is_empty());
+        for offset in 0..3 {
+            assert_eq!(scene.produced(), Some((ErrorCode::None, offset)));
+        }
+    }
+}
+
+#[test]
+fn the_coordinators_errors_become_those_that_the_client_knows() {
+    for (version, error, expected) in [
+        (9, ErrorCode::TransactionAbortable, ErrorCode::InvalidTxnState),
+        (11, ErrorCode::TransactionAbortable, ErrorCode::TransactionAbortable),
+        (11, ErrorCode::ConcurrentTransactions, ErrorCode::NotEnoughReplicas),
+        (12, ErrorCode::ConcurrentTransactions, ErrorCode::ConcurrentTransactions),
+        (12, ErrorCode::NotCoordinator, ErrorCode::NotEnoughReplicas),
+        (12, ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch),
+        (9, ErrorCode::InvalidProducerIdMapping, ErrorCode::InvalidProducerIdMapping),
+    ] {
+        let mut scene = Scene::new(version);
+        scene.send(0, 0);
+        scene.coordinator_answers(error);
+        assert_eq!((scene.produced(), scene.latest(0)), (Some((expected, -1)), 0), "{error} in version {version}");
+    }
+}
+
+fn pipelined_behind_a_refusal() {
+    let mut scene = Scene::new(9);
+    scene.send(0, 0);
+    scene.send(0, 1);
+    scene.coordinator_answers(ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!([scene.produced(), scene.produced()], [Some((ErrorCode::NotEnoughReplicas, -1)); 2]);
+    scene.begin(0, 0);
+}
+
+#[test]
+fn a_batch_does_not_overtake_a_refused_one() {
+    pipelined_behind_a_refusal();
+    assert_noticed(
+        "a_batch_does_not_overtake_a_refused_one",
+        &[(Mutation::OvertakeRefusedBatch, pipelined_behind_a_refusal)],
+    );
+}
+
+#[test]
+fn a_marker_during_the_question_keeps_the_batch_out() {
+    let mut scene = Scene::new(9);
+    scene.send(0, 0);
+    scene.end(0, TransactionOutcome::Abort);
+    scene.coordinator_answers(ErrorCode::None);
+    assert_eq!((scene.produced(), scene.latest(1)), (Some((ErrorCode::NotEnoughReplicas, -1)), 1));
+}
+
+#[test]
+fn the_marker_of_the_previous_transaction_costs_the_client_no_retry() {
+    let mut scene = Scene::new(12);
+    scene.begin(0, 0);
+    scene.send(1, 0);
+    scene.end(1, TransactionOutcome::Commit);
+    scene.coordinator_answers(ErrorCode::None);
+    scene.coordinator_answers(ErrorCode::None);
+    assert_eq!(scene.produced(), Some((ErrorCode::None, 2)));
+}
+
+#[test]
+fn a_committed_fetch_waits_for_the_marker_and_lists_aborted_transactions() {
+    let mut scene = Scene::new(9);
+    scene.begin(0, 0);
+    let (consumer, committed) = (scene.world.connect(), fetch("t", &[(0, 0)]).with_isolation_level(1));
+    scene.world.send(consumer, 12, 1, &committed.clone().with_session_epoch(0).with_max_wait_ms(0));
+    let (session, data) = scene.fetched(consumer).expect("a response");
+    assert_eq!((data.high_watermark, data.last_stable_offset, data.records), (1, 0, Some(Bytes::new())));
+
+    scene.world.send(
+        consumer,
+        12,
+        2,
+        &committed.with_topics(Vec::new()).with_session_id(session).with_session_epoch(1),
+    );
+    scene.world.request(scene.connection, 9, &produce(-1, "t", &[(0, batch(&["plain"]))]));
+    assert!(scene.fetched(consumer).is_none(), "records behind an open transaction are not stable");
+    assert_eq!((scene.latest(0), scene.latest(1)), (2, 0));
+
+    scene.end(0, TransactionOutcome::Abort);
+    let (_, data) = scene.fetched(consumer).expect("the marker wakes the fetch");
+    let aborted = data.aborted_transactions.iter().flatten().map(|one| (one.producer_id.0, one.first_offset));
+    assert_eq!((data.last_stable_offset, aborted.collect::<Vec<_>>()), (3, vec![(PRODUCER, 0)]));
+
+    scene.begin(0, 1);
+    scene.end(0, TransactionOutcome::Commit);
+    scene.world.send(consumer, 12, 3, &fetch("t", &[(0, 3)]).with_isolation_level(1));
+    let (_, data) = scene.fetched(consumer).expect("a response");
+    assert_eq!((data.last_stable_offset, data.aborted_transactions), (5, Some(Vec::new())));
+}
+
+#[test]
+fn an_operator_finds_a_hanging_transaction_and_aborts_it() {
+    let mut scene = Scene::new(9);
+    scene.begin(3, 0);
+    let topic = TopicRequest::default().with_name(topic_name("t")).with_partition_indexes(vec![0, 0, 1]);
+    let described =
+        scene.world.request(scene.connection, 0, &DescribeProducersRequest::default().with_topics(vec![topic]));
+    let [known, unknown] = &described.topics[0].partitions[..] else { panic!("{described:?}") };
+    let producer = &known.active_producers[0];
+    assert_eq!((producer.producer_id.0, producer.producer_epoch, producer.current_txn_start_offset), (PRODUCER, 3, 0));
+    assert_eq!(unknown.error_code, ErrorCode::UnknownTopicOrPartition.code());
+
+    let topic = WritableTxnMarkerTopic::default().with_name(topic_name("t")).with_partition_indexes(vec![1, 0]);
+    let abort = WritableTxnMarker::default().with_producer_id(PRODUCER.into()).with_producer_epoch(3);
+    let request = WriteTxnMarkersRequest::default().with_markers(vec![abort.with_topics(vec![topic])]);
+    scene.world.send(scene.connection, 1, 1, &request);
+    let call = scene.world.answer_routed(ErrorCode::NotEnoughReplicas.into());
+    let RoutedCall::WriteMarker { partition: 0, marker, .. } = call else { panic!("{call:?}") };
+    assert_eq!((marker.producer.epoch, marker.outcome, marker.decided_at), (3, TransactionOutcome::Abort, None));
+    let (_, response) = scene.world.receive::<WriteTxnMarkersRequest>(scene.connection, 1).expect("a response");
+    let errors = response.markers[0].topics[0].partitions.iter().map(|one| ErrorCode::from_code(one.error_code));
+    assert_eq!(errors.collect::<Vec<_>>(), [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotEnoughReplicas]);
+}
+
+#[test]
+fn no_transaction_begins_before_the_upgrade_is_finalized() {
+    let mut world = World::new(1);
+    let partition = TopicPartition::new(world.topic("t", 1, &[]), 0);
+    let mut scene = Scene { connection: world.connect(), world, partition, version: 9 };
+    scene.send(0, 0);
+    assert_eq!((scene.produced(), scene.world.routed.len()), (Some((ErrorCode::InvalidTxnState, -1)), 0));
+}

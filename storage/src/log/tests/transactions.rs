@@ -1,0 +1,223 @@
+//! Transactions in one log: verification, fencing of markers, the last stable offset and the aborted transactions.
+
+mod walk;
+
+use millrace_types::{Marker, Producer, TransactionFlow, TransactionOutcome};
+
+use super::*;
+use crate::aborted::{AbortedList, AbortedTransaction};
+use crate::check::{Severity, check_log};
+use crate::disk::OverlayDisk;
+use crate::index::{decode_sidecar, encode_sidecar};
+use crate::producer_state::VerificationToken;
+use crate::segment::{read_whole, write_whole};
+use TransactionFlow::{V1, V2};
+use TransactionOutcome::{Abort, Commit};
+
+/// Settings with room for two or three batches in a segment.
+fn small() -> LogConfig {
+    LogConfig { segment_bytes: 250, ..config() }
+}
+
+fn token(log: &Log, flow: TransactionFlow) -> Option<VerificationToken> {
+    Some(VerificationToken { leader_epoch: 1, log_end: log.log_end(), flow })
+}
+
+/// Appends a transactional record of the producer `(id, epoch)`.
+fn write(
+    log: &mut Log,
+    (id, epoch): (i64, i16),
+    sequence: i32,
+    token: Option<VerificationToken>,
+) -> Result<Offset, ErrorCode> {
+    let batch = BatchBuilder::new(WALL, Codec::None).producer(id, epoch, sequence).transactional().push(None, None);
+    let limits = BatchLimits { allow_control: true, ..BatchLimits::default() };
+    let batch = ValidBatches::check(batch.build().expect("builds"), &limits, WALL).expect("valid");
+    log.append_verified(batch, token, 1, now(0))
+        .map(|appended| appended.base_offset)
+        .map_err(|error| error.error_code())
+}
+
+/// Appends a transactional record without a sequence, with a fresh token.
+fn verified(log: &mut Log, producer: (i64, i16)) -> Offset {
+    let token = token(log, V1);
+    write(log, producer, -1, token).expect("appends")
+}
+
+fn marker((id, epoch): (i64, i16), outcome: TransactionOutcome, decided_at: Offset) -> Marker {
+    Marker { producer: Producer { id, epoch }, outcome, flow: V1, coordinator_epoch: 1, decided_at: Some(decided_at) }
+}
+
+/// Appends a marker. Returns whether it was new.
+fn end(log: &mut Log, marker: Marker) -> Result<bool, ErrorCode> {
+    log.append_marker(marker, 1, now(0)).map(|appended| !appended.duplicate).map_err(|error| error.error_code())
+}
+
+/// Flushes the log, and writes the sidecars and snapshots of its sealed segments.
+fn finish(log: &mut Log) {
+    if log.unflushed_records() > 0 {
+        flush(log);
+    }
+    while let Some(job) = log.prepare() {
+        log.prepared(job.run());
+    }
+}
+
+/// Stops the log cleanly and opens it again.
+fn restart(disk: &SimDisk, mut log: Log) -> Log {
+    finish(&mut log);
+    log.clean_stop().into_iter().for_each(crate::flusher::StorageJob::run);
+    let known = Known { flushed: Some(log.log_end()), clean: true, ..Known::default() };
+    open_known(disk, small(), &known).0
+}
+
+fn a_batch_behind_its_marker_is_refused() {
+    let mut log = open_log(&sim(), small());
+    assert_eq!(write(&mut log, (7, 0), 0, None), Err(ErrorCode::NotEnoughReplicas));
+    let early = token(&log, V1);
+    assert_eq!(end(&mut log, marker((7, 0), Abort, 1)), Ok(true));
+    assert_eq!(write(&mut log, (7, 0), 0, early), Err(ErrorCode::NotEnoughReplicas));
+    assert_eq!(write(&mut log, (8, 0), 0, early), Ok(1), "the marker of another producer voids nothing");
+    assert_eq!(write(&mut log, (8, 0), 1, None), Ok(2), "an open transaction needs no token");
+    let of_another_leader = token(&log, V1).map(|token| VerificationToken { leader_epoch: 0, ..token });
+    assert_eq!(write(&mut log, (7, 0), 0, of_another_leader), Err(ErrorCode::NotEnoughReplicas));
+}
+
+fn a_late_marker_does_not_end_the_next_transaction() {
+    let disk = sim();
+    let mut log = open_log(&disk, small());
+    verified(&mut log, (7, 0));
+    let late = marker((7, 0), Abort, 10);
+    assert_eq!(end(&mut log, late), Ok(true));
+    verified(&mut log, (7, 0));
+    assert_eq!(end(&mut log, late), Ok(false));
+    let mut log = restart(&disk, log);
+    assert_eq!(end(&mut log, late), Ok(false), "the snapshot knows the marker");
+    assert_eq!(log.view().open_transaction(7).map(|open| open.first_offset), Some(2));
+    assert_eq!(end(&mut log, marker((7, 0), Commit, 11)), Ok(true));
+}
+
+fn a_former_coordinator_is_fenced() {
+    let mut log = open_log(&sim(), small());
+    assert_eq!(end(&mut log, Marker { coordinator_epoch: 2, ..marker((7, 1), Commit, 10) }), Ok(true));
+    verified(&mut log, (7, 1));
+    assert_eq!(end(&mut log, marker((7, 1), Commit, 10)), Err(ErrorCode::TransactionCoordinatorFenced));
+    let by_operator = |epoch| Marker { coordinator_epoch: 99, decided_at: None, ..marker((7, epoch), Abort, 0) };
+    assert_eq!(end(&mut log, by_operator(0)), Err(ErrorCode::InvalidProducerEpoch));
+    assert_eq!(end(&mut log, by_operator(1)), Ok(true));
+    assert_eq!(end(&mut log, Marker { coordinator_epoch: 2, ..marker((7, 1), Abort, 11) }), Ok(true));
+}
+
+fn with_kip_890_a_marker_needs_a_higher_epoch() {
+    let mut log = open_log(&sim(), small());
+    let fresh = token(&log, V2);
+    assert_eq!(write(&mut log, (7, 0), 1, fresh), Err(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(write(&mut log, (7, 0), 0, fresh), Ok(0));
+    let commit = Marker { flow: V2, ..marker((7, 1), Commit, 10) };
+    assert_eq!(end(&mut log, commit), Ok(true));
+    let of_next_coordinator = Marker { coordinator_epoch: 2, ..commit };
+    assert_eq!(end(&mut log, of_next_coordinator), Ok(false));
+    let fresh = token(&log, V2);
+    assert_eq!(write(&mut log, (7, 0), 1, fresh), Err(ErrorCode::InvalidProducerEpoch));
+    assert_eq!(write(&mut log, (7, 1), 0, fresh), Ok(2));
+    assert_eq!(end(&mut log, of_next_coordinator), Err(ErrorCode::InvalidProducerEpoch));
+}
+
+#[test]
+fn late_batches_and_markers_are_fenced() {
+    let stories: [(Mutation, fn()); 4] = [
+        (Mutation::NoVerificationToken, a_batch_behind_its_marker_is_refused),
+        (Mutation::TakeMarkerTwice, a_late_marker_does_not_end_the_next_transaction),
+        (Mutation::TakeMarkerOfFormerCoordinator, a_former_coordinator_is_fenced),
+        (Mutation::TakeMarkerOfSameEpoch, with_kip_890_a_marker_needs_a_higher_epoch),
+    ];
+    stories.iter().for_each(|(_, story)| story());
+    assert_noticed("late_batches_and_markers_are_fenced", &stories);
+}
+
+#[test]
+fn a_new_epoch_does_not_join_a_hanging_transaction() {
+    let mut log = open_log(&sim(), small());
+    verified(&mut log, (7, 0));
+    let fresh = token(&log, V1);
+    assert_eq!(write(&mut log, (7, 1), 0, fresh), Err(ErrorCode::InvalidTxnState));
+}
+
+#[test]
+fn open_transactions_are_limited_and_never_evicted() {
+    let mut log = open_log(&sim(), LogConfig { max_producers: 2, ..small() });
+    verified(&mut log, (1, 0));
+    let early = token(&log, V1);
+    for id in 10..20 {
+        assert_eq!(end(&mut log, marker((id, 0), Abort, 1)), Ok(true));
+    }
+    assert_eq!(write(&mut log, (10, 0), 0, early), Err(ErrorCode::NotEnoughReplicas), "its marker was evicted");
+    verified(&mut log, (2, 0));
+    let fresh = token(&log, V1);
+    assert_eq!(write(&mut log, (3, 0), 0, fresh), Err(ErrorCode::NotEnoughReplicas));
+    assert_eq!(log.producers().map(|producer| producer.producer_id).collect::<Vec<_>>(), [1, 2, 18, 19]);
+}
+
+#[test]
+fn the_last_stable_offset_follows_the_log_start_past_an_open_transaction() {
+    let mut log = open_log(&sim(), small());
+    for _ in 0..8 {
+        verified(&mut log, (7, 0));
+    }
+    let view = log.view();
+    view.set_high_watermark(8);
+    log.raise_start(5, now(0).instant);
+    assert_eq!(view.last_stable_offset(), 5);
+    assert_eq!(end(&mut log, marker((7, 0), Abort, 1)), Ok(true));
+    view.set_high_watermark(9);
+    let (_, aborted) = view.read_committed((5, view.last_stable_offset()), 1, true).expect("reads");
+    assert_eq!(aborted, [AbortedTransaction { producer_id: 7, first_offset: 0, marker_offset: 8 }]);
+}
+
+#[test]
+fn a_marker_can_have_the_greatest_timestamp() {
+    let mut log = open_log(&sim(), small());
+    verified(&mut log, (7, 0));
+    log.append_marker(marker((7, 0), Commit, 1), 1, now(5)).expect("appends");
+    let found = log.view().max_timestamp(2).expect("searches");
+    assert!(matches!(found, crate::view::ByTime::Found(Some((_, 1, _)))), "{found:?}");
+}
+
+#[test]
+fn a_corrupt_marker_is_noticed_after_a_clean_stop() {
+    let disk = sim();
+    let mut log = open_log(&disk, small());
+    verified(&mut log, (7, 0));
+    let outcome_at = log.size_bytes() + 69;
+    assert_eq!(end(&mut log, marker((7, 0), Abort, 1)), Ok(true));
+    finish(&mut log);
+    disk.flip_bit(&Path::new(DIR).join("00000000000000000000.log"), outcome_at, 0).expect("flips");
+    let (_, recovery) = open_known(&disk, small(), &Known { flushed: Some(2), clean: true, ..Known::default() });
+    assert_eq!(recovery.corruption.map(|corruption| corruption.offset), Some(1));
+}
+
+#[test]
+fn the_check_reports_a_sidecar_with_wrong_aborted_transactions() {
+    let sim = sim();
+    let mut log = open_log(&sim, small());
+    for decided_at in 0..3 {
+        verified(&mut log, (7, 0));
+        assert_eq!(end(&mut log, marker((7, 0), Abort, decided_at)), Ok(true));
+    }
+    finish(&mut log);
+    let (disk, dir, name): (Arc<dyn Disk>, _, _) = (Arc::new(sim), Path::new(DIR), "00000000000000000000.index");
+    let findings = || {
+        let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(disk.clone()));
+        let known = Known { flushed: Some(6), clean: true, ..Known::default() };
+        check_log(&overlay, dir, log.partition(), &small(), &known, now(0)).expect("checks").findings
+    };
+    assert_eq!(findings(), []);
+    let (mut summary, index) = decode_sidecar(&read_whole(&disk, &dir.join(name)).expect("reads")).expect("decodes");
+    let of_another = AbortedTransaction { producer_id: 8, first_offset: 0, marker_offset: 1 };
+    for (aborted, what) in [(AbortedList::default(), "lacks"), ([of_another].into_iter().collect(), "no such")] {
+        summary.aborted = aborted;
+        write_whole(&disk, dir, name, &encode_sidecar(&summary, &index)).expect("writes");
+        let [finding] = &findings()[..] else { panic!("one finding") };
+        assert!(finding.severity == Severity::Corruption && finding.what.contains(what), "{finding:?}");
+    }
+}

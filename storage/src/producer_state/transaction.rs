@@ -1,0 +1,141 @@
+//! The rules by which a partition's leader accepts transactional batches and markers.
+
+use millrace_mutation::mutation;
+use millrace_protocol::BatchHeader;
+use millrace_types::{LeaderEpoch, Marker, Offset, Producer, ProducerId, TransactionFlow};
+
+use super::ProducerState;
+use super::entry::Entry;
+use crate::aborted::AbortedTransaction;
+use crate::error::AppendError;
+
+/// A transaction that has records in a log, but no marker yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OpenTransaction {
+    /// The producer, with the epoch of the transaction's first batch.
+    pub producer: Producer,
+    /// The offset of the transaction's first record.
+    pub first_offset: Offset,
+}
+
+/// The position of a log at the moment before its leader asks a coordinator whether a transaction is ongoing.
+///
+/// The coordinator may end the transaction right after it has answered. A batch that is appended behind the marker
+/// would begin a transaction that nobody ends. So the token is void once the producer has a marker at or after
+/// `log_end` (transactions T8).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct VerificationToken {
+    /// The leader epoch. In a later epoch the log may have been truncated below `log_end`, so the token is void then.
+    pub leader_epoch: LeaderEpoch,
+    /// The log end offset.
+    pub log_end: Offset,
+    /// The protocol version of the producer's request.
+    pub flow: TransactionFlow,
+}
+
+/// The effect of a batch on its producer's transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Transition {
+    Began(OpenTransaction),
+    Committed,
+    Aborted(AbortedTransaction),
+}
+
+/// The decision about a marker that is not refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MarkerCheck {
+    /// This marker is to be appended.
+    Due(Marker),
+    /// The log has the marker already, at or below this offset.
+    Written(Offset),
+}
+
+impl ProducerState {
+    /// Checks that a transactional batch continues an open transaction, or may begin one with `token`. At most
+    /// `max_open` transactions may be open.
+    pub(super) fn check_transactional(
+        &self,
+        header: &BatchHeader,
+        token: Option<VerificationToken>,
+        max_open: usize,
+    ) -> Result<(), AppendError> {
+        let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+        let entry = self.entries.get(&producer_id);
+        match entry.filter(|entry| entry.transaction_start.is_some()) {
+            Some(open) if open.epoch == epoch => return Ok(()),
+            // The transaction of an earlier epoch has lost its marker. If this batch joined it, the next commit would
+            // also commit records that may have been aborted.
+            Some(_) if token.is_some() => return Err(AppendError::InvalidTransactionState(producer_id)),
+            _ => {}
+        }
+        if !self.is_verified(producer_id, token) {
+            return Err(AppendError::Unverified(producer_id));
+        }
+        // With KIP-890 every transaction has a new epoch, so its first batch has sequence 0. Another sequence means
+        // that an earlier batch was refused and will be sent again.
+        if entry.is_none() && header.base_sequence > 0 && token.is_some_and(|token| token.flow == TransactionFlow::V2) {
+            let sequence = header.base_sequence;
+            return Err(AppendError::OutOfOrderSequence { producer_id, epoch, sequence, expected: 0 });
+        }
+        if self.entries.len() - self.by_activity.len() >= max_open.max(1) {
+            return Err(AppendError::TooManyTransactions(max_open));
+        }
+        Ok(())
+    }
+
+    /// Whether there is a token, and the log has got no batch of the producer since the token was taken. A producer
+    /// that was forgotten in the meantime may have had one.
+    #[mutation(NoVerificationToken => true)]
+    pub(crate) fn is_verified(&self, producer: ProducerId, token: Option<VerificationToken>) -> bool {
+        let last_offset = self.entries.get(&producer).map(|entry| entry.last_offset).or(self.last_forgotten);
+        token.is_some_and(|token| last_offset.is_none_or(|last_offset| last_offset < token.log_end))
+    }
+
+    /// Decides whether `marker` is appended. A late marker must not end the producer's next transaction, and a retry of
+    /// a marker must succeed (transactions T4).
+    ///
+    /// # Errors
+    /// The marker comes from a former coordinator, or has a former epoch of the producer.
+    pub(crate) fn check_marker(&self, marker: Marker) -> Result<MarkerCheck, AppendError> {
+        let Producer { id: producer_id, epoch } = marker.producer;
+        let unknown = Entry::default();
+        let entry = self.entries.get(&producer_id).unwrap_or(&unknown);
+        if is_of_former_coordinator(entry, &marker) {
+            let (epoch, current) = (marker.coordinator_epoch, entry.coordinator_epoch);
+            return Err(AppendError::CoordinatorFenced { producer_id, epoch, current });
+        }
+        let keeps_epoch = ends_earlier_epoch(entry, &marker);
+        if is_repeated(entry, &marker) || (keeps_epoch && entry.transaction_start.is_none()) {
+            return Ok(MarkerCheck::Written(entry.last_offset));
+        }
+        if epoch < entry.epoch || keeps_epoch {
+            return Err(AppendError::InvalidProducerEpoch { producer_id, epoch, current: entry.epoch });
+        }
+        // An operator's tool may name any coordinator epoch. Storing a high one would fence the real coordinator.
+        let coordinator_epoch =
+            if marker.decided_at.is_some() { marker.coordinator_epoch } else { entry.coordinator_epoch };
+        Ok(MarkerCheck::Due(Marker { coordinator_epoch: coordinator_epoch.max(0), ..marker }))
+    }
+}
+
+/// Whether a later coordinator has already written a marker of this producer.
+#[mutation(TakeMarkerOfFormerCoordinator => false)]
+fn is_of_former_coordinator(entry: &Entry, marker: &Marker) -> bool {
+    marker.coordinator_epoch < entry.coordinator_epoch
+}
+
+/// Whether the same coordinator has already written this marker or a later one. The first marker of a new coordinator
+/// is never late, because the producer cannot begin its next transaction before that marker is written.
+#[mutation(TakeMarkerTwice => false)]
+fn is_repeated(entry: &Entry, marker: &Marker) -> bool {
+    marker.coordinator_epoch == entry.coordinator_epoch
+        && marker.decided_at.is_some()
+        && marker.decided_at <= entry.decided_at
+}
+
+/// Whether the marker belongs to a transaction from before the producer's current epoch. With KIP-890, a marker has the
+/// epoch after that of its transaction.
+#[mutation(TakeMarkerOfSameEpoch => false)]
+fn ends_earlier_epoch(entry: &Entry, marker: &Marker) -> bool {
+    marker.flow == TransactionFlow::V2 && marker.producer.epoch == entry.epoch
+}

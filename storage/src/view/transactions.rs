@@ -1,0 +1,86 @@
+//! A reader's view of transactions: the last stable offset, open transactions, and aborted ones.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+use millrace_types::{Offset, ProducerId};
+
+use super::{LogView, ReadError, Segments, Slice};
+use crate::aborted::AbortedTransaction;
+use crate::producer_state::OpenTransaction;
+
+/// How often a read is tried while the list of segments keeps changing. After that it returns no records.
+const MAX_READS: usize = 4;
+
+impl LogView {
+    /// The end of the records that a `read_committed` consumer may read. It is the high watermark, or the first offset
+    /// of the oldest transaction without a committed marker. It is never below the log start offset.
+    #[must_use]
+    pub fn last_stable_offset(&self) -> Offset {
+        // The high watermark is read first. In the other order, it could pass a transaction that began in between.
+        let high_watermark = self.high_watermark();
+        self.published.unstable.first_offset().max(self.log_start()).min(high_watermark)
+    }
+
+    /// The transaction of `producer` that has records in this log, but no marker yet.
+    #[must_use]
+    pub fn open_transaction(&self, producer: ProducerId) -> Option<OpenTransaction> {
+        self.published.unstable.open_of(producer)
+    }
+
+    /// All transactions that have records in this log but no marker yet, in the order of their producer ids.
+    #[must_use]
+    pub fn open_transactions(&self) -> Vec<OpenTransaction> {
+        self.published.unstable.all_open()
+    }
+
+    /// The aborted transactions that have records or their marker in `offsets`, in the order of their markers. The list
+    /// is complete for offsets below the last stable offset.
+    #[must_use]
+    pub fn aborted_transactions(&self, offsets: Range<Offset>) -> Vec<AbortedTransaction> {
+        aborted_in(&self.published.segments.load(), offsets)
+    }
+
+    /// As [`LogView::read_records`], and also returns the aborted transactions among the batches that were read. `upto` must
+    /// not be above the last stable offset.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn read_committed(
+        &self,
+        (from, upto): (Offset, Offset),
+        max_bytes: usize,
+        at_least_one: bool,
+    ) -> Result<(Slice, Vec<AbortedTransaction>), ReadError> {
+        for _ in 0..MAX_READS {
+            let segments = self.published.segments.load();
+            let slice = self.read_records(from, upto, max_bytes, at_least_one)?;
+            if slice.bytes.is_empty() {
+                return Ok((slice, Vec::new()));
+            }
+            let aborted = aborted_in(&segments, slice.first..slice.next);
+            // Compaction replaces segments and their lists. Batches from before that change must not be sent with a
+            // list from after it (transactions T11).
+            if Arc::ptr_eq(&segments, &self.published.segments.load()) {
+                return Ok((slice, aborted));
+            }
+        }
+        Ok((Slice { first: from, next: from, ..Slice::default() }, Vec::new()))
+    }
+}
+
+fn aborted_in(segments: &Segments, offsets: Range<Offset>) -> Vec<AbortedTransaction> {
+    let first = segments.partition_point(|segment| segment.base() <= offsets.start).saturating_sub(1);
+    let mut aborted = Vec::new();
+    for segment in segments.iter().skip(first).take(segments_with_markers(segments)) {
+        aborted.extend(segment.content().read().aborted().overlapping(offsets.clone()));
+    }
+    aborted
+}
+
+/// How many segments are searched for the abort markers of a read. A marker can lie in any later segment.
+#[mutation(AbortedOfOneSegment => 1)]
+fn segments_with_markers(segments: &Segments) -> usize {
+    segments.len()
+}

@@ -1,0 +1,132 @@
+//! The transactions that hold back the last stable offset: open ones, and ended ones whose marker is not committed.
+//!
+//! An election can truncate a marker above the high watermark, which opens its transaction again. So a transaction is
+//! stable only once the high watermark has passed its marker (transactions T10).
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use millrace_mutation::mutation;
+use millrace_types::{Offset, ProducerId};
+use parking_lot::RwLock;
+
+use crate::producer_state::OpenTransaction;
+
+/// A transaction whose marker is in the log, but not below the high watermark.
+#[derive(Debug, Clone, Copy)]
+struct Ended {
+    first_offset: Offset,
+    marker_offset: Offset,
+}
+
+#[derive(Debug, Default)]
+struct Transactions {
+    open: BTreeMap<ProducerId, OpenTransaction>,
+    /// The first offsets of the transactions in `open`.
+    first_offsets: BTreeSet<Offset>,
+    /// Sorted by both offsets. A transaction is left out if another one began earlier and ended later, because that one
+    /// holds back the last stable offset for longer.
+    ended: VecDeque<Ended>,
+}
+
+/// The unstable transactions of a log. The log's owner changes them, and any thread reads them.
+#[derive(Debug)]
+pub(crate) struct Unstable {
+    transactions: RwLock<Transactions>,
+    /// The lowest first offset of an unstable transaction, `i64::MAX` if there is none.
+    first_offset: AtomicI64,
+    /// The lowest marker offset in `ended`, `i64::MAX` if there is none. A log without transactions takes no lock
+    /// because of it.
+    next_marker: AtomicI64,
+}
+
+impl Default for Unstable {
+    fn default() -> Self {
+        let none = || AtomicI64::new(Offset::MAX);
+        Self { transactions: RwLock::default(), first_offset: none(), next_marker: none() }
+    }
+}
+
+impl Unstable {
+    pub(crate) fn first_offset(&self) -> Offset {
+        self.first_offset.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn open_of(&self, producer: ProducerId) -> Option<OpenTransaction> {
+        self.transactions.read().open.get(&producer).copied()
+    }
+
+    pub(crate) fn all_open(&self) -> Vec<OpenTransaction> {
+        self.transactions.read().open.values().copied().collect()
+    }
+
+    /// Adds a transaction whose first batch was appended.
+    pub(crate) fn begin(&self, transaction: OpenTransaction) {
+        self.change(|all| all.begin(transaction));
+    }
+
+    /// Notes that the marker of `producer` was appended at `marker_offset`.
+    pub(crate) fn end(&self, producer: ProducerId, marker_offset: Offset) {
+        self.change(|all| {
+            if let Some(OpenTransaction { first_offset, .. }) = all.open.remove(&producer) {
+                all.first_offsets.remove(&first_offset);
+                all.await_commit(Ended { first_offset, marker_offset });
+            }
+        });
+    }
+
+    /// Keeps all records from `start` on unstable until the high watermark has passed `last_marker`.
+    ///
+    /// A log that was just opened needs this. Its producer snapshot does not tell where the ended transactions began,
+    /// and their markers may not be committed.
+    pub(crate) fn hold(&self, start: Offset, last_marker: Offset) {
+        self.change(|all| all.await_commit(Ended { first_offset: start, marker_offset: last_marker }));
+    }
+
+    /// Drops the ended transactions whose markers are below `high_watermark`.
+    pub(crate) fn commit(&self, high_watermark: Offset) {
+        if self.next_marker.load(Ordering::Acquire) < high_watermark {
+            self.change(|all| {
+                let committed = all.ended.partition_point(|ended| ended.marker_offset < high_watermark);
+                all.ended.drain(..committed);
+            });
+        }
+    }
+
+    /// Replaces the open transactions after the log was opened or truncated. `end` is the log end offset.
+    pub(crate) fn restore(&self, open: impl Iterator<Item = OpenTransaction>, end: Offset) {
+        self.change(|all| {
+            all.open.clear();
+            all.first_offsets.clear();
+            open.for_each(|transaction| all.begin(transaction));
+            // An entry with a truncated marker may stand for other transactions whose markers remain, so it is kept
+            // until the whole remaining log is committed.
+            all.ended.retain(|ended| ended.first_offset < end);
+            all.ended.iter_mut().for_each(|ended| ended.marker_offset = ended.marker_offset.min(end - 1));
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Transactions)) {
+        let mut all = self.transactions.write();
+        change(&mut all);
+        let oldest = all.ended.front();
+        let first = all.first_offsets.first().copied().into_iter().chain(oldest.map(|ended| ended.first_offset)).min();
+        self.first_offset.store(first.unwrap_or(Offset::MAX), Ordering::Release);
+        self.next_marker.store(oldest.map_or(Offset::MAX, |ended| ended.marker_offset), Ordering::Release);
+    }
+}
+
+impl Transactions {
+    fn begin(&mut self, transaction: OpenTransaction) {
+        self.first_offsets.insert(transaction.first_offset);
+        self.open.insert(transaction.producer.id, transaction);
+    }
+
+    /// Keeps an ended transaction unstable until its marker is committed.
+    #[mutation(StableAtAppendedMarker)]
+    fn await_commit(&mut self, ended: Ended) {
+        let earlier = self.ended.partition_point(|other| other.first_offset < ended.first_offset);
+        self.ended.truncate(earlier);
+        self.ended.push_back(ended);
+    }
+}
