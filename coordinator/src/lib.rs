@@ -1,4 +1,4 @@
-//! Classic consumer groups as a deterministic state machine: a request in, records and responses out.
+//! Consumer groups as a deterministic state machine: a request in, records and responses out.
 //!
 //! One [`GroupShard`] holds the groups of one partition of `__consumer_offsets`. It has no clock, thread, socket or
 //! random source; its caller, the *host*, does all I/O. A request yields an [`Outcome`]: records to append, and
@@ -18,11 +18,14 @@
 
 #![forbid(unsafe_code)]
 
+mod catalog;
 mod config;
+mod consumer;
 mod group;
 mod member_id;
 pub mod mutation;
 mod outcome;
+mod pattern;
 pub mod record;
 mod request;
 mod response;
@@ -30,16 +33,19 @@ mod shard;
 mod state;
 mod timers;
 pub mod transaction;
+mod work;
 
-pub use config::GroupConfig;
+pub use catalog::Catalog;
+pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration};
 pub use outcome::{Outcome, Record, TransactionalWrite, Written};
+pub use pattern::Pattern;
 pub use request::{
-    CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, DeleteOffsets, FetchOffsets, GroupRequest, Heartbeat, JoinGroup,
+    CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, GroupRequest, Heartbeat, JoinGroup,
     JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions, Verified,
 };
 pub use response::{
-    CommittedTopic, DescribedGroup, DescribedMember, FetchedOffset, FetchedOffsets, FetchedTopic, GroupResponse,
+    AssignedTopic, CommittedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, Refusal, DescribedGroup, DescribedMember, FetchedOffset, FetchedOffsets, FetchedTopic, GroupResponse,
     JoinedGroup, JoinedMember, LeftGroup, LeftMember, ListedGroup, SyncedGroup,
 };
 pub use shard::{CheckpointCursor, GroupShard, ReplayError};
-pub use state::GroupState;
+pub use state::{ConsumerState, GroupState, GroupType};

@@ -4,6 +4,16 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
+    /// Groups G3: a member gets a partition that another member has not given up yet.
+    GiveUnreleasedPartition,
+    /// Groups G4: a heartbeat that does not list the member's partitions counts as giving them up.
+    SilenceReleasesPartitions,
+    /// Groups G4: a member that has missed the response with its new epoch is fenced.
+    FenceAfterLostResponse,
+    /// Groups G5: a member may commit with an old epoch for a partition that it has lost since.
+    CommitByFormerOwner,
+    /// Groups G7: a second process takes over the instance id of a static member that has not left.
+    ReplaceLiveStaticMember,
     /// Transactions T13: an offset of a transaction overwrites a plain commit whose record comes later in the log.
     StagedOffsetWinsByMarker,
     /// Transactions T13: a marker also ends the offsets that were queued behind it.
@@ -12,6 +22,20 @@ pub enum Mutation {
     ApplyRepeatedMarker,
     /// Transactions T13: expiry and deletion remove an offset that an open transaction is about to commit.
     DeleteStagedOffset,
+    /// Transactions T2: markers are sent before the record that decides the outcome is committed.
+    MarkersBeforeDecision,
+    /// Transactions T2: a transaction is complete as soon as its first marker is committed.
+    CompleteBeforeMarkers,
+    /// Transactions T3: a marker that has failed is not sent again.
+    GiveUpMarkers,
+    /// Transactions T5: the coordinator aborts a transaction without raising the producer's epoch.
+    AbortWithoutFencing,
+    /// Transactions T7: a client gets the highest epoch, which leaves none to fence it with.
+    HandOutHighestEpoch,
+    /// Transactions T9: a delayed request is served although its producer has used a newer connection since.
+    ServeOlderConnections,
+    /// Transactions T14: each new coordinator gives an open transaction its whole timeout again.
+    RestartTimeoutAtLoad,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -6,9 +6,9 @@ pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// The internal topic that stores the state of transactions.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
-/// The topics in which Kafka keeps transactions and share groups. Millrace stores nothing in them. They still count as
-/// internal, because clients omit them from topic lists and pattern subscriptions.
-const OTHERS_INTERNAL: [&str; 2] = ["__transaction_state", "__share_group_state"];
+/// The topic in which Kafka keeps share groups. Millrace stores nothing in it. It still counts as internal, because
+/// clients omit it from topic lists and pattern subscriptions.
+const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// The name of Kafka's KRaft metadata topic. Millrace has no such topic, but reserves the name so that clients do not
 /// mistake a user's topic for it.
@@ -20,14 +20,14 @@ const MAX_NAME_LENGTH: usize = 249;
 /// Whether clients treat the topic as internal: they do not write to it or delete its records.
 #[must_use]
 pub fn is_internal(name: &str) -> bool {
-    holds_state(name) || OTHERS_INTERNAL.contains(&name)
+    holds_state(name) || name == SHARE_GROUP_STATE
 }
 
 /// Whether the cluster keeps its own state in the topic. Such a topic cannot be deleted, and is created with special
 /// configuration defaults.
 #[must_use]
 pub(crate) fn holds_state(name: &str) -> bool {
-    name == CONSUMER_OFFSETS
+    name == CONSUMER_OFFSETS || name == TRANSACTION_STATE
 }
 
 /// Whether the name is valid but reserved, so that no topic may have it.

@@ -1,8 +1,8 @@
 //! The state that all client connections of one broker share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use millrace_cluster::Directory;
 use millrace_types::Now;
@@ -13,7 +13,7 @@ use crate::producer_ids::ProducerIds;
 use crate::responses::Responses;
 use crate::settings::Settings;
 
-/// The minimum interval, in milliseconds, between warnings that `__consumer_offsets` cannot be created.
+/// The minimum interval, in milliseconds, between warnings that an internal topic cannot be created.
 const WARNING_INTERVAL_MS: i64 = 60_000;
 
 /// The state that all client connections of one broker share. Each connection gets a reference when it is created.
@@ -31,8 +31,10 @@ pub struct FrontState {
     pub(crate) responses: Responses,
     /// The process's log levels.
     pub loggers: Loggers,
-    /// The time of the last warning of [`FrontState::warn_of_offsets`], in milliseconds since the Unix epoch.
+    /// The time of the last warning of [`FrontState::warn_of_internal_topic`], in milliseconds since the Unix epoch.
     warned: AtomicI64,
+    /// The number of client connections since the start.
+    connections: AtomicU64,
 }
 
 impl FrontState {
@@ -42,7 +44,16 @@ impl FrontState {
         let fetch_sessions = FetchSessions::new(settings.max_incremental_fetch_session_cache_slots, seed);
         let producer_ids = ProducerIds::new(settings.broker_id);
         let (responses, warned) = (Responses::default(), AtomicI64::new(i64::MIN));
-        Self { directory, settings, fetch_sessions, producer_ids, responses, loggers: Loggers::default(), warned }
+        Self {
+            directory,
+            settings,
+            fetch_sessions,
+            producer_ids,
+            responses,
+            loggers: Loggers::default(),
+            warned,
+            connections: AtomicU64::new(0),
+        }
     }
 
     /// Drops cached responses that no request has used since the last call. The host calls it every few seconds.
@@ -50,16 +61,18 @@ impl FrontState {
         self.responses.sweep();
     }
 
-    /// Warns, at most once a minute, that `__consumer_offsets` cannot be created. Consumers just keep waiting for a
-    /// coordinator and report no error, so the operator needs this warning.
-    pub(crate) fn warn_of_offsets(&self, now: Now, why: &str) {
+    /// Counts a new connection, and returns the number of earlier ones.
+    pub(crate) fn count_connection(&self) -> u64 {
+        self.connections.fetch_add(1, Relaxed)
+    }
+
+    /// Warns, at most once a minute, that an internal topic cannot be created. Clients just keep waiting for a
+    /// coordinator and report no error, so the operator needs this warning. `key` sets the topic's replication factor.
+    pub(crate) fn warn_of_internal_topic(&self, now: Now, topic: &str, key: &str, why: &str) {
         let last = self.warned.load(Relaxed);
         let due = now.wall.saturating_sub(last) >= WARNING_INTERVAL_MS || now.wall < last;
         if due && self.warned.compare_exchange(last, now.wall, Relaxed, Relaxed).is_ok() {
-            tracing::warn!(
-                why,
-                "__consumer_offsets cannot be created, so no consumer group can be served; see offsets.topic.replication.factor"
-            );
+            tracing::warn!(why, "{topic} cannot be created, so its coordinators cannot serve clients; see {key}");
         }
     }
 }

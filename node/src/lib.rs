@@ -15,6 +15,7 @@ mod deadline;
 mod fetch_session;
 mod front_state;
 pub mod group;
+mod hanging;
 pub mod host;
 pub mod loggers;
 pub mod metadata_store;
@@ -25,6 +26,7 @@ mod settings;
 mod standing;
 #[cfg(test)]
 mod testing;
+pub mod transaction;
 pub mod wire;
 
 pub use api::BuildJob;

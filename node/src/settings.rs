@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, Migration};
 use millrace_metadata::Image;
 use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR};
 use millrace_types::{BrokerId, Incarnation};
@@ -56,8 +57,14 @@ pub struct Settings {
     pub leader_patience: Option<Duration>,
     /// Settings of the group coordinators.
     pub group: GroupSettings,
+    /// Settings of groups that use the consumer protocol (`group.consumer.*`).
+    pub consumer_group: ConsumerConfig,
     /// Settings of committed offsets.
     pub offsets: OffsetsSettings,
+    /// The longest timeout of a transaction (`transaction.max.timeout.ms`).
+    pub transaction_max_timeout: Duration,
+    /// How long an idle transactional id is kept (`transactional.id.expiration.ms`).
+    pub transactional_id_expiration: Duration,
     /// Limits that can change while the broker runs.
     pub limits: Limits,
     /// Total and free space of the disk that holds the data directory.
@@ -139,6 +146,26 @@ impl DiskSpace {
     }
 }
 
+fn consumer_config(config: &BrokerConfig) -> ConsumerConfig {
+    let millis = |key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
+    let assignor = |name: &str| [Assignor::Uniform, Assignor::Range].into_iter().find(|known| known.name() == name);
+    ConsumerConfig {
+        timing: ConsumerTiming {
+            session_timeout: millis("group.consumer.session.timeout.ms"),
+            heartbeat_interval: millis("group.consumer.heartbeat.interval.ms"),
+            assignment_interval: millis("group.consumer.assignment.interval.ms"),
+        },
+        max_size: usize::try_from(config.number("group.consumer.max.size")).unwrap_or(0),
+        assignors: config.value("group.consumer.assignors").unwrap_or_default().split(',').filter_map(assignor).collect(),
+        migration: match config.value("group.consumer.migration.policy").as_deref() {
+            Some("upgrade") => Migration::Upgrade,
+            Some("downgrade") => Migration::Downgrade,
+            Some("disabled") => Migration::Disabled,
+            _ => Migration::Bidirectional,
+        },
+    }
+}
+
 impl Settings {
     /// The settings of a broker whose process started with `config`.
     #[must_use]
@@ -179,12 +206,15 @@ impl Settings {
                 initial_rebalance_delay: millis("group.initial.rebalance.delay.ms"),
                 max_size: size("group.max.size"),
             },
+            consumer_group: consumer_config(config),
             offsets: OffsetsSettings {
                 retention: millis("offsets.retention.minutes") * 60_000,
                 retention_check_interval: millis("offsets.retention.check.interval.ms"),
                 metadata_max_bytes: size("offset.metadata.max.bytes"),
                 commit_timeout: millis("offsets.commit.timeout.ms"),
             },
+            transaction_max_timeout: millis("transaction.max.timeout.ms"),
+            transactional_id_expiration: millis("transactional.id.expiration.ms"),
             limits: Limits {
                 max_connections: limit("max.connections"),
                 max_connections_per_ip: limit("max.connections.per.ip"),

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use millrace_node::coordinator::CoordinatorEvent;
 use millrace_node::group::GroupCoordinatorStats;
 use millrace_node::host::{HostedCoordinator, Message, Undeliverable};
+use millrace_node::transaction::TransactionCoordinatorStats;
 use millrace_types::Now;
 
 use super::arbiter::Local;
@@ -17,17 +18,24 @@ use crate::metrics::{Meters, figure};
 pub(super) fn start(local: &Rc<Local>, hosted: HostedCoordinator) {
     let mail = Rc::new(Mail::new(local.timers.slot(), || CoordinatorEvent::Timer));
     local.coordinators.borrow_mut().insert(hosted.id(), Rc::clone(&mail));
-    turn::start(CoordinatorActor { hosted, reported: GroupCoordinatorStats::default() }, mail, local);
+    let (reported, transactions) = (GroupCoordinatorStats::default(), TransactionCoordinatorStats::default());
+    turn::start(CoordinatorActor { hosted, reported, transactions }, mail, local);
 }
 
 struct CoordinatorActor {
     hosted: HostedCoordinator,
     /// This coordinator's current contribution to the group gauges, which are sums over all coordinators.
     reported: GroupCoordinatorStats,
+    /// Its contribution to the metrics of transactions.
+    transactions: TransactionCoordinatorStats,
 }
 
 impl CoordinatorActor {
     fn report(&mut self, meters: &Meters) {
+        let transactions = self.hosted.transaction_stats();
+        if transactions != self.transactions {
+            meters.transactions.report(&std::mem::replace(&mut self.transactions, transactions), &transactions);
+        }
         let stats = self.hosted.group_stats();
         if stats == self.reported {
             return;

@@ -6,12 +6,17 @@
 //! ```text
 //! key 0, 1  group: string, topic: string, partition: int32           value: OffsetValue  versions 0 to 4
 //! key 2     group: string                                            value: GroupValue   versions 0 to 4
-//! key 3..   groups of KIP-848 and KIP-932                            skipped
+//! key 3..8, 16  groups of the consumer protocol (KIP-848)            see `consumer_key.rs`
+//! others    share groups and streams groups                          skipped
 //! ```
 //!
-//! This crate writes key types 1 and 2, and values of version 3. The exception is an offset with its own expiry time:
+//! Key types 1 and 2 are written with values of version 3. The exception is an offset with its own expiry time:
 //! it is written as version 1, the only version that has that field.
 
+mod assignment;
+mod consumer_key;
+mod consumer_value;
+mod embedded;
 mod group;
 mod key;
 mod offset;
@@ -21,14 +26,19 @@ mod subscription;
 mod tests;
 mod writer;
 
+pub(crate) use assignment::{CurrentValue, Held, Partitions, Progress, by_topic, decode_target, encode_target};
+pub(crate) use consumer_key::ConsumerKey;
+pub(crate) use consumer_value::{ClassicSettings, ConsumerMember, EpochValue, PatternValue, Subscription};
+pub(crate) use embedded::{ClassicSubscription, NamedPartitions, decode_assignment, encode_assignment, encode_subscription};
 pub use group::{GroupValue, MemberValue};
 pub use key::Key;
 pub(crate) use key::{group_key, offset_key};
 pub use offset::OffsetValue;
+pub(crate) use reader::Reader;
 pub use subscription::visit_topics;
-pub(crate) use writer::MAX_STRING_BYTES;
+pub(crate) use writer::{MAX_STRING_BYTES, Writer};
 
-/// Why bytes cannot be decoded as a record of `__consumer_offsets`.
+/// Why bytes cannot be decoded as a record of a coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FormatError {

@@ -128,6 +128,66 @@ pub const BROKER_KEYS: &[Key] = &[
     )
     .unit(Unit::Bytes),
     key(
+        "group.consumer.assignment.interval.ms",
+        int(0, 1_000),
+        "The shortest time between two assignments of a group with the consumer protocol.",
+    ).unit(Unit::Millis),
+    key(
+        "group.consumer.assignors",
+        Kind::List("uniform,range", Valid::OneOf(&["uniform", "range"])),
+        "The assignors that members with the consumer protocol may ask for. The first is the default.",
+    ),
+    key(
+        "group.consumer.heartbeat.interval.ms",
+        int(1, 5_000),
+        "The time between heartbeats in the consumer protocol. It is shorter during a rebalance.",
+    ).unit(Unit::Millis),
+    key(
+        "group.consumer.max.assignment.interval.ms",
+        int(0, 15_000),
+        "The highest consumer.assignment.interval.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.consumer.max.heartbeat.interval.ms",
+        int(1, 15_000),
+        "The highest consumer.heartbeat.interval.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.consumer.max.session.timeout.ms",
+        int(1, 60_000),
+        "The highest consumer.session.timeout.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.consumer.max.size",
+        int(1, INT),
+        "The most members of one group with the consumer protocol.",
+    ),
+    key(
+        "group.consumer.migration.policy",
+        Kind::Text(Some("bidirectional"), Valid::OneOf(&["bidirectional", "upgrade", "downgrade", "disabled"])),
+        "Whether a group with members may change from the classic to the consumer protocol (upgrade), and back.",
+    ),
+    key(
+        "group.consumer.min.assignment.interval.ms",
+        int(0, 0),
+        "The lowest consumer.assignment.interval.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.consumer.min.heartbeat.interval.ms",
+        int(1, 5_000),
+        "The lowest consumer.heartbeat.interval.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.consumer.min.session.timeout.ms",
+        int(1, 45_000),
+        "The lowest consumer.session.timeout.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.consumer.session.timeout.ms",
+        int(1, 45_000),
+        "The time without a heartbeat after which a member with the consumer protocol is removed.",
+    ).unit(Unit::Millis),
+    key(
         "group.initial.rebalance.delay.ms",
         int(0, 3_000),
         "How long the first rebalance of a group waits for more members.",
@@ -135,7 +195,7 @@ pub const BROKER_KEYS: &[Key] = &[
     .unit(Unit::Millis),
     key("group.max.session.timeout.ms", int(1, 1_800_000), "The longest session timeout that a group member may request.")
         .unit(Unit::Millis),
-    key("group.max.size", int(1, INT), "The most members of one group."),
+    key("group.max.size", int(1, INT), "The most members of one classic group."),
     key("group.min.session.timeout.ms", int(1, 6_000), "The shortest session timeout that a group member may request.")
         .unit(Unit::Millis),
     key(
@@ -156,6 +216,20 @@ pub const BROKER_KEYS: &[Key] = &[
         "The addresses on which the broker listens, as NAME://host:port. An empty host selects all interfaces, port 0 any free port. The default accepts connections from this machine only, since there is no authentication.",
     )
     .decided_at_start(),
+    key("log.cleaner.backoff.ms", long(0, 15_000), "Interval at which each compacted log checks whether a pass is due.")
+        .unit(Unit::Millis),
+    key(
+        "log.cleaner.dedupe.buffer.size",
+        long(1024, 134_217_728),
+        "Maximum memory for the keys of compaction, for all logs together. A key takes 30 bytes. A log with more new keys is compacted in several passes.",
+    )
+    .unit(Unit::Bytes),
+    key("log.cleaner.enable", Kind::Boolean(true), "Whether this broker compacts its logs. Without compaction, the internal topics grow without limit."),
+    key(
+        "log.cleaner.io.max.bytes.per.second",
+        Kind::Rate("268435456"),
+        "Maximum rate of the reads and writes of compaction, for all logs together.",
+    ),
     key("log.dir", Kind::Text(Some("millrace-data"), Valid::NotEmpty), "The broker's data directory.")
         .decided_at_start(),
     key(
@@ -297,6 +371,36 @@ pub const BROKER_KEYS: &[Key] = &[
     )
     .unit(Unit::Bytes),
     key("storage.flush.threads", int(1, 4), "Threads that flush logs to the disk."),
+    key("transaction.max.timeout.ms", int(1, 900_000), "The longest transaction timeout that a producer may ask for.")
+        .unit(Unit::Millis),
+    key(
+        "transaction.state.log.min.isr",
+        int(1, 2),
+        "The topic key min.insync.replicas of __transaction_state. Applies when the topic is created.",
+    ),
+    key(
+        "transaction.state.log.num.partitions",
+        int(1, 50),
+        "Partitions of __transaction_state. Applies when the topic is created.",
+    ),
+    key(
+        "transaction.state.log.replication.factor",
+        short(1, 3),
+        "Replicas of __transaction_state. Applies when the topic is created, which needs as many registered brokers. With \
+         a single broker the topic has one replica.",
+    ),
+    key(
+        "transaction.state.log.segment.bytes",
+        int(4096, 104_857_600),
+        "The topic key segment.bytes of __transaction_state. Applies when the topic is created.",
+    )
+    .unit(Unit::Bytes),
+    key(
+        "transactional.id.expiration.ms",
+        int(1, 604_800_000),
+        "How long a transactional id is kept after its last transaction.",
+    )
+    .unit(Unit::Millis),
     dynamic(
         "witness.placement",
         Kind::Text(Some("dedicated"), Valid::OneOf(&["dedicated", "any"])),

@@ -7,14 +7,14 @@ const CONTROLLER: &str = "there is no controller: the brokers decide together";
 const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `peer.listener`";
 const REPLICATION: &str =
     "replication uses its own protocol; replica.fetch.max.bytes and replica.lag.time.max.ms apply";
-const TRANSACTIONS: &str = "transactions are not served";
-const GROUPS: &str = "only classic consumer groups are served";
+const EXACT_TIMERS: &str = "each transactional id has its own timer, so no periodic check is needed";
+const GROUPS: &str = "classic groups and groups with the consumer protocol are always served, and no other kind";
 const QUOTAS: &str = "there are no quotas";
 const CLASSES: &str = "there is no Java here to load a class";
 const METRICS: &str = "metrics are at /metrics of `admin.listener`";
 const THREADS: &str = "num.network.threads and storage.flush.threads set the numbers of threads";
 const SECURITY: &str = "no listener speaks SSL or SASL";
-const COMPACTION: &str = "topics are not compacted";
+const COMPACTION: &str = "one log is compacted at a time, on the storage threads and with buffers of a fixed size";
 const CHECKPOINTS: &str = "the write-ahead log always has the offsets of Kafka's checkpoint files";
 const SOCKETS: &str = "the operating system chooses the sizes of sockets' buffers";
 const TIERED: &str = "there is no tiered storage";
@@ -25,7 +25,7 @@ const ONE_DIRECTORY: &str = "a broker has one data directory";
 
 /// Keys with the reason why they have no effect. An entry that ends in a dot is a prefix. The first match applies.
 const REASONS: &[(&str, &str)] = &[
-    ("add.partitions.to.txn.", TRANSACTIONS),
+    ("add.partitions.to.txn.", "a write waits at the coordinator until the previous transaction is complete"),
     ("advertised.host.name", REMOVED),
     ("advertised.port", REMOVED),
     ("allow.everyone.if.no.acl.found", "there are no access control lists: every client may do everything"),
@@ -107,8 +107,11 @@ const REASONS: &[(&str, &str)] = &[
     ("ssl.", SECURITY),
     ("super.users", "there are no access control lists: every client may do everything"),
     ("telemetry.max.bytes", "clients push no metrics to the broker"),
-    ("transaction.", TRANSACTIONS),
-    ("transactional.", TRANSACTIONS),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", EXACT_TIMERS),
+    ("transaction.partition.verification.enable", "every partition of a transaction is verified"),
+    ("transaction.remove.expired.transaction.cleanup.interval.ms", EXACT_TIMERS),
+    ("transaction.state.log.load.buffer.size", "a coordinator reads its log in slices of 1 MiB"),
+    ("transaction.two.phase.commit.enable", "transactions cannot take part in an external two-phase commit"),
     ("zookeeper.", ZOOKEEPER),
 ];
 

@@ -2,6 +2,7 @@
 
 use super::key::{after, list};
 use super::layers::Layers;
+use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use std::collections::BTreeMap;
 
 /// The settings of a topic.
@@ -11,6 +12,14 @@ pub struct TopicSettings {
     pub compact: bool,
     /// Whether old segments are deleted by time and size (`cleanup.policy` contains `delete`).
     pub delete: bool,
+    /// Milliseconds for which compaction keeps a tombstone or transaction marker after it has first reached it.
+    pub delete_retention_ms: i64,
+    /// Milliseconds for which a record is not compacted.
+    pub min_compaction_lag_ms: i64,
+    /// Milliseconds after which a record is compacted, however few others are new.
+    pub max_compaction_lag_ms: i64,
+    /// The share of new records at which a log is compacted (`min.cleanable.dirty.ratio`), in millionths.
+    pub min_dirty_millionths: u32,
     /// Codec of stored batches.
     pub compression: Compression,
     /// Level of gzip; -1 for the default of the codec.
@@ -112,6 +121,12 @@ pub enum WitnessPlacement {
     Any,
 }
 
+/// Converts the value of a key that holds a number from 0 to 1.
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the value is from 0 to 1")]
+fn millionths(ratio: &str) -> u32 {
+    (ratio.parse::<f64>().unwrap_or(0.0) * 1e6).round() as u32
+}
+
 impl TopicSettings {
     /// The settings of a topic with these `overrides` on a broker with these `layers`.
     #[must_use]
@@ -123,6 +138,10 @@ impl TopicSettings {
         Self {
             compact: list(&policy).contains(&"compact"),
             delete: list(&policy).contains(&"delete"),
+            delete_retention_ms: long("delete.retention.ms"),
+            min_compaction_lag_ms: long("min.compaction.lag.ms"),
+            max_compaction_lag_ms: long("max.compaction.lag.ms"),
+            min_dirty_millionths: millionths(&text("min.cleanable.dirty.ratio")),
             compression: Compression::parse(&text("compression.type")),
             gzip_level: int("compression.gzip.level"),
             zstd_level: int("compression.zstd.level"),
@@ -209,6 +228,14 @@ pub struct Defaults {
     pub offsets_topic_replication_factor: i16,
     /// `segment.bytes` of `__consumer_offsets`.
     pub offsets_topic_segment_bytes: i32,
+    /// Partitions of `__transaction_state`.
+    pub transaction_topic_partitions: i32,
+    /// The replication factor of `__transaction_state`. A cluster with a single data broker uses 1 instead.
+    pub transaction_topic_replication_factor: i16,
+    /// `segment.bytes` of `__transaction_state`.
+    pub transaction_topic_segment_bytes: i32,
+    /// `min.insync.replicas` of `__transaction_state`.
+    pub transaction_topic_min_in_sync: i32,
     /// Milliseconds by which an in-sync replica may be behind.
     pub replica_lag_max_ms: i64,
     /// Which brokers may hold witnesses.
@@ -224,6 +251,16 @@ pub struct Defaults {
 }
 
 impl Defaults {
+    /// The configured replication factor of the internal topic `name`; 0 for any other topic.
+    #[must_use]
+    pub fn internal_replication_factor(&self, name: &str) -> i16 {
+        match name {
+            CONSUMER_OFFSETS => self.offsets_topic_replication_factor,
+            TRANSACTION_STATE => self.transaction_topic_replication_factor,
+            _ => 0,
+        }
+    }
+
     /// The defaults on a broker with these `layers`.
     #[must_use]
     pub fn resolve(layers: &Layers<'_>) -> Self {
@@ -236,6 +273,10 @@ impl Defaults {
             offsets_topic_partitions: int("offsets.topic.num.partitions"),
             offsets_topic_replication_factor: short("offsets.topic.replication.factor"),
             offsets_topic_segment_bytes: int("offsets.topic.segment.bytes"),
+            transaction_topic_partitions: int("transaction.state.log.num.partitions"),
+            transaction_topic_replication_factor: short("transaction.state.log.replication.factor"),
+            transaction_topic_segment_bytes: int("transaction.state.log.segment.bytes"),
+            transaction_topic_min_in_sync: int("transaction.state.log.min.isr"),
             replica_lag_max_ms: layers.broker_number("replica.lag.time.max.ms"),
             witness_placement: WitnessPlacement::parse(&layers.broker_value("witness.placement").unwrap_or_default()),
             producer_expiration_ms: layers.broker_number("producer.id.expiration.ms"),

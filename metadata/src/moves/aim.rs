@@ -5,7 +5,7 @@ use millrace_types::BrokerId;
 
 use crate::image::Image;
 use crate::membership::{Operation, OperationKind};
-use crate::name::CONSUMER_OFFSETS;
+use crate::name::holds_state;
 use crate::topic::{Assignment, Topic};
 
 /// Returns the most replicas that a partition can have once the leaving brokers are gone. `replicas` lists the
@@ -22,22 +22,18 @@ pub(crate) fn capacity(image: &Image, replicas: &[BrokerId]) -> usize {
 /// Whether an operation of this kind may leave the topic with fewer replicas. A decommission may do so if the operator
 /// has allowed it.
 ///
-/// A decommission may always remove replicas of `__consumer_offsets`, because the operator did not choose that topic's
+/// A decommission may always remove replicas of an internal topic, because the operator did not choose that topic's
 /// replicas.
 pub(crate) fn may_lower(kind: OperationKind, topic: &Topic) -> bool {
-    matches!(kind, OperationKind::Decommission { reduce_replicas, .. } if reduce_replicas || is_offsets(topic))
-}
-
-fn is_offsets(topic: &Topic) -> bool {
-    &*topic.name == CONSUMER_OFFSETS
+    matches!(kind, OperationKind::Decommission { reduce_replicas, .. } if reduce_replicas || holds_state(&topic.name))
 }
 
 /// The minimum number of replicas that an operation of this kind gives each partition of the topic; 0 if it adds none.
 /// Only a rebalance adds replicas.
 pub(super) fn least_replicas(image: &Image, kind: OperationKind, topic: &Topic) -> usize {
     let OperationKind::Rebalance { replicas } = kind else { return 0 };
-    let configured = usize::try_from(image.defaults().offsets_topic_replication_factor).unwrap_or(0);
-    let wanted = replicas.map_or(0, usize::from).max(if is_offsets(topic) { configured } else { 0 });
+    let configured = usize::try_from(image.defaults().internal_replication_factor(&topic.name)).unwrap_or(0);
+    let wanted = replicas.map_or(0, usize::from).max(configured);
     if wanted == 0 { 0 } else { wanted.min(image.data_brokers().count()) }
 }
 

@@ -140,7 +140,7 @@ impl Draft<'_> {
     }
 }
 
-/// Validates and returns the configuration overrides of the new topic. `__consumer_offsets` starts from its own
+/// Validates and returns the configuration overrides of the new topic. An internal topic starts from its own
 /// defaults, which the request can override.
 fn configs(topic: &NewTopic, image: &Image) -> Result<BTreeMap<String, String>, ItemError> {
     let nulls: Vec<&str> =
@@ -149,11 +149,13 @@ fn configs(topic: &NewTopic, image: &Image) -> Result<BTreeMap<String, String>, 
         let text = format!("Null value not supported for topic configs: {}", nulls.join(","));
         return Err(ItemError::new(ErrorCode::InvalidConfig, text));
     }
-    let mut overrides = if holds_state(&topic.name) { internal_topic::configs(None) } else { BTreeMap::new() };
+    let mut overrides =
+        if holds_state(&topic.name) { internal_topic::configs(&topic.name, None) } else { BTreeMap::new() };
     for (key, value) in &topic.configs {
         overrides.insert(key.clone(), value.clone().unwrap_or_default());
     }
-    topic_config::check(&topic.name, overrides, image)
+    let overrides = topic_config::check(&topic.name, overrides, image)?;
+    internal_topic::check_fixed(&topic.name, &overrides).map(|()| overrides)
 }
 
 /// Validates the client's manual replica assignment, and returns it in partition order, with witnesses where needed.

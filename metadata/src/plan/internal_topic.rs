@@ -8,10 +8,11 @@ use super::{Planned, create_topics, manual, topic_config};
 use crate::config::Defaults;
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
-use crate::name::{holds_state, is_internal};
+use crate::name::{TRANSACTION_STATE, holds_state, is_internal};
 use crate::named::Named;
-use crate::outcome::CommandResult;
+use crate::outcome::{CommandResult, ItemError};
 use crate::placement::{Placement, place};
+use crate::topic::Topic;
 use crate::topic_ids::TopicIds;
 
 pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
@@ -22,14 +23,22 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
     if !holds_state(name) {
         return Planned::refused(ErrorCode::InvalidTopicException, "The topic is not an internal topic.");
     }
+    if name == TRANSACTION_STATE && !image.membership().is_finalized() {
+        let text = "Transactions need a finalized upgrade. Upgrade all brokers, then run `millrace cluster finalize`.";
+        return Planned::refused(ErrorCode::UnsupportedVersion, text);
+    }
     if let Some(topic) = image.topic(name) {
         let result = CommandResult::InternalTopic { id: topic.id, partitions: topic.partition_count() };
-        return Planned::new(Vec::new(), result);
+        return Planned::new(adopt(topic).into_iter().collect(), result);
     }
     let defaults = image.defaults();
-    let factor = match (image.data_brokers().count(), defaults.offsets_topic_replication_factor) {
+    let count = match name {
+        TRANSACTION_STATE => defaults.transaction_topic_partitions,
+        _ => defaults.offsets_topic_partitions,
+    };
+    let factor = match (image.data_brokers().count(), defaults.internal_replication_factor(name)) {
         (0, _) => return Planned::refused(ErrorCode::InvalidReplicationFactor, "No broker is registered."),
-        // With a single data broker, the offsets topic gets one replica. With more, the configured replication factor
+        // With a single data broker, the topic gets one replica. With more, the configured replication factor
         // applies, and the command fails if there are too few brokers for it.
         (1, _) => 1,
         (brokers, factor) if usize::try_from(factor).is_ok_and(|factor| factor > brokers) => {
@@ -37,32 +46,61 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
         }
         (_, factor) => factor,
     };
-    let placement = Placement {
-        first: 0,
-        partitions: defaults.offsets_topic_partitions,
-        replication_factor: factor,
-        seed: Named::hash(name),
-    };
-    let overrides = match topic_config::check(name, configs(Some(defaults)), image) {
+    let placement = Placement { first: 0, partitions: count, replication_factor: factor, seed: Named::hash(name) };
+    let overrides = match topic_config::check(name, configs(name, Some(defaults)), image) {
         Ok(overrides) => overrides,
         Err(error) => return Planned { entry: None, result: CommandResult::Failed(error) },
     };
     let id = create_topics::fresh_id(image, ids);
     let partitions = place(image, placement);
-    let result = CommandResult::InternalTopic { id, partitions: defaults.offsets_topic_partitions };
+    let result = CommandResult::InternalTopic { id, partitions: count };
     let record = TopicRecord { id, name: name.to_owned(), partitions, overrides };
     Planned::new(vec![Change::CreateTopic(record)], result)
 }
 
-/// Returns the overrides with which `__consumer_offsets` is created, as in Kafka. They include `segment.bytes` only if
-/// `defaults` is given.
-pub(super) fn configs(defaults: Option<&Defaults>) -> BTreeMap<String, String> {
-    let mut configs = BTreeMap::from([
-        ("cleanup.policy".to_owned(), "compact".to_owned()),
-        ("compression.type".to_owned(), "producer".to_owned()),
-    ]);
-    if let Some(defaults) = defaults {
-        configs.insert("segment.bytes".to_owned(), defaults.offsets_topic_segment_bytes.to_string());
+/// Returns the settings that the internal topic `name` must keep.
+///
+/// A coordinator sends markers once its decision is committed. `__transaction_state` therefore flushes every record, or
+/// a power loss could erase a decision that some partitions have carried out (transactions T1).
+fn fixed_configs(name: &str) -> &'static [(&'static str, &'static str)] {
+    match name {
+        TRANSACTION_STATE => &[("cleanup.policy", "compact"), ("flush.messages", "1")],
+        _ if holds_state(name) => &[("cleanup.policy", "compact")],
+        _ => &[],
     }
-    configs
+}
+
+/// Refuses `overrides` of an internal topic that lack one of its fixed settings.
+pub(super) fn check_fixed(name: &str, overrides: &BTreeMap<String, String>) -> Result<(), ItemError> {
+    match fixed_configs(name).iter().find(|(key, value)| overrides.get(*key).map(String::as_str) != Some(value)) {
+        Some((key, value)) => Err(ItemError::new(
+            ErrorCode::InvalidConfig,
+            format!("The internal topic '{name}' must keep {key}={value}."),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Gives an existing internal topic its fixed settings. Release 0.1.0 let clients create `__transaction_state` as an
+/// ordinary topic.
+fn adopt(topic: &Topic) -> Option<Change> {
+    let mut overrides = topic.overrides.clone();
+    overrides.extend(fixed_configs(&topic.name).iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
+    (overrides != topic.overrides).then_some(Change::SetTopicConfig { id: topic.id, overrides })
+}
+
+/// Returns the overrides with which the internal topic `name` is created, as in Kafka. They include those that come from
+/// the broker's keys only if `defaults` is given.
+pub(super) fn configs(name: &str, defaults: Option<&Defaults>) -> BTreeMap<String, String> {
+    let mut configs: Vec<_> = fixed_configs(name).iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
+    configs.push(("compression.type", "producer".to_owned()));
+    match defaults {
+        Some(defaults) if name == TRANSACTION_STATE => configs.extend([
+            ("min.insync.replicas", defaults.transaction_topic_min_in_sync.to_string()),
+            ("segment.bytes", defaults.transaction_topic_segment_bytes.to_string()),
+        ]),
+        Some(defaults) => configs.push(("segment.bytes", defaults.offsets_topic_segment_bytes.to_string())),
+        None => {}
+    }
+    configs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

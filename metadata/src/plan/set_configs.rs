@@ -8,7 +8,6 @@ use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, Resou
 use crate::config::{broker_key, topic_key, why_no_effect};
 use crate::entry::Change;
 use crate::image::Image;
-use crate::name::holds_state;
 use crate::outcome::{CommandResult, ItemError};
 
 /// The maximum length in bytes of the error message that explains unsupported keys. It must stay below 32 KiB, the
@@ -65,10 +64,7 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
     };
     let wanted = changed(&topic.overrides, operation, topic_key)?;
     let overrides = topic_config::check(name, wanted, image)?;
-    if holds_state(name) && overrides.get("cleanup.policy").map(String::as_str) != Some("compact") {
-        let text = format!("The internal topic '{name}' must keep cleanup.policy=compact.");
-        return Err(ItemError::new(ErrorCode::InvalidConfig, text));
-    }
+    super::internal_topic::check_fixed(name, &overrides)?;
     Ok((overrides != topic.overrides).then(|| Change::SetTopicConfig { id: topic.id, overrides }))
 }
 
@@ -88,7 +84,7 @@ fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> R
     };
     let mut overrides = Configs::new();
     for (key, value) in changed(current, operation, broker_key)? {
-        overrides.insert(key.clone(), broker_value(&key, &value)?);
+        overrides.insert(key.clone(), broker_value(&key, &value, image)?);
     }
     Ok((overrides != *current).then_some(Change::SetBrokerConfig { broker: id, overrides }))
 }
@@ -116,7 +112,7 @@ fn refuse_keys_without_effect(operation: &ConfigOperation) -> Result<(), ItemErr
 
 /// Validates and normalizes a dynamic broker setting. As in Kafka, an invalid value gets `INVALID_REQUEST` rather than
 /// `INVALID_CONFIG` (KAFKA-13609).
-fn broker_value(key: &str, value: &str) -> Result<String, ItemError> {
+fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemError> {
     let Some(row) = broker_key(key) else {
         return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown broker config name: {key}")));
     };
@@ -128,8 +124,8 @@ fn broker_value(key: &str, value: &str) -> Result<String, ItemError> {
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
     let value = row.normalize(value).map_err(|error| ItemError::new(ErrorCode::InvalidRequest, error.to_string()))?;
-    if key == "log.cleanup.policy" && !matches!(value.as_str(), "delete" | "") {
-        let text = "log.cleanup.policy: compaction is supported for the cluster's internal topics only";
+    if key == "log.cleanup.policy" && !matches!(value.as_str(), "delete" | "") && !image.membership().is_finalized() {
+        let text = format!("{key}: {}", topic_config::NOT_FINALIZED);
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
     Ok(value)

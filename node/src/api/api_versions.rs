@@ -27,7 +27,11 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let (connection, client_id) = (cx.connection.id.0, cx.client_id);
         tracing::debug!(connection, client_id, software = name, version, "client reported its software");
     }
-    cx.reply(&features::tell(response(ErrorCode::None, APIS.iter().map(range).collect()), cx.version))
+    cx.reply(&features::tell(
+        response(ErrorCode::None, APIS.iter().map(range).collect()),
+        cx.version,
+        &cx.directory.image(),
+    ))
 }
 
 /// Answers a client whose `ApiVersions` version is too new. The response lists the supported versions of this API. It

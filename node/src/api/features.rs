@@ -1,43 +1,62 @@
 //! The features in the response of `ApiVersions` (KIP-584).
 //!
-//! The only feature is `metadata.version`, at a fixed level. In Kafka it versions the controller log, which Millrace
-//! does not have, but tools use it to infer the Kafka release. Level 19 stands for Kafka 3.7, whose fetch protocol
-//! (version 16) Millrace supports. Other features, such as `group.version` and `transaction.version`, are omitted
-//! because Millrace does not serve the APIs that they enable.
+//! `metadata.version` has a fixed level. In Kafka it versions the controller log, which Millrace does not have, but
+//! tools use it to infer the Kafka release. Level 19 stands for Kafka 3.7, whose fetch protocol (version 16) Millrace
+//! supports.
+//!
+//! The other features are off until the cluster's upgrade is finalized, because only then does every broker serve them.
+
+use std::iter::once;
 
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::messages::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::protocol::StrBytes;
+use millrace_metadata::Image;
 
 /// The first version of `ApiVersions` that has features.
 const FEATURES_FROM: i16 = 3;
-const METADATA_VERSION: &str = "metadata.version";
-/// Kafka's level `3.7-IV4`.
-const LEVEL: i16 = 19;
-/// Epoch of the finalized features, which never change.
-const EPOCH: i64 = 0;
+/// The first version whose clients accept a supported level of 0 (KAFKA-17011).
+const LEVEL_ZERO_FROM: i16 = 4;
+
+/// The name and the level of the feature that is always on. The level is Kafka's `3.7-IV4`.
+const METADATA_VERSION: (&str, i16) = ("metadata.version", 19);
+
+/// The names and levels of the features that a finalized upgrade turns on.
+///
+/// `group.version` 1 stands for groups with the consumer protocol (KIP-848).
+/// With `transaction.version` 2, clients use the new flow of transactions (KIP-890).
+const AFTER_UPGRADE: &[(&str, i16)] = &[("group.version", 1), ("transaction.version", 2)];
 
 /// Adds the features to a response of `version`.
-pub(super) fn tell(response: ApiVersionsResponse, version: i16) -> ApiVersionsResponse {
+pub(super) fn tell(response: ApiVersionsResponse, version: i16, image: &Image) -> ApiVersionsResponse {
     if version < FEATURES_FROM {
         return response;
     }
-    let name = StrBytes::from_static_str(METADATA_VERSION);
-    let supported =
-        SupportedFeatureKey::default().with_name(name.clone()).with_min_version(LEVEL).with_max_version(LEVEL);
-    let finalized =
-        FinalizedFeatureKey::default().with_name(name).with_min_version_level(LEVEL).with_max_version_level(LEVEL);
+    let supported = |(name, level): (&'static str, i16), lowest| {
+        SupportedFeatureKey::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_min_version(lowest)
+            .with_max_version(level)
+    };
+    let finalized = |(name, level): (&'static str, i16)| {
+        let feature = FinalizedFeatureKey::default().with_name(StrBytes::from_static_str(name));
+        feature.with_min_version_level(level).with_max_version_level(level)
+    };
+    let lowest = i16::from(version < LEVEL_ZERO_FROM);
+    let optional = AFTER_UPGRADE.iter().map(|feature| supported(*feature, lowest));
+    let is_finalized = image.membership().is_finalized();
+    let enabled = AFTER_UPGRADE.iter().copied().filter(|_| is_finalized);
     response
-        .with_supported_features(vec![supported])
-        .with_finalized_features_epoch(EPOCH)
-        .with_finalized_features(vec![finalized])
+        .with_supported_features(once(supported(METADATA_VERSION, METADATA_VERSION.1)).chain(optional).collect())
+        // A running client takes finalized features only if their epoch is higher than the one that it knows.
+        .with_finalized_features_epoch(i64::from(is_finalized))
+        .with_finalized_features(once(METADATA_VERSION).chain(enabled).map(finalized).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::ApiVersionsRequest;
 
-    use super::*;
     use crate::testing::admin::{Admin, text};
 
     #[test]
@@ -60,9 +79,13 @@ mod tests {
                 .iter()
                 .map(|feature| (feature.name.as_str(), feature.min_version_level, feature.max_version_level))
                 .collect();
-            let expected = if version >= 3 { vec![(METADATA_VERSION, LEVEL, LEVEL)] } else { Vec::new() };
-            assert_eq!((supported, finalized), (expected.clone(), expected));
-            assert_eq!(response.finalized_features_epoch, if version >= 3 { EPOCH } else { -1 });
+            if version < 3 {
+                assert_eq!((supported, finalized, response.finalized_features_epoch), (vec![], vec![], -1));
+                continue;
+            }
+            assert!(supported.contains(&("metadata.version", 19, 19)));
+            assert!(supported.contains(&("transaction.version", i16::from(version == 3), 2)));
+            assert_eq!((finalized, response.finalized_features_epoch), (vec![("metadata.version", 19, 19)], 0));
         }
     }
 

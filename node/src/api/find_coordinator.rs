@@ -1,27 +1,24 @@
-//! `FindCoordinator` (key 10): returns the coordinator of a group; the first request creates `__consumer_offsets`.
-//!
-//! Millrace has no transactions, so a transactional producer should fail at once instead of retrying until it times
-//! out. From version 4 on, it gets `UNSUPPORTED_VERSION`, which the Java client and franz-go treat as fatal. Older
-//! versions get `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`. That code is for librdkafka, which uses version 2 and retries
-//! on almost every other code. In both cases the error message gives the real reason.
+//! `FindCoordinator` (key 10): returns the coordinator of a group or of a transactional id. The first request for each
+//! kind creates its internal topic, `__consumer_offsets` or `__transaction_state`.
 
 use bytes::Bytes;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{ApiKey, BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
+use millrace_cluster::calls::coordinator_partition;
 use millrace_cluster::leaders::LeaderQuery;
-use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image};
+use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image, TRANSACTION_STATE, Topic};
 use millrace_types::{ErrorCode, TopicPartition};
 
 use super::elections::{self, Question};
-use super::groups::{self, string};
-use super::{Api, Context, Step, metadata_call};
+use super::groups::string;
+use super::{Api, Context, Step, metadata_call, transaction_call};
 use crate::wire::{self, Frame, WireError};
 
 /// The API `FindCoordinator`.
 pub(super) const API: Api = Api { key: ApiKey::FindCoordinator, min: 0, advertised_min: 0, max: 4, handle };
 
-/// How long to wait for `__consumer_offsets` to be created before telling the client to retry. This is well below the
+/// How long to wait for an internal topic to be created before telling the client to retry. This is well below the
 /// clients' request timeout of 30 s.
 const CREATION_TIMEOUT_MS: i32 = 15_000;
 
@@ -35,14 +32,27 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     elections::after(cx, body, question, answer)
 }
 
-/// Returns the partitions whose leaders coordinate the requested groups.
+/// Returns the internal topic of the coordinators of this key type, if it exists.
+fn topic_of(image: &Image, key_type: i8) -> Option<&Topic> {
+    match key_type {
+        GROUP => image.topic(CONSUMER_OFFSETS).map(|topic| &**topic),
+        TRANSACTION => transaction_call::state_topic(image),
+        _ => None,
+    }
+}
+
+/// Returns the partition of `topic` whose leader coordinates `key`.
+fn place(topic: &Topic, key: &str) -> Option<TopicPartition> {
+    Some(TopicPartition::new(topic.id, coordinator_partition(key, topic.partition_count())?))
+}
+
+/// Returns the partitions whose leaders coordinate the requested keys.
 fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
     let request: FindCoordinatorRequest = wire::decode(body, cx.version)?;
     let image = cx.directory.image();
-    let topic = image.topic(CONSUMER_OFFSETS).filter(|_| request.key_type == GROUP);
-    let keys = keys(cx.version, request);
-    let place = |group: &StrBytes| Some(TopicPartition::new(topic?.id, groups::partition_of(&image, group).ok()?));
-    let asked = LeaderQuery::Partitions(keys.iter().filter_map(place).collect());
+    let topic = topic_of(&image, request.key_type);
+    let asked =
+        LeaderQuery::Partitions(keys(cx.version, request).iter().filter_map(|key| place(topic?, key)).collect());
     Ok(Question { asked, changes_nothing: topic.is_some() })
 }
 
@@ -54,32 +64,43 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: FindCoordinatorRequest = wire::decode(body, cx.version)?;
     let key_type = request.key_type;
     let keys = keys(cx.version, request);
-    let refusal = match key_type {
-        GROUP => None,
-        TRANSACTION => Some((no_transactions(cx.version), "transactions are not supported by this broker")),
-        _ => Some((ErrorCode::InvalidRequest, "the key type is neither that of groups nor that of transactions")),
-    };
-    if let Some((error, message)) = refusal {
-        return Ok(Step::Reply(answer_all(cx.version, keys, |_| Err((error, message.to_owned())))?));
-    }
     let image = cx.directory.image();
-    if image.topic(CONSUMER_OFFSETS).is_some() {
-        return Ok(Step::Reply(find_all(cx, &image, keys)?));
+    let refuse =
+        |keys, error, why: &str| answer_all(cx.version, keys, |_| Err((error, why.to_owned()))).map(Step::Reply);
+    let (name, factor_key) = match key_type {
+        GROUP => (CONSUMER_OFFSETS, "offsets.topic.replication.factor"),
+        TRANSACTION if image.membership().is_finalized() => {
+            (TRANSACTION_STATE, "transaction.state.log.replication.factor")
+        }
+        TRANSACTION => {
+            let why =
+                "transactions need a finalized upgrade: upgrade all brokers, then run `millrace cluster finalize`";
+            return refuse(keys, no_transactions(cx.version), why);
+        }
+        _ => {
+            let why = "the key type is neither that of groups nor that of transactions";
+            return refuse(keys, ErrorCode::InvalidRequest, why);
+        }
+    };
+    if topic_of(&image, key_type).is_some() {
+        return Ok(Step::Reply(find_all(cx, &image, key_type, keys)?));
     }
-    let ensure = Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() };
     let finish: metadata_call::Finish = Box::new(move |cx, result| match result {
-        CommandResult::InternalTopic { .. } => find_all(cx, &cx.directory.image(), keys),
+        CommandResult::InternalTopic { .. } => find_all(cx, &cx.directory.image(), key_type, keys),
         failure => {
-            // `__consumer_offsets` could not be created. Return a retriable error, since a later attempt may succeed.
+            // The topic could not be created. Return a retriable error, since a later attempt may succeed.
             let why = metadata_call::error_of(failure).message;
-            cx.shared.warn_of_offsets(cx.now, &why);
+            cx.shared.warn_of_internal_topic(cx.now, name, factor_key, &why);
             answer_all(cx.version, keys, |_| Err((ErrorCode::CoordinatorNotAvailable, why.clone())))
         }
     });
-    Ok(metadata_call::send(cx, ensure, CREATION_TIMEOUT_MS, finish))
+    Ok(metadata_call::send(cx, Command::EnsureInternalTopic { name: name.to_owned() }, CREATION_TIMEOUT_MS, finish))
 }
 
-/// Returns the error code that makes a transactional producer fail at once.
+/// Returns the error code that makes a transactional producer fail at once, instead of retrying until it times out.
+///
+/// The Java client and franz-go treat `UNSUPPORTED_VERSION` as fatal. librdkafka uses version 2, and retries on almost
+/// every code but `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`.
 fn no_transactions(version: i16) -> ErrorCode {
     if version >= BATCHED_FROM { ErrorCode::UnsupportedVersion } else { ErrorCode::TransactionalIdAuthorizationFailed }
 }
@@ -87,21 +108,21 @@ fn no_transactions(version: i16) -> ErrorCode {
 /// The broker id, host and port of a coordinator, or the reason why there is none.
 type Found = Result<(i32, StrBytes, i32), (ErrorCode, String)>;
 
-fn find_all(cx: &Context<'_>, image: &Image, keys: Vec<StrBytes>) -> Result<Frame, WireError> {
-    answer_all(cx.version, keys, |group| find(cx, image, group))
+fn find_all(cx: &Context<'_>, image: &Image, key_type: i8, keys: Vec<StrBytes>) -> Result<Frame, WireError> {
+    answer_all(cx.version, keys, |key| find(cx, image, key_type, key))
 }
 
-fn find(cx: &Context<'_>, image: &Image, group: &str) -> Found {
+fn find(cx: &Context<'_>, image: &Image, key_type: i8, key: &str) -> Found {
     let unavailable = |why: &str| (ErrorCode::CoordinatorNotAvailable, why.to_owned());
-    let topic = image.topic(CONSUMER_OFFSETS).ok_or_else(|| unavailable("__consumer_offsets does not exist"))?;
-    let partition = groups::partition_of(image, group).map_err(|error| (error, error.message().to_owned()))?;
-    let leader = cx.directory.leader(&TopicPartition::new(topic.id, partition));
-    let leader = match (leader, topic.assignment(partition).map(|assignment| assignment.target_replicas())) {
+    let found = topic_of(image, key_type).and_then(|topic| Some((topic, place(topic, key)?)));
+    let (topic, partition) = found.ok_or_else(|| unavailable("the coordinators' internal topic does not exist"))?;
+    let replicas = topic.assignment(partition.partition).map(|assignment| assignment.target_replicas());
+    let leader = match (cx.directory.leader(&partition), replicas) {
         (Some(leader), _) => leader.broker,
         // No leader is known yet. But the partition has only one replica, which is certain to be elected, so name that
-        // replica's broker. The broker answers group requests with errors until its coordinator is ready.
+        // replica's broker. The broker answers requests with errors until its coordinator is ready.
         (None, Some([only])) if cx.directory.is_reachable(*only) => *only,
-        (None, _) => return Err(unavailable("the group's partition has no reachable leader")),
+        (None, _) => return Err(unavailable("the coordinator's partition has no reachable leader")),
     };
     let broker = image.broker(leader).ok_or_else(|| unavailable("the coordinator is not registered"))?;
     let endpoint = broker

@@ -14,6 +14,8 @@ mod api_versions;
 mod authorized;
 mod broker_loggers;
 mod config_resource;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod context;
 mod create_partitions;
 mod create_topics;

@@ -11,11 +11,13 @@ use super::{Address, Host, Message, SupervisorEvent};
 use crate::call::Answer;
 use crate::coordinator::{CoordinatorEffect, CoordinatorEvent, CoordinatorId, CoordinatorRequest};
 use crate::group::{GroupCoordinator, GroupCoordinatorStats, GroupEffect};
+use crate::transaction::{TransactionCoordinator, TransactionCoordinatorStats, TransactionEffect};
 
 /// The core of a coordinator, with the buffer for its effects.
 #[derive(Debug)]
 enum Kind {
     Group(Box<GroupCoordinator>, Vec<GroupEffect>),
+    Transaction(Box<TransactionCoordinator>, Vec<TransactionEffect>),
 }
 
 /// Runs a coordinator and carries out its effects.
@@ -32,7 +34,14 @@ impl HostedCoordinator {
     pub(super) fn new(id: CoordinatorId, view: Arc<PartitionView>, host: &mut impl Host) -> Self {
         let (partition, seed) = (view.partition, host.seed());
         let front = &host.context().front;
-        let kind = Kind::Group(Box::new(GroupCoordinator::new(view, &front.settings, seed)), Vec::new());
+        let kind = match id {
+            CoordinatorId::Group(_) => {
+                Kind::Group(Box::new(GroupCoordinator::new(view, &front.settings, seed)), Vec::new())
+            }
+            CoordinatorId::Transaction(_) => {
+                Kind::Transaction(Box::new(TransactionCoordinator::for_transactions(view, front)), Vec::new())
+            }
+        };
         Self { id, partition, kind, stopped: false }
     }
 
@@ -47,6 +56,16 @@ impl HostedCoordinator {
     pub fn group_stats(&self) -> GroupCoordinatorStats {
         match &self.kind {
             Kind::Group(core, _) => core.stats(),
+            Kind::Transaction(..) => GroupCoordinatorStats::default(),
+        }
+    }
+
+    /// Returns the statistics of a transaction coordinator, for metrics.
+    #[must_use]
+    pub fn transaction_stats(&self) -> TransactionCoordinatorStats {
+        match &self.kind {
+            Kind::Group(..) => TransactionCoordinatorStats::default(),
+            Kind::Transaction(core, _) => core.stats(),
         }
     }
 
@@ -59,11 +78,20 @@ impl HostedCoordinator {
 
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: CoordinatorEvent, host: &mut impl Host) {
+        if let Kind::Group(core, _) = &mut self.kind {
+            core.set_image(host.context().front.directory.image());
+        }
         let stopped = match &mut self.kind {
             Kind::Group(core, effects) => event
                 .convert(|request| if let CoordinatorRequest::Group(request) = request { Some(request) } else { None })
                 .map(|event| core.step(now, event, effects))
                 .map(|()| carry_out(now, self.id, effects, Answer::Group, host)),
+            Kind::Transaction(core, effects) => event
+                .convert(
+                    |request| if let CoordinatorRequest::Transaction(request) = request { Some(request) } else { None },
+                )
+                .map(|event| core.step(now, event, effects))
+                .map(|()| carry_out(now, self.id, effects, Answer::Transaction, host)),
         };
         match stopped {
             Ok(stopped) => self.stopped |= stopped,

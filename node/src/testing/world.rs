@@ -8,6 +8,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Request};
 use millrace_cluster::Directory;
 use millrace_cluster::calls::RoutedCall;
+use millrace_coordinator::transaction::TransactionRequest;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{
     Broker, BrokerRole, Change, Command, CreateTopics, Endpoint, Entry, Image, Local, NewTopic, TopicIds, apply, plan,
@@ -73,6 +74,8 @@ pub(crate) struct World {
     pub(crate) elections: VecDeque<(ReplyTo, TopicPartition, BrokerId)>,
     /// The routed calls that the test has yet to answer, with their callers.
     pub(crate) routed: VecDeque<(ReplyTo, RoutedCall)>,
+    /// The calls to transaction coordinators that the test has yet to deliver.
+    pub(crate) transaction_calls: VecDeque<(ReplyTo, TransactionRequest)>,
     /// While set, calls to replicas fail as if their queues were full.
     pub(crate) refuse_calls: bool,
     pub(crate) stopped: BTreeSet<TopicPartition>,
@@ -129,6 +132,7 @@ impl World {
             hold: false,
             refuse_calls: false,
             elections: VecDeque::new(),
+            transaction_calls: VecDeque::new(),
             routed: VecDeque::new(),
             answers: BTreeMap::new(),
             stopped: BTreeSet::new(),
@@ -391,7 +395,8 @@ impl World {
             Call::Partition(partition, op) => (partition, op),
             Call::Elect { partition, to, .. } => return self.elections.push_back((from, partition, to)),
             Call::Routed(call) => return self.routed.push_back((from, call)),
-            Call::Group(..) | Call::Transaction(..) | Call::Metadata(_) => {
+            Call::Transaction(_, request) => return self.transaction_calls.push_back((from, request)),
+            Call::Group(..) | Call::Metadata(_) => {
                 panic!("no other core is hosted")
             }
         };
@@ -410,7 +415,7 @@ impl World {
         }
     }
 
-    pub(super) fn answer(&mut self, to: ReplyTo, answer: Answer) {
+    pub(crate) fn answer(&mut self, to: ReplyTo, answer: Answer) {
         match (to.caller, answer) {
             (Caller::Connection(id), answer) => {
                 let event = ConnectionEvent::Answer { token: to.token, answer };

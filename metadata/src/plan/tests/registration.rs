@@ -3,7 +3,8 @@
 use super::*;
 use crate::command::{CreatePartitions, DeleteTopics, NewPartitions, TopicRef};
 use crate::image::tests::broker;
-use crate::name::CONSUMER_OFFSETS;
+use crate::membership::{FEATURE_LEVEL, MembershipChange};
+use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 
 #[test]
 fn an_unchanged_registration_makes_no_entry() {
@@ -56,24 +57,48 @@ fn other_topics_are_not_created_as_internal_ones() {
     assert!(cluster.image.topic("mine").is_none());
 }
 
-/// Kafka's transaction and share group topics are flagged as internal. Millrace keeps no state in them, so clients can
-/// create, change and delete them like ordinary topics.
+/// Kafka's topic of share groups is flagged as internal. Millrace keeps no state in it, so clients can create, change
+/// and delete it like an ordinary topic.
 #[test]
 fn clients_can_create_change_and_delete_unused_internal_topics() {
-    for name in ["__transaction_state", "__share_group_state"] {
-        let mut cluster = Cluster::new(1, &[]);
-        let result = cluster.run(Command::EnsureInternalTopic { name: name.to_owned() });
-        assert!(matches!(result, CommandResult::Failed(error) if error.code == ErrorCode::UnknownTopicOrPartition));
-        cluster.create_one(topic(name, 1, 1)).expect("as in Kafka");
-        let found = cluster.image.topic(name).unwrap();
-        assert!(found.internal && found.settings.delete && !found.settings.compact);
-        let more = NewPartitions { name: name.to_owned(), count: 2, assignments: None };
-        let command = CreatePartitions { topics: vec![more], validate_only: false };
-        let CommandResult::CreatedPartitions(results) = cluster.run(Command::CreatePartitions(command)) else {
-            panic!()
-        };
-        assert!(results[0].1.is_ok(), "{results:?}");
-        let result = cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(name.to_owned())] }));
-        assert!(matches!(result, CommandResult::DeletedTopics(results) if results[0].1.is_ok()));
+    let name = "__share_group_state";
+    let mut cluster = Cluster::new(1, &[]);
+    let result = cluster.run(Command::EnsureInternalTopic { name: name.to_owned() });
+    assert!(matches!(result, CommandResult::Failed(error) if error.code == ErrorCode::UnknownTopicOrPartition));
+    cluster.create_one(topic(name, 1, 1)).expect("as in Kafka");
+    let found = cluster.image.topic(name).unwrap();
+    assert!(found.internal && found.settings.delete && !found.settings.compact);
+    let more = NewPartitions { name: name.to_owned(), count: 2, assignments: None };
+    let command = CreatePartitions { topics: vec![more], validate_only: false };
+    let CommandResult::CreatedPartitions(results) = cluster.run(Command::CreatePartitions(command)) else { panic!() };
+    assert!(results[0].1.is_ok(), "{results:?}");
+    let result = cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(name.to_owned())] }));
+    assert!(matches!(result, CommandResult::DeletedTopics(results) if results[0].1.is_ok()));
+}
+
+fn commit(cluster: &mut Cluster, change: crate::Change) {
+    crate::apply(&mut cluster.image, &crate::Entry::new(vec![change])).unwrap();
+}
+
+#[test]
+fn the_transaction_topic_needs_a_finalized_upgrade_and_flushes_every_record() {
+    let ensure = || Command::EnsureInternalTopic { name: TRANSACTION_STATE.to_owned() };
+    for (brokers, replicas) in [(1, 1), (4, 3)] {
+        let mut cluster = Cluster::new(brokers, &[("transaction.state.log.num.partitions", "7")]);
+        let result = cluster.run(ensure());
+        assert!(matches!(result, CommandResult::Failed(error) if error.code == ErrorCode::UnsupportedVersion));
+        let mut unflushed = topic(TRANSACTION_STATE, 1, 1);
+        unflushed.configs.push(("flush.messages".to_owned(), Some("2".to_owned())));
+        assert_eq!(refused(cluster.create_one(unflushed)).0, ErrorCode::InvalidConfig);
+        commit(&mut cluster, crate::Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL)));
+        assert!(matches!(cluster.run(ensure()), CommandResult::InternalTopic { partitions: 7, .. }));
+        let created = cluster.image.topic(TRANSACTION_STATE).unwrap().clone();
+        assert_eq!((created.partitions[0].replicas.len(), created.settings.min_insync_replicas), (replicas, 2));
+
+        // A client of release 0.1.0 could create the topic without any settings.
+        commit(&mut cluster, crate::Change::SetTopicConfig { id: created.id, overrides: Default::default() });
+        cluster.run(ensure());
+        let adopted = cluster.image.topic(TRANSACTION_STATE).unwrap();
+        assert!(adopted.settings.compact && adopted.overrides["flush.messages"] == "1");
     }
 }

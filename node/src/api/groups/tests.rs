@@ -6,6 +6,7 @@ mod find_coordinator;
 mod offsets;
 mod oldest_commit;
 mod repeated;
+mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -24,7 +25,7 @@ use millrace_metadata::{Command, CommandResult};
 use millrace_replica::ConnectionId;
 
 use super::*;
-use crate::api::{Outbox, api};
+use crate::api::{Outbox, Resume, Waiting, api};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::testing::{LISTENER, World};
 
@@ -219,17 +220,17 @@ fn become_member(apis: &mut GroupApis, join_version: i16, sync_version: i16) -> 
 #[test]
 fn groups_are_assigned_to_partitions_as_in_java() {
     // "polygenelubricants".hashCode() is Integer.MIN_VALUE, which Kafka's abs turns into 0.
-    assert_eq!(partition_for("polygenelubricants", 50), Some(0));
+    assert_eq!(coordinator_partition("polygenelubricants", 50), Some(0));
     // "test".hashCode() = 3556498 and "ä".hashCode() = 228.
-    assert_eq!(partition_for("test", 50), Some(48));
-    assert_eq!(partition_for("ä", 50), Some(28));
-    assert_eq!(partition_for("", 50), Some(0));
+    assert_eq!(coordinator_partition("test", 50), Some(48));
+    assert_eq!(coordinator_partition("ä", 50), Some(28));
+    assert_eq!(coordinator_partition("", 50), Some(0));
     // Java hashes UTF-16 code units, so U+1F600 counts as the surrogate pair 0xd83d, 0xde00.
-    assert_eq!(partition_for("\u{1f600}", 50), Some((0xd83d * 31 + 0xde00) % 50));
+    assert_eq!(coordinator_partition("\u{1f600}", 50), Some((0xd83d * 31 + 0xde00) % 50));
     // "hello world".hashCode() = 1794106052 and "zzzzzz".hashCode() = -685785664, whose absolute value is used.
-    assert_eq!(partition_for("hello world", 50), Some(2));
-    assert_eq!(partition_for("zzzzzz", 50), Some(14));
-    assert_eq!(partition_for("test", 0), None);
+    assert_eq!(coordinator_partition("hello world", 50), Some(2));
+    assert_eq!(coordinator_partition("zzzzzz", 50), Some(14));
+    assert_eq!(coordinator_partition("test", 0), None);
 }
 
 #[test]

@@ -48,13 +48,11 @@ fn a_producer_with_an_id_gets_a_new_one() {
 }
 
 #[test]
-fn a_transactional_id_gets_a_fatal_error() {
+fn a_transactional_id_gets_a_fatal_error_until_the_upgrade_is_finalized() {
     let mut world = World::new(1);
     let connection = world.connect();
     for (request, expected) in [
         (transactional("", 1_000), ErrorCode::InvalidRequest),
-        (transactional("x", 0), ErrorCode::InvalidTransactionTimeout),
-        (transactional("x", 900_001), ErrorCode::InvalidTransactionTimeout),
         (transactional("x", 60_000), ErrorCode::UnsupportedVersion),
     ] {
         let response = world.request(connection, 5, &request);

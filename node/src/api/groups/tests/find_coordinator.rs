@@ -31,7 +31,7 @@ fn a_coordinator_is_found_and_its_topic_created() {
 }
 
 #[test]
-fn a_transactional_producer_gets_a_fatal_error() {
+fn a_transactional_producer_gets_a_fatal_error_until_the_upgrade_is_finalized() {
     let (early, late) = (ErrorCode::TransactionalIdAuthorizationFailed, ErrorCode::UnsupportedVersion);
     for (key_type, early, late) in [(1, early, late), (9, ErrorCode::InvalidRequest, ErrorCode::InvalidRequest)] {
         let mut apis = GroupApis::new();

@@ -1,0 +1,120 @@
+//! Carries out decided transactions: writes their markers, and completes them.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+use millrace_types::{ErrorCode, Marker, Now, Offset};
+
+use super::TransactionShard;
+use super::due::Timer;
+use crate::transaction::Out;
+use crate::transaction::markers::MarkerToSend;
+use crate::transaction::state::TransactionState;
+
+impl TransactionShard {
+    /// Reports that records are committed, the first of them at `base_offset`. `records` has their serial numbers,
+    /// which count the shard's records from 0.
+    pub fn on_committed(&mut self, records: Range<u64>, base_offset: Offset) {
+        self.committed = (records.end, base_offset.saturating_add_unsigned(records.end - records.start));
+        self.begin_decided();
+    }
+
+    /// Returns the next marker to send. The host reports its result to [`TransactionShard::on_marker`].
+    pub fn next_marker(&mut self) -> Option<MarkerToSend> {
+        self.begin_decided();
+        self.markers.next()
+    }
+
+    /// Queues the markers of the transactions whose `Prepare` record is committed.
+    fn begin_decided(&mut self) {
+        while let Some(offset) = self.undecided.front().and_then(|(serial, _)| self.committed_offset(*serial)) {
+            if let Some((_, id)) = self.undecided.pop_front() {
+                self.begin_markers(&id, offset);
+            }
+        }
+    }
+
+    /// Returns the offset of a record of the latest committed batch; `None` for a later record.
+    ///
+    /// Markers must wait for their `Prepare` record. If that record were lost, the next coordinator could choose the
+    /// other outcome (transactions T2).
+    #[mutation(MarkersBeforeDecision => Some(self.committed.1))]
+    fn committed_offset(&self, serial: u64) -> Option<Offset> {
+        let (records, end) = self.committed;
+        (serial < records).then(|| end.saturating_sub_unsigned(records - serial))
+    }
+
+    /// Queues a marker for each partition of the transaction whose `Prepare` record is at `decided_at`.
+    pub(super) fn begin_markers(&mut self, id: &Arc<str>, decided_at: Offset) {
+        let Some(stored) = self.entries.get(id) else { return };
+        let TransactionState::Prepare(outcome) = stored.state else { return };
+        let marker = Marker {
+            producer: stored.producer,
+            outcome,
+            flow: stored.flow,
+            coordinator_epoch: self.coordinator_epoch,
+            decided_at: Some(decided_at),
+        };
+        for partition in &stored.partitions {
+            self.markers.push(Arc::clone(id), partition.clone(), marker);
+        }
+        self.completing.insert(Arc::clone(id), stored.partitions.clone());
+    }
+
+    /// Handles the result of a marker. `Ok` means that the marker is committed, or that its topic is deleted.
+    pub fn on_marker(&mut self, now: Now, token: u64, result: Result<(), ErrorCode>, out: &mut Out) {
+        let Some(delivery) = self.markers.answered(token) else { return };
+        if let Err(error) = result {
+            let (id, (topic, partition)) = (&*delivery.id, (&*delivery.partition.0, delivery.partition.1));
+            if must_retry(error) {
+                if delivery.has_become_slow() {
+                    tracing::warn!(id, topic, partition, %error, "cannot write a transaction marker yet; retrying");
+                }
+                return self.markers.retry(now.instant, token, delivery);
+            }
+            tracing::warn!(
+                id,
+                topic,
+                partition,
+                "a transaction marker is obsolete: the partition has a newer producer epoch"
+            );
+        }
+        if let Some(missing) = self.completing.get_mut(&delivery.id) {
+            missing.remove(&delivery.partition);
+        }
+        self.complete(now, &delivery.id, out);
+    }
+
+    /// Whether every partition of the decided transaction has committed its marker.
+    ///
+    /// A new coordinator sends no markers for a complete transaction. A partition without its marker would therefore
+    /// keep the transaction open forever (transactions T2).
+    #[mutation(CompleteBeforeMarkers => self.completing.contains_key(id))]
+    fn has_all_markers(&self, id: &str) -> bool {
+        self.completing.get(id).is_some_and(|missing| missing.is_empty())
+    }
+
+    /// Completes the decided transaction of `id` if it has all its markers, and serves the requests that waited for it.
+    pub(super) fn complete(&mut self, now: Now, id: &Arc<str>, out: &mut Out) {
+        let Some(stored) = self.entries.get(id).filter(|_| self.has_all_markers(id)) else { return };
+        let TransactionState::Prepare(outcome) = stored.state else { return };
+        let completed = stored.completed(outcome);
+        self.completing.remove(id);
+        self.write(now, id, completed, out);
+        self.timers.cancel(&Timer::Parked(Arc::clone(id)));
+        for waiting in self.parked.remove(id).unwrap_or_default() {
+            self.serve(now, waiting, out);
+        }
+    }
+}
+
+/// Whether a marker that failed with `error` must be sent again. Without its marker, a partition's last stable offset
+/// never advances (transactions T3).
+///
+/// The exception is a partition with a newer epoch of the producer. That epoch can exist only if the transaction was
+/// completed before, and the partition would refuse the marker forever.
+#[mutation(GiveUpMarkers => false)]
+fn must_retry(error: ErrorCode) -> bool {
+    error != ErrorCode::InvalidProducerEpoch
+}

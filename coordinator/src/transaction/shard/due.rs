@@ -1,0 +1,113 @@
+//! The deadlines of a shard: timeouts of transactions, expiry of idle ids, and the wait of parked requests.
+
+use std::sync::Arc;
+
+use millrace_types::{ErrorCode, Instant, Now, TransactionFlow, TransactionOutcome};
+
+use super::{Parked, TransactionShard};
+use crate::transaction::Out;
+use crate::transaction::response::TransactionResponse;
+use crate::transaction::state::TransactionState;
+use crate::transaction::stored::time_left;
+
+/// The maximum number of deadlines that one call handles, so that other work on the thread is not delayed.
+const TIMERS_PER_CALL: usize = 256;
+
+/// The maximum number of parked requests of one id. In the new flow, each partition of a transaction may send one.
+const MAX_PARKED: usize = 1_024;
+
+/// A deadline of one transactional id.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Timer {
+    /// The open transaction times out, or the idle id expires.
+    State(Arc<str>),
+    /// The oldest parked request has waited long enough.
+    Parked(Arc<str>),
+}
+
+impl TransactionShard {
+    /// Starts the shard after its log has been replayed. Sets the deadlines, and sends the markers of every decided
+    /// transaction again, because the log does not show which of them were written.
+    pub fn loaded(&mut self, now: Now, out: &mut Out) {
+        self.connections.retain(|id, _| self.entries.contains_key(id));
+        for id in self.entries.keys().cloned().collect::<Vec<_>>() {
+            self.schedule(now, &id);
+        }
+        for (id, offset) in std::mem::take(&mut self.replayed_decisions) {
+            self.begin_markers(&id, offset);
+            self.complete(now, &id, out);
+        }
+    }
+
+    /// When [`TransactionShard::on_timer`] must be called; [`Instant::NEVER`] if no deadline is set.
+    #[must_use]
+    pub fn next_deadline(&self) -> Instant {
+        self.timers.next().min(self.markers.next_retry())
+    }
+
+    /// Handles the deadlines that have passed.
+    pub fn on_timer(&mut self, now: Now, out: &mut Out) {
+        self.markers.resume(now.instant);
+        for _ in 0..TIMERS_PER_CALL {
+            match self.timers.pop(now.instant) {
+                Some(Timer::State(id)) => self.time_out(now, &id, out),
+                Some(Timer::Parked(id)) => self.refuse_parked(now, id, out),
+                None => break,
+            }
+        }
+    }
+
+    /// Sets the deadline that follows from the state of `id`.
+    pub(super) fn schedule(&mut self, now: Now, id: &Arc<str>) {
+        let Some(stored) = self.entries.get(id) else { return };
+        let timer = Timer::State(Arc::clone(id));
+        let left = match stored.state {
+            TransactionState::Ongoing => stored.time_to_timeout(now.wall),
+            TransactionState::Prepare(_) => return self.timers.cancel(&timer),
+            TransactionState::Empty | TransactionState::Complete(_) => {
+                time_left(self.config.id_expiration, stored.updated, now.wall)
+            }
+        };
+        self.timers.set(timer, now.instant.after(left));
+    }
+
+    /// Aborts the open transaction of `id`, or deletes the id if it is idle.
+    fn time_out(&mut self, now: Now, id: &Arc<str>, out: &mut Out) {
+        let Some(stored) = self.entries.get(id) else { return };
+        if stored.state != TransactionState::Ongoing {
+            self.push_record(id, None, out);
+            self.connections.remove(id);
+            return self.apply(id, None);
+        }
+        tracing::info!(id = &**id, timeout_ms = stored.timeout_ms, "aborting a transaction that has timed out");
+        let abort = stored.prepared(TransactionOutcome::Abort, stored.flow);
+        // As in Kafka, a client of the new flow may acknowledge the abort and continue. One of the old flow is fenced.
+        let continued = (stored.flow == TransactionFlow::V2).then(|| abort.clone().with_next_epoch(&*self.ids));
+        let abort = continued.and_then(Result::ok).unwrap_or_else(|| abort.fenced());
+        self.counts.timed_out += 1;
+        self.write(now, id, abort, out);
+    }
+
+    /// Lets a request wait until the decided transaction of `id` is complete.
+    pub(super) fn park(&mut self, id: Arc<str>, waiting: Parked, out: &mut Out) {
+        let queue = self.parked.entry(Arc::clone(&id)).or_default();
+        if queue.len() >= MAX_PARKED {
+            return out.reply(waiting.token, TransactionResponse::Failed(ErrorCode::ConcurrentTransactions));
+        }
+        if queue.is_empty() {
+            self.timers.set(Timer::Parked(id), waiting.until);
+        }
+        queue.push_back(waiting);
+    }
+
+    fn refuse_parked(&mut self, now: Now, id: Arc<str>, out: &mut Out) {
+        let Some(queue) = self.parked.get_mut(&id) else { return };
+        while let Some(waiting) = queue.pop_front_if(|waiting| waiting.until <= now.instant) {
+            out.reply(waiting.token, TransactionResponse::Failed(ErrorCode::ConcurrentTransactions));
+        }
+        match queue.front() {
+            Some(next) => self.timers.set(Timer::Parked(id), next.until),
+            None => drop(self.parked.remove(&id)),
+        }
+    }
+}

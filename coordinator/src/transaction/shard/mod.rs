@@ -1,0 +1,138 @@
+//! The transactional ids of one partition of `__transaction_state`.
+
+mod completion;
+mod due;
+mod requests;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use millrace_types::{Instant, LeaderEpoch, Now, Offset, Producer};
+
+pub use views::TransactionCounts;
+
+use super::config::{ProducerIdSource, TransactionConfig};
+use super::markers::Markers;
+use super::request::{NamedPartition, TransactionRequest};
+use super::state::TransactionState;
+use super::stored::Stored;
+use super::{Out, record};
+use crate::outcome::Record;
+use crate::record::FormatError;
+use crate::timers::Timers;
+use due::Timer;
+
+/// The transactional ids of one partition of `__transaction_state`. The documentation of the module describes how a
+/// host must drive the shard.
+#[derive(Debug)]
+pub struct TransactionShard {
+    config: TransactionConfig,
+    ids: Arc<dyn ProducerIdSource>,
+    coordinator_epoch: LeaderEpoch,
+    entries: BTreeMap<Arc<str>, Stored>,
+    counts: TransactionCounts,
+    /// The decided transactions whose markers are being written, each with the partitions that still lack theirs.
+    completing: BTreeMap<Arc<str>, BTreeSet<NamedPartition>>,
+    /// The requests that wait for the markers of their id's previous transaction, in the order of their arrival.
+    parked: BTreeMap<Arc<str>, VecDeque<Parked>>,
+    /// The newest connection on which each id's producer has sent a request of the old flow.
+    connections: BTreeMap<Arc<str>, (Producer, u64)>,
+    timers: Timers<Timer>,
+    markers: Markers,
+    /// The `Prepare` records that are not committed yet, each with its serial number.
+    undecided: VecDeque<(u64, Arc<str>)>,
+    /// The offsets of the `Prepare` records that the replay has found. Empty once the shard is loaded.
+    replayed_decisions: BTreeMap<Arc<str>, Offset>,
+    /// The number of records that the shard has returned.
+    written: u64,
+    /// The number of those records that are committed, and the offset after the last of them.
+    committed: (u64, Offset),
+}
+
+/// A request that waits, with its token and the time at which it fails.
+#[derive(Debug)]
+struct Parked {
+    token: u64,
+    until: Instant,
+    request: TransactionRequest,
+}
+
+impl TransactionShard {
+    /// Creates an empty shard. `coordinator_epoch` is the leader epoch of its partition of `__transaction_state`.
+    #[must_use]
+    pub fn new(config: TransactionConfig, coordinator_epoch: LeaderEpoch, ids: Arc<dyn ProducerIdSource>) -> Self {
+        Self {
+            config,
+            ids,
+            coordinator_epoch,
+            entries: BTreeMap::new(),
+            counts: TransactionCounts::default(),
+            completing: BTreeMap::new(),
+            parked: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            timers: Timers::new(),
+            markers: Markers::default(),
+            undecided: VecDeque::new(),
+            replayed_decisions: BTreeMap::new(),
+            written: 0,
+            committed: (0, 0),
+        }
+    }
+
+    /// Takes over the clients' connections from the shard that ran on this broker until a reload.
+    pub fn inherit(&mut self, previous: &mut Self) {
+        self.connections = std::mem::take(&mut previous.connections);
+    }
+
+    /// Changes the limit of a record's size, key and value together.
+    pub fn set_max_record_bytes(&mut self, bytes: usize) {
+        self.config.max_record_bytes = bytes;
+    }
+
+    /// Applies the record at `offset` of the log. Only the last record of a key matters, so the log may be compacted.
+    ///
+    /// # Errors
+    /// When the record is not in Kafka's format. The shard does not change then.
+    pub fn replay(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result<(), FormatError> {
+        let id = record::decode_key(key)?;
+        let stored = value.map(record::decode_value).transpose()?;
+        if stored.as_ref().is_some_and(|stored| matches!(stored.state, TransactionState::Prepare(_))) {
+            self.replayed_decisions.insert(Arc::clone(&id), offset);
+        } else {
+            self.replayed_decisions.remove(&id);
+        }
+        self.apply(&id, stored);
+        Ok(())
+    }
+
+    fn apply(&mut self, id: &Arc<str>, stored: Option<Stored>) {
+        stored.iter().for_each(|stored| self.counts.add(id, stored));
+        let before = match stored {
+            Some(stored) => self.entries.insert(Arc::clone(id), stored),
+            None => self.entries.remove(id),
+        };
+        before.iter().for_each(|stored| self.counts.subtract(id, stored));
+    }
+
+    /// Changes the state of `id`, and returns its record in `out`.
+    fn write(&mut self, now: Now, id: &Arc<str>, mut stored: Stored, out: &mut Out) {
+        // A transaction without partitions needs no markers, so its decision also completes it.
+        if let TransactionState::Prepare(outcome) = stored.state {
+            if stored.partitions.is_empty() {
+                stored = stored.completed(outcome);
+            } else {
+                self.undecided.push_back((self.written, Arc::clone(id)));
+            }
+        }
+        stored.updated = now.wall;
+        self.push_record(id, Some(&stored), out);
+        self.apply(id, Some(stored));
+        self.schedule(now, id);
+    }
+
+    fn push_record(&mut self, id: &str, stored: Option<&Stored>, out: &mut Out) {
+        out.records.push(Record { key: record::encode_key(id), value: stored.map(record::encode_value) });
+        self.written += 1;
+    }
+}

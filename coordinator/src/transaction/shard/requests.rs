@@ -1,0 +1,193 @@
+//! Serves the requests that change a transactional id.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{ErrorCode, Now, Producer, TransactionFlow, TransactionOutcome};
+
+use super::views::memory_of;
+use super::{Parked, TransactionShard};
+use crate::record::MAX_STRING_BYTES;
+use crate::transaction::request::{AddPartitions, EndTransaction, InitProducer, TransactionRequest};
+use crate::transaction::response::TransactionResponse;
+use crate::transaction::state::TransactionState::{Complete, Empty, Ongoing, Prepare};
+use crate::transaction::stored::Stored;
+use crate::transaction::{Out, record};
+
+/// How long a request waits for the markers of the previous transaction before it gets `CONCURRENT_TRANSACTIONS`.
+/// Markers usually take a few milliseconds, which is less than a client would pause before its retry.
+const MAX_WAIT: Duration = Duration::from_secs(1);
+
+/// The response to a request, or `None` if the request has to wait for the markers of a previous transaction.
+type Served = Result<Option<TransactionResponse>, ErrorCode>;
+
+impl TransactionShard {
+    /// Handles a request. Its reply carries `token`, and is in `out` or in a later outcome.
+    pub fn handle(&mut self, now: Now, token: u64, request: TransactionRequest, out: &mut Out) {
+        self.serve(now, Parked { token, until: now.instant.after(MAX_WAIT), request }, out);
+    }
+
+    /// Answers a new or a parked request, or parks it.
+    pub(super) fn serve(&mut self, now: Now, waiting: Parked, out: &mut Out) {
+        let token = waiting.token;
+        let (id, served) = match &waiting.request {
+            TransactionRequest::Init(init) => (&init.id, self.init(now, init, out)),
+            TransactionRequest::Add(add) => (&add.id, self.add(now, add, out)),
+            TransactionRequest::End(end) => (&end.id, self.end(now, end, out)),
+            TransactionRequest::Verify(add) => (&add.id, self.verify(add).map(Some)),
+            TransactionRequest::Find { producer, partition } => {
+                return out.reply(token, self.find(*producer, partition));
+            }
+            TransactionRequest::Describe(id) => return out.reply(token, self.describe(id)),
+            TransactionRequest::List(filter) => return out.reply(token, self.list(now, filter)),
+        };
+        match served {
+            Ok(Some(response)) => out.reply(token, response),
+            Ok(None) => self.park(Arc::clone(id), waiting, out),
+            Err(error) => out.reply(token, TransactionResponse::Failed(error)),
+        }
+    }
+
+    fn init(&mut self, now: Now, init: &InitProducer, out: &mut Out) -> Served {
+        if init.id.is_empty() || init.id.len() > MAX_STRING_BYTES {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        if !u128::try_from(init.timeout_ms).is_ok_and(|ms| (1..=self.config.max_timeout.as_millis()).contains(&ms)) {
+            return Err(ErrorCode::InvalidTransactionTimeout);
+        }
+        let entry = self.entries.get(&init.id);
+        if let Some(stored) = entry {
+            let is_repeated = init.current.is_some() && init.current == stored.previous;
+            if !is_repeated && init.current.is_some_and(|current| stored.check(current).is_err()) {
+                return Err(ErrorCode::ProducerFenced);
+            }
+            match stored.state {
+                Empty if is_repeated => return Ok(Some(TransactionResponse::Producer(stored.producer))),
+                Empty | Complete(_) => {}
+                Prepare(_) => return Ok(None),
+                Ongoing => {
+                    let abort = stored.prepared(TransactionOutcome::Abort, stored.flow);
+                    // A client that aborts its own transaction must still be recognized when the abort is complete.
+                    let abort =
+                        if init.current.is_some() { abort.with_next_epoch(&*self.ids)? } else { abort.fenced() };
+                    self.write(now, &init.id, abort, out);
+                    return Ok(None);
+                }
+            }
+        }
+        let next = Stored::initialized(entry.map(|stored| stored.producer), init.current, init.timeout_ms, &*self.ids)?;
+        self.check_room(&init.id, &next)?;
+        let producer = next.producer;
+        self.write(now, &init.id, next, out);
+        Ok(Some(TransactionResponse::Producer(producer)))
+    }
+
+    /// Returns the state of `id`, if `producer` is its current producer.
+    fn current(&self, id: &str, producer: Producer) -> Result<&Stored, ErrorCode> {
+        if id.is_empty() {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let stored = self.entries.get(id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
+        stored.check(producer).map(|()| stored)
+    }
+
+    fn add(&mut self, now: Now, add: &AddPartitions, out: &mut Out) -> Served {
+        self.current(&add.id, add.producer)?;
+        if add.connection.is_some_and(|connection| self.is_superseded(&add.id, add.producer, connection)) {
+            return Ok(Some(TransactionResponse::Superseded));
+        }
+        let stored = self.current(&add.id, add.producer)?;
+        if matches!(stored.state, Prepare(_)) {
+            return Ok(None);
+        }
+        if !add.partitions.iter().all(|partition| stored.partitions.contains(partition)) {
+            if add.partitions.iter().any(|(topic, _)| topic.len() > MAX_STRING_BYTES) {
+                return Err(ErrorCode::InvalidRequest);
+            }
+            let next = stored.with_partitions(&add.partitions, add.flow, now.wall);
+            self.check_room(&add.id, &next)?;
+            self.write(now, &add.id, next, out);
+        }
+        Ok(Some(TransactionResponse::Done))
+    }
+
+    fn verify(&self, add: &AddPartitions) -> Result<TransactionResponse, ErrorCode> {
+        let stored = self.current(&add.id, add.producer)?;
+        let is_open = stored.state == Ongoing && add.partitions.iter().all(|one| stored.partitions.contains(one));
+        if is_open { Ok(TransactionResponse::Done) } else { Err(ErrorCode::TransactionAbortable) }
+    }
+
+    /// Ends a transaction by the flow of the request. The client resets its sequence numbers exactly if it uses the new
+    /// flow, so the epoch must rise in just that case.
+    fn end(&mut self, now: Now, end: &EndTransaction, out: &mut Out) -> Served {
+        let next = match end.flow {
+            TransactionFlow::V1 => {
+                self.current(&end.id, end.producer)?;
+                if self.is_superseded(&end.id, end.producer, end.connection) {
+                    return Ok(Some(TransactionResponse::Superseded));
+                }
+                let stored = self.current(&end.id, end.producer)?;
+                match stored.state {
+                    Ongoing => stored.prepared(end.outcome, end.flow),
+                    Prepare(outcome) | Complete(outcome) if outcome == end.outcome => {
+                        return Ok(Some(TransactionResponse::Producer(end.producer)));
+                    }
+                    Empty | Prepare(_) | Complete(_) => return Err(ErrorCode::InvalidTxnState),
+                }
+            }
+            TransactionFlow::V2 => {
+                if let Some(producer) = self.entries.get(&end.id).and_then(|stored| repeated_end(stored, end)) {
+                    return Ok(Some(TransactionResponse::Producer(producer)));
+                }
+                let stored = self.current(&end.id, end.producer)?;
+                match (stored.state, end.outcome) {
+                    (Prepare(_), _) => return Ok(None),
+                    (Empty | Complete(_), TransactionOutcome::Commit) => return Err(ErrorCode::InvalidTxnState),
+                    // A client cannot know whether a failed write has begun a transaction, so it may abort without one.
+                    // The new epoch fences that write if it is still on its way.
+                    (Ongoing, _) | (Empty | Complete(_), TransactionOutcome::Abort) => {
+                        stored.prepared(end.outcome, end.flow).with_next_epoch(&*self.ids)?
+                    }
+                }
+            }
+        };
+        let producer = next.client();
+        self.write(now, &end.id, next, out);
+        Ok(Some(TransactionResponse::Producer(producer)))
+    }
+
+    /// Whether the producer has used a newer connection than `connection`. If not, notes `connection` as its newest.
+    ///
+    /// In the old flow, a delayed request looks like one of the next transaction. A client repeats a request on a new
+    /// connection, so only the connection tells the two apart (transactions T9).
+    #[mutation(ServeOlderConnections => false)]
+    fn is_superseded(&mut self, id: &Arc<str>, producer: Producer, connection: u64) -> bool {
+        let newest = self.connections.entry(Arc::clone(id)).or_insert((producer, connection));
+        let is_superseded = newest.0 == producer && newest.1 > connection;
+        if !is_superseded {
+            *newest = (producer, connection);
+        }
+        is_superseded
+    }
+
+    /// Checks that the state `next` of `id` fits into a record and into the shard's memory.
+    fn check_room(&self, id: &str, next: &Stored) -> Result<(), ErrorCode> {
+        if record::max_size(id, next) > self.config.max_record_bytes {
+            tracing::warn!(id, "a transaction has too many partitions for max.message.bytes of __transaction_state");
+            return Err(ErrorCode::UnknownServerError);
+        }
+        let before = self.entries.get(id).map(|stored| memory_of(id, stored));
+        // New ids get only three quarters of the memory. The rest is for the partitions of open transactions.
+        let limit = if before.is_some() { self.config.max_bytes } else { self.config.max_bytes / 4 * 3 };
+        let growth = memory_of(id, next).saturating_sub(before.unwrap_or(0));
+        if growth > 0 && self.counts.bytes + growth > limit { Err(ErrorCode::CoordinatorNotAvailable) } else { Ok(()) }
+    }
+}
+
+/// If `end` repeats the request that has ended the latest transaction in the new flow, returns the answer to that
+/// request.
+fn repeated_end(stored: &Stored, end: &EndTransaction) -> Option<Producer> {
+    let has_ended_so = stored.state == Prepare(end.outcome) || stored.state == Complete(end.outcome);
+    (has_ended_so && stored.previous == Some(end.producer)).then(|| stored.client())
+}
