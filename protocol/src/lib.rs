@@ -28,4 +28,4 @@ pub use crc::crc32c;
 pub use header::{BatchHeader, CRC_START, HEADER_LEN, HeaderError, TimestampType};
 pub use raw_record::{HeaderFields, RawHeaders, RawRecord, RecordFields};
 pub use record::{Record, RecordError, RecordIter};
-pub use varint::{FieldError, put_unsigned};
+pub use varint::{FieldError, put_unsigned, take_unsigned};

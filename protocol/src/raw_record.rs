@@ -57,6 +57,19 @@ impl<'a> RawRecord<'a> {
         self.headers == NONE || self.are_headers_valid()
     }
 
+    /// Appends the record with another timestamp delta. All other fields stay as they are.
+    pub(crate) fn put(&self, out: &mut Vec<u8>, timestamp_delta: i64) {
+        let offset_delta = i64::from(self.offset_delta);
+        let fields = field_size(self.key) + field_size(self.value) + self.headers.len();
+        put_varint(out, signed(1 + varint_size(timestamp_delta) + varint_size(offset_delta) + fields));
+        out.push(0);
+        put_varint(out, timestamp_delta);
+        put_varint(out, offset_delta);
+        put_field(out, self.key);
+        put_field(out, self.value);
+        out.extend_from_slice(self.headers);
+    }
+
     fn are_headers_valid(&self) -> bool {
         let Ok(mut headers) = self.headers() else { return false };
         headers.all(|header| matches!(header, Ok((Some(_), _)))) && headers.rest.is_empty()

@@ -6,8 +6,9 @@
 use std::fmt;
 
 use millrace_storage::{
-    PrepareJob, Prepared, StorageJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
+    Pass, PassResult, PrepareJob, Prepared, StorageJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
 };
+use millrace_types::Timestamp;
 
 /// The result of a [`DiskJob`].
 #[derive(Debug)]
@@ -16,6 +17,8 @@ pub enum JobResult {
     Prepared(Prepared),
     /// A sealed segment was checked, repaired, or read for another replica's repair.
     Upkeep(UpkeepResult),
+    /// A step of compaction has run.
+    Compacted(PassResult),
     /// A truncation of the log has ended, successfully or not.
     Truncated(TruncationDone),
     /// Records for a follower were read into the page cache.
@@ -45,6 +48,11 @@ impl DiskJob {
 
     pub(crate) fn upkeep(job: UpkeepJob) -> Self {
         Self::new("upkeep", move || JobResult::Upkeep(job.run()))
+    }
+
+    /// The next step of `pass`. `now` is the wall-clock time.
+    pub(crate) fn compact(pass: Box<Pass>, now: Timestamp) -> Self {
+        Self { is_background: true, ..Self::new("compact", move || JobResult::Compacted(pass.step(now))) }
     }
 
     pub(crate) fn truncate(job: TruncationJob) -> Self {

@@ -59,6 +59,20 @@ pub enum Mutation {
     RetireInside,
     /// A leader that is not in the target assignment tries to remove itself without first transferring leadership.
     LeaveWithoutHandingOver,
+    /// A follower whose log ends inside a filler of the leader is sent the whole filler.
+    ServeWholeFiller,
+    /// A delayed fetch response is sent although tombstones were removed while it waited.
+    ServeAfterRemoval,
+    /// A follower does not record how far the log was compacted from which it copies.
+    ForgetSourceCompaction,
+    /// A corrupt range of a compacted log is borrowed alone, whatever tombstones either replica has removed.
+    BorrowAnyRange,
+    /// The repair of a compacted log mixes the records of replicas that have removed different tombstones.
+    BorrowFromAnyLender,
+    /// Borrowed records count as compacted.
+    StayCleanAfterRepair,
+    /// Compaction exchanges segments before the WAL record about the removed records is durable (compaction K8).
+    ExchangeBeforeItsRecord,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -224,6 +224,12 @@ impl Replica {
                     self.give_up(failed, out);
                 }
             }
+            JobResult::Compacted(result) => {
+                let removal_limit = self.state.raft.removal_limit();
+                if let Some(offset) = self.state.log.pass_done(now, result, removal_limit, out) {
+                    self.upkeep.check_later(offset);
+                }
+            }
             JobResult::Truncated(done) => match self.state.log.truncated(now, done, out) {
                 Ok(Some(start)) => self.deliver_running(now, Event::LogStart { start }, out),
                 Ok(None) => {}
@@ -248,10 +254,9 @@ impl Replica {
         match self.state.log.write_done(token, result) {
             Ok(Written::Consensus { token }) => {
                 self.deliver_running(now, Event::WriteDone { token }, out);
-                if self.fetching.write_done(&self.state.log) {
-                    self.deliver_running(now, Event::Refetch, out);
-                }
+                self.refetch_if_written(now, out);
             }
+            Ok(Written::Copied) => self.refetch_if_written(now, out),
             Ok(Written::Truncated { end }) => self.deliver_running(now, Event::TruncationDone { end }, out),
             Ok(Written::TruncateToCorruption) => self.start_truncated(now, out),
             Ok(Written::LogStart { start }) => {
@@ -263,6 +268,13 @@ impl Replica {
                 self.requests.write_failed(token, out);
                 self.give_up(failed, out);
             }
+        }
+    }
+
+    /// Fetches again if the follower has dropped a response to wait for WAL writes, and these are now durable.
+    fn refetch_if_written(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+        if self.fetching.write_done(&self.state.log) {
+            self.deliver_running(now, Event::Refetch, out);
         }
     }
 

@@ -6,7 +6,7 @@ use millrace_metadata::Image;
 use millrace_metadata::config::{self, TimestampType as TopicTimestamps, TopicSettings};
 use millrace_protocol::TimestampType;
 use millrace_raft::{AckPolicy, UncleanRecovery};
-use millrace_storage::LogConfig;
+use millrace_storage::{CompactionConfig, LogConfig};
 
 /// The largest record batch that any topic accepts, regardless of its settings. A larger one could not be replicated.
 pub const MAX_BATCH: usize = 100 << 20;
@@ -22,11 +22,13 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
     LogConfig {
         segment_bytes,
         segment_index_bytes: u64::try_from(topic.segment_index_bytes).unwrap_or(0),
-        segment_ms: topic.segment_ms,
+        // Only sealed segments are compacted, so a segment must be sealed by the time its records are overdue.
+        segment_ms: if topic.compact { topic.segment_ms.min(topic.max_compaction_lag_ms) } else { topic.segment_ms },
         segment_jitter_ms: topic.segment_jitter_ms,
         // Retention applies only if `cleanup.policy` includes `delete`; -1 turns it off.
         retention_ms: if topic.delete { topic.retention_ms } else { -1 },
         retention_bytes: if topic.delete { topic.retention_bytes } else { -1 },
+        compaction: compaction(topic, image),
         max_message_bytes: usize::try_from(topic.max_message_bytes).unwrap_or(0).min(MAX_BATCH),
         index_interval_bytes: u32::try_from(topic.index_interval_bytes).unwrap_or(0),
         flush_messages: u64::try_from(topic.flush_messages).unwrap_or(1),
@@ -44,6 +46,24 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         max_producers: usize::try_from(config.number("producer.ids.max.per.partition")).unwrap_or(1),
         ..LogConfig::default()
     }
+}
+
+/// Returns the settings of compaction if the topic is compacted. Nothing is compacted until an upgrade is finalized,
+/// because the previous release can neither open nor copy a compacted log.
+fn compaction(topic: &TopicSettings, image: &Image) -> Option<CompactionConfig> {
+    let config = &image.local().config;
+    let number = |key| u64::try_from(config.number(key)).unwrap_or(0);
+    let is_on = topic.compact && image.membership().is_finalized() && config.flag("log.cleaner.enable");
+    is_on.then(|| CompactionConfig {
+        delete_retention_ms: topic.delete_retention_ms,
+        min_lag_ms: topic.min_compaction_lag_ms,
+        max_lag_ms: topic.max_compaction_lag_ms,
+        min_dirty_ratio: f64::from(topic.min_dirty_millionths) / 1e6,
+        map_bytes: number("log.cleaner.dedupe.buffer.size"),
+        bytes_per_second: config.rate("log.cleaner.io.max.bytes.per.second"),
+        // An idle log checks at this interval, so 0 would keep a thread busy.
+        backoff: Duration::from_millis(number("log.cleaner.backoff.ms").max(10)),
+    })
 }
 
 /// The replication settings of a partition, from its topic and its broker.

@@ -238,7 +238,6 @@ fn security_that_cannot_be_had_refuses_the_start() {
         "process.roles=controller\ncontroller.listener.names=C\nlisteners=C://:9093",
         "process.roles=broker,controller\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093",
         "log.dirs=/a,/b",
-        "log.cleanup.policy=compact",
         "log.dir=${env:DIR}",
         "node.id=1\ncontroller.quorum.voters=1@a:9093,2@b:9093",
         "node.id=4\nprocess.roles=broker\ncontroller.quorum.voters=1@a:1,2@b:1,3@c:1",

@@ -63,6 +63,7 @@ impl BrokerConfig {
         }
         let config = Self { values: checked };
         errors.extend(config.contradictions());
+        errors.extend(super::check_consumer_timing(&BTreeMap::new(), |name| config.number(name)).err());
         (config, errors)
     }
 
@@ -72,12 +73,15 @@ impl BrokerConfig {
     /// When the key is unknown or the value invalid.
     pub fn check_value(name: &str, value: &str) -> Result<String, ConfigError> {
         let key = broker_key(name).ok_or_else(|| ConfigError::Unknown(name.to_owned()))?;
-        let value = key.read(value)?;
-        if name == "log.cleanup.policy" && !matches!(value.as_str(), "delete" | "") {
-            let text = "log.cleanup.policy: compaction is supported for the cluster's internal topics only";
-            return Err(ConfigError::Conflict(text.to_owned()));
-        }
-        Ok(value)
+        key.read(value)
+    }
+
+    /// The value of a key that holds a rate, rounded down.
+    #[must_use]
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+    pub fn rate(&self, name: &str) -> u64 {
+        let value = self.values.get(name).cloned().or_else(|| broker_key(name)?.default_text());
+        value.and_then(|value| value.parse::<f64>().ok()).unwrap_or(f64::MAX) as u64
     }
 
     /// Returns an error if settings that are valid on their own conflict with each other.

@@ -78,13 +78,16 @@ pub fn describe_client_metrics(overrides: &BTreeMap<String, String>) -> Vec<Desc
 /// Describes every configuration key of a group with these `overrides`. As in Kafka, a default value is listed under
 /// the name of the broker key that supplies it.
 #[must_use]
-pub fn describe_group(overrides: &BTreeMap<String, String>) -> Vec<Described> {
+pub fn describe_group(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Vec<Described> {
     let candidate = |name, value: String, source| Candidate { name, value, factor: 1, source };
     let describe = |key: &'static Key| {
         let set = overrides.get(key.name).map(|value| candidate(key.name, value.clone(), Source::Group));
         let name = key.synonyms.first().map_or(key.name, |synonym| synonym.key);
-        let default = key.default_text().map(|value| candidate(name, value, Source::Default));
-        row(key, set.into_iter().chain(default).collect(), false)
+        let mut inherited = layers.topic_candidates(key);
+        if inherited.is_empty() {
+            inherited.extend(key.default_text().map(|value| candidate(name, value, Source::Default)));
+        }
+        row(key, set.into_iter().chain(inherited).collect(), false)
     };
     GROUP_KEYS.iter().map(describe).collect()
 }

@@ -1,7 +1,11 @@
-//! Per-group configuration keys (KIP-848, KIP-932, KIP-1071). They can be set but have no effect, because their group
-//! protocols are not supported. In a classic group, the members choose the timeouts, as in Kafka.
+//! Per-group configuration keys (KIP-848, KIP-932, KIP-1071).
+//!
+//! The `consumer.*` keys apply to groups with the consumer protocol. In a classic group, the members choose the
+//! timeouts, as in Kafka. The other keys are only stored, because share groups and streams groups are not supported.
 
-use super::key::{Key, Kind, Scope, Synonym, Unit, Valid, range};
+use std::collections::BTreeMap;
+
+use super::key::{ConfigError, Key, Kind, Scope, Synonym, Unit, Valid, range};
 
 const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Group, doc)
@@ -21,6 +25,7 @@ const fn of(key: &'static str) -> Synonym {
     Synonym { key, factor: 1 }
 }
 
+const INT: i64 = i32::MAX as i64;
 const ASSIGNMENT: [i64; 3] = [1_000, 0, 15_000];
 const HEARTBEAT: [i64; 3] = [5_000, 5_000, 15_000];
 const SESSION: [i64; 3] = [45_000, 45_000, 60_000];
@@ -29,19 +34,19 @@ const SESSION: [i64; 3] = [45_000, 45_000, 60_000];
 pub const GROUP_KEYS: &[Key] = &[
     millis(
         "consumer.assignment.interval.ms",
-        ASSIGNMENT,
+        [1_000, 0, INT],
         &[of("group.consumer.assignment.interval.ms")],
         "Shortest time between two assignments of a consumer group.",
     ),
     millis(
         "consumer.heartbeat.interval.ms",
-        HEARTBEAT,
+        [5_000, 1, INT],
         &[of("group.consumer.heartbeat.interval.ms")],
         "Interval at which members of a consumer group send heartbeats.",
     ),
     millis(
         "consumer.session.timeout.ms",
-        SESSION,
+        [45_000, 1, INT],
         &[of("group.consumer.session.timeout.ms")],
         "Time without a heartbeat after which a member is removed from a consumer group.",
     ),
@@ -110,7 +115,7 @@ pub const GROUP_KEYS: &[Key] = &[
     ),
     millis(
         "streams.initial.rebalance.delay.ms",
-        [3_000, 0, i32::MAX as i64],
+        [3_000, 0, INT],
         &[of("group.streams.initial.rebalance.delay.ms")],
         "How long the first assignment of a streams group waits for more members.",
     ),
@@ -132,4 +137,31 @@ pub const GROUP_KEYS: &[Key] = &[
 #[must_use]
 pub fn group_key(name: &str) -> Option<&'static Key> {
     GROUP_KEYS.iter().find(|key| key.name == name)
+}
+
+/// Checks the `consumer.*` keys in `overrides` against the broker's limits for them. Also checks that heartbeats are
+/// more frequent than the session timeout. `broker` returns the value of a numeric broker key.
+pub(crate) fn check_consumer_timing(
+    overrides: &BTreeMap<String, String>,
+    broker: impl Fn(&str) -> i64,
+) -> Result<(), ConfigError> {
+    let effective = |name: &str| {
+        let Some(value) = overrides.get(&format!("consumer.{name}")).and_then(|value| value.parse().ok()) else {
+            return Ok(broker(&format!("group.consumer.{name}")));
+        };
+        let (lowest, highest) = (format!("group.consumer.min.{name}"), format!("group.consumer.max.{name}"));
+        let (min, max) = (broker(&lowest), broker(&highest));
+        if (min..=max).contains(&value) {
+            return Ok(value);
+        }
+        Err(ConfigError::Conflict(format!("consumer.{name} must be between {min} ({lowest}) and {max} ({highest})")))
+    };
+    effective("assignment.interval.ms")?;
+    let (heartbeat, session) = (effective("heartbeat.interval.ms")?, effective("session.timeout.ms")?);
+    if heartbeat < session {
+        return Ok(());
+    }
+    Err(ConfigError::Conflict(format!(
+        "group.consumer.heartbeat.interval.ms ({heartbeat}) must be less than group.consumer.session.timeout.ms ({session})"
+    )))
 }

@@ -16,7 +16,7 @@ impl Key {
             Kind::Short(_) | Kind::Int(_) | Kind::IntOrDefault(_) | Kind::Long(_) => {
                 number(text, self.unit).map_err(|reason| self.invalid(text, &reason))
             }
-            Kind::Ratio(_) => Ok(text.to_owned()),
+            Kind::Ratio(_) | Kind::Rate(_) => Ok(text.to_owned()),
             Kind::Text(_, valid) => Ok(spelled(text, valid)),
             Kind::List(_, valid) => {
                 Ok(list(text).into_iter().map(|element| spelled(element, valid)).collect::<Vec<_>>().join(","))

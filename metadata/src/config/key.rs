@@ -58,6 +58,8 @@ pub enum Kind {
     Long(Number),
     /// A number from 0 to 1, with its default.
     Ratio(&'static str),
+    /// A rate of at least 1, with its default. Kafka declares rates as floating-point numbers.
+    Rate(&'static str),
     /// A string, with its default and its valid values.
     Text(Option<&'static str>, Valid),
     /// A comma-separated list, with its default and its valid elements.
@@ -209,7 +211,7 @@ impl Key {
                 number.default.map(|value| value.to_string())
             }
             Kind::Text(default, _) => default.map(str::to_owned),
-            Kind::Ratio(default) | Kind::List(default, _) => Some(default.to_owned()),
+            Kind::Ratio(default) | Kind::Rate(default) | Kind::List(default, _) => Some(default.to_owned()),
         }
     }
 
@@ -259,6 +261,11 @@ impl Key {
                 Ok(ratio) if ratio < 0.0 => Err(self.invalid(value, "Value must be at least 0")),
                 Ok(ratio) if ratio > 1.0 => Err(self.invalid(value, "Value must be no more than 1")),
                 _ => Err(self.invalid(value, "Not a number of type DOUBLE")),
+            },
+            Kind::Rate(_) => match value.parse::<f64>() {
+                Ok(rate) if rate >= 1.0 => Ok(value.to_owned()),
+                Ok(_) => Err(self.invalid(value, "Value must be at least 1")),
+                Err(_) => Err(self.invalid(value, "Not a number of type DOUBLE")),
             },
             Kind::Text(_, valid) => {
                 self.text(value, valid)?;

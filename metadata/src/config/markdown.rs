@@ -36,7 +36,7 @@ fn kind(key: &Key) -> String {
         Kind::Short(_) => "short",
         Kind::Int(_) | Kind::IntOrDefault(_) => "int",
         Kind::Long(_) => "long",
-        Kind::Ratio(_) => "double",
+        Kind::Ratio(_) | Kind::Rate(_) => "double",
         Kind::Text(..) => "string",
         Kind::List(..) => "list",
     };
@@ -67,6 +67,7 @@ fn valid(key: &Key) -> String {
             format!("{}, {min} to {max}", key.default_text().unwrap_or_default())
         }
         Kind::Ratio(_) => "0 to 1".to_owned(),
+        Kind::Rate(_) => "1 or more".to_owned(),
         Kind::Text(_, valid) | Kind::List(_, valid) => match valid {
             Valid::Any => "any".to_owned(),
             Valid::NotEmpty => "not empty".to_owned(),

@@ -25,6 +25,7 @@ pub use describe::{
     Described, DescribedSynonym, describe_broker, describe_client_metrics, describe_cluster_default, describe_group,
     describe_topic,
 };
+pub(crate) use group_keys::check_consumer_timing;
 pub use group_keys::{GROUP_KEYS, group_key};
 pub use kafka_keys::why_no_effect;
 pub(crate) use key::list;

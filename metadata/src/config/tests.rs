@@ -34,8 +34,13 @@ fn a_start_configuration_reports_all_errors() {
     );
     let equal = [("group.min.session.timeout.ms", "9"), ("group.max.session.timeout.ms", "9")];
     assert!(BrokerConfig::new(equal).is_ok());
-    let compact = BrokerConfig::new([("log.cleanup.policy", "compact")]).unwrap_err();
-    assert!(compact.to_string().contains("compaction"), "{compact}");
+}
+
+#[test]
+fn the_rate_of_compaction_takes_the_values_of_a_kafka_configuration() {
+    const KEY: &str = "log.cleaner.io.max.bytes.per.second";
+    let rate = |value| BrokerConfig::new([(KEY, value)]).map(|config| config.rate(KEY)).ok();
+    assert_eq!(["1.5e6", "1.7976931348623157E308", "0", "NaN"].map(rate), [Some(1_500_000), Some(u64::MAX), None, None]);
 }
 
 #[test]

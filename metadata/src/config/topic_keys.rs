@@ -60,8 +60,8 @@ pub const TOPIC_KEYS: &[Key] = &[
     key(
         "cleanup.policy",
         Kind::List("delete", POLICIES),
-        "What happens to old segments: 'delete' deletes them by time and size; an empty value keeps them all. 'compact' is \
-         supported for the cluster's internal topics only.",
+        "What happens to old segments: 'delete' deletes them by time and size, 'compact' keeps the last record of each \
+         key, and 'compact,delete' does both. An empty value keeps everything.",
     )
     .synonyms(&[Synonym { key: "log.cleanup.policy", factor: 1 }]),
     key(

@@ -25,12 +25,15 @@ pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<O
         let value = row.normalize(&value).map_err(|error: ConfigError| invalid(&error.to_string()))?;
         checked.insert(key, value);
     }
-    check_compaction(name, &checked)?;
+    check_compaction(name, &checked, image)?;
     check_lz4(&checked, image)?;
     Ok(checked)
 }
 
-fn check_compaction(name: &str, checked: &Overrides) -> Result<(), ItemError> {
+/// The reason why compaction is refused during an upgrade. The previous release cannot open a compacted log.
+pub(super) const NOT_FINALIZED: &str = "compaction needs a finalized upgrade: run `millrace cluster finalize`";
+
+fn check_compaction(name: &str, checked: &Overrides, image: &Image) -> Result<(), ItemError> {
     let number = |key: &str| checked.get(key).and_then(|value| value.parse::<i64>().ok());
     let (least, most) = (number("min.compaction.lag.ms"), number("max.compaction.lag.ms"));
     if let (Some(least), Some(most)) = (least, most)
@@ -40,16 +43,18 @@ fn check_compaction(name: &str, checked: &Overrides) -> Result<(), ItemError> {
             format!("conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})");
         return Err(invalid(&text));
     }
+    if image.membership().is_finalized() {
+        return Ok(());
+    }
     let Some(policy) = checked.get("cleanup.policy").filter(|policy| list(policy).contains(&"compact")) else {
         return Ok(());
     };
     if !holds_state(name) {
-        let reason = "compaction is supported for the cluster's internal topics only";
-        return Err(invalid(&format!("Invalid value {policy} for configuration cleanup.policy: {reason}")));
+        return Err(invalid(&format!("Invalid value {policy} for configuration cleanup.policy: {NOT_FINALIZED}")));
     }
     match COMPACTION_KEYS.iter().find(|key| non_default(checked, key).is_some()) {
         None => Ok(()),
-        Some(key) => Err(invalid(&format!("{key}: the broker decides when it compacts the internal topic {name}"))),
+        Some(key) => Err(invalid(&format!("{key}: {NOT_FINALIZED}"))),
     }
 }
 

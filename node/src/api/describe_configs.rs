@@ -122,7 +122,8 @@ fn rows(image: &Image, broker: BrokerId, resource: &ConfigResource) -> Result<Ve
         }
         ConfigResource::Group(name) if name.is_empty() => Err(invalid("Group name must not be empty".to_owned())),
         ConfigResource::Group(name) => {
-            Ok(image.group_configs().get(name).map_or_else(|| describe_group(&BTreeMap::new()), describe_group))
+            let none = BTreeMap::new();
+            Ok(describe_group(image.group_configs().get(name).unwrap_or(&none), &image.layers()))
         }
         // A broker cannot describe another broker, because each process knows only its own configuration.
         ConfigResource::Broker(Some(id)) => {
@@ -188,7 +189,7 @@ fn type_number(key: &Key) -> i8 {
         Kind::Int(_) | Kind::IntOrDefault(_) => 3,
         Kind::Short(_) => 4,
         Kind::Long(_) => 5,
-        Kind::Ratio(_) => 6,
+        Kind::Ratio(_) | Kind::Rate(_) => 6,
         Kind::List(..) => 7,
     }
 }

@@ -30,7 +30,8 @@ pub(super) fn follow(
     out: &mut Vec<MetadataEffect>,
 ) {
     let mut touched = BTreeSet::new();
-    let mut everything = false;
+    // Compaction begins when an upgrade is finalized.
+    let mut everything = before.membership().is_finalized() != after.membership().is_finalized();
     let mut moved = BTreeSet::new();
     for change in entries.iter().flat_map(|entry| &entry.changes) {
         match change {
@@ -129,6 +130,7 @@ fn follow_topic(before: &Image, after: &Image, id: TopicId, broker: BrokerId, ou
     create(topic, has.difference(&had).copied(), after, out);
     witness(topic, witnesses.difference(&witnessed).copied(), after, out);
     let same = before.topic_by_id(id).is_none_or(|old| old.settings == topic.settings)
+        && (!topic.settings.compact || before.membership().is_finalized() == after.membership().is_finalized())
         && before.defaults().producer_expiration_ms == after.defaults().producer_expiration_ms
         && before.defaults().replica_lag_max_ms == after.defaults().replica_lag_max_ms;
     let other = |partition: &TopicPartition| assignment(before, *partition) != assignment(after, *partition);

@@ -28,8 +28,14 @@ pub(super) enum Purpose {
     TruncateToCorruption,
     /// The epochs of the log that the write-ahead log lacked.
     Epochs,
+    /// How far the log was compacted from which records are copied next.
+    Copied,
     /// The new log start offset.
     LogStart { start: Offset },
+    /// The records that must be durable before compaction exchanges segments.
+    Exchange,
+    /// The progress of a pass of compaction that is over.
+    PassEnded,
 }
 
 /// The kind of a write that has become durable.
@@ -43,6 +49,8 @@ pub(crate) enum Written {
     TruncateToCorruption,
     /// The new log start offset.
     LogStart { start: Offset },
+    /// The compaction state that copied records need.
+    Copied,
     /// A write that needs no follow-up.
     Other,
 }
@@ -133,9 +141,18 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Whether a pending WAL write contains the start of an epoch.
-    pub(crate) fn is_writing_epochs(&self) -> bool {
-        self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::Consensus { has_epochs: true, .. }))
+    /// Whether a WAL write is pending that must be durable before records of another replica enter the log. Such a
+    /// write has the start of an epoch, or says how far that replica's log is compacted.
+    pub(crate) fn is_writing_before_append(&self) -> bool {
+        self.writes
+            .pending
+            .values()
+            .any(|purpose| matches!(purpose, Purpose::Consensus { has_epochs: true, .. } | Purpose::Copied))
+    }
+
+    /// Whether a pending WAL write precedes an exchange of segments.
+    pub(super) fn is_writing_exchange(&self) -> bool {
+        self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::Exchange))
     }
 
     /// Sends the WAL writes that were held back until the running flush ended.
@@ -160,6 +177,12 @@ impl LogWriter {
                 self.findings.epochs_written();
                 Written::Other
             }
+            Purpose::Copied => Written::Copied,
+            Purpose::Exchange => {
+                self.exchange_approved();
+                Written::Other
+            }
+            Purpose::PassEnded => Written::Other,
             Purpose::LogStart { start } => Written::LogStart { start },
         })
     }

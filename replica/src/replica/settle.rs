@@ -9,6 +9,7 @@ use super::Replica;
 use crate::event::ReplicaEffect;
 use crate::leadership;
 use crate::lifecycle::Phase;
+use crate::state::State;
 
 /// The shortest time that a timer is set to.
 const MIN_TIMER: Duration = Duration::from_millis(1);
@@ -18,6 +19,7 @@ impl Replica {
     pub(super) fn settle(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         self.state.log.watch_disk(now);
         self.tick(now, out);
+        self.compact(now, out);
         self.keep_up(now, out);
         if self.state.lifecycle.is_running() && self.state.log.is_intact() {
             self.requests.advance(&self.state, out);
@@ -42,6 +44,7 @@ impl Replica {
         {
             self.give_up(failed, out);
         }
+        self.report_compaction(now, out);
         self.force.settle(now, &self.state, out);
         self.retire_if_outside(now, out);
         self.stop_if_drained(now, out);
@@ -57,6 +60,17 @@ impl Replica {
         self.serving.serve_crowded(now, &self.state, &mut self.upkeep, out);
         if self.state.lifecycle.is_running() && self.state.raft.deadline() <= now.instant {
             self.deliver(now, Event::Timer, out);
+        }
+    }
+
+    /// Advances the compaction of the log, or suspends it while the log is being truncated, checked or repaired.
+    fn compact(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+        let State { log, lifecycle, raft, .. } = &mut self.state;
+        let is_open = lifecycle.phase() == Phase::Running && !log.is_truncating() && !self.upkeep.is_corrupt();
+        if !is_open || log.stored().config().compaction.is_none() || !log.is_intact() {
+            log.suspend_compaction(now, out);
+        } else if log.compaction_deadline() <= now.instant {
+            log.compact(now, raft.removal_limit(), out);
         }
     }
 
@@ -106,6 +120,7 @@ impl Replica {
         }
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
             next = next.min(self.state.log.deadline()).min(self.upkeep.deadline()).min(self.fitness.deadline());
+            next = next.min(self.state.log.compaction_deadline());
         }
         // All due work is done. Enforce a minimum delay, so that a deadline in the past cannot make the host spin.
         self.wake_at(next.max(now.instant.after(MIN_TIMER)), out);

@@ -92,10 +92,15 @@ impl World {
 
     /// Creates a topic with one partition and the given `configs`, starts its replica, and returns the topic id.
     pub fn topic(&mut self, configs: &[(&str, &str)]) -> TopicId {
-        let id = self.ids.draw();
-        self.start(TopicPartition::new(id, 0), logs(configs));
+        self.partition_with(logs(configs)).topic
+    }
+
+    /// Creates a topic whose only partition has a log with the settings `config`, and starts its replica.
+    pub fn partition_with(&mut self, config: LogConfig) -> TopicPartition {
+        let partition = TopicPartition::new(self.ids.draw(), 0);
+        self.start(partition, config);
         self.run();
-        id
+        partition
     }
 
     fn start(&mut self, partition: TopicPartition, config: LogConfig) {

@@ -1,6 +1,8 @@
 //! Deterministic tests of replicas on simulated disks.
 
 mod commit;
+mod compacting;
+mod copies;
 mod corruption;
 mod crash;
 mod deleting;

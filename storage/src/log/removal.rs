@@ -87,6 +87,9 @@ impl Log {
     /// Drops the sealed segments that lie entirely below the log start offset, including a segment that was still
     /// active when that offset was raised. Their files are removed `file.delete.delay.ms` later.
     pub(super) fn drop_below_start(&mut self, now: Instant) {
+        // An exchange gives the name of its first old segment to a file that also holds later offsets. Removing that
+        // name would lose them, so wait until the list of segments shows the outcome.
+        let Some(_held) = self.exchanges.try_hold().filter(|_| !self.poison.is_set()) else { return };
         let start = self.log_start();
         let segments = self.published.segments.load_full();
         let below = segments.iter().take(segments.len() - 1).take_while(|segment| segment.next() <= start).count();

@@ -8,6 +8,7 @@ use millrace_types::{Instant, Now, Offset, Timestamp};
 use super::Log;
 use crate::error::LogError;
 use crate::flusher::StorageJob;
+use crate::index::NO_MAX;
 use crate::segment::Segment;
 use crate::wal;
 
@@ -32,6 +33,7 @@ pub struct Maintenance {
 impl Log {
     /// Forgets idle producers, and returns jobs that remove files of deleted segments. It does not apply retention.
     pub fn tidy(&mut self, now: Now) -> Maintenance {
+        self.drop_below_start(now.instant);
         let mut maintenance = Maintenance { jobs: self.due_removals(now.instant), ..Maintenance::default() };
         if self.is_readable() {
             self.producers.expire(now.wall, self.config.producer_expiration_ms);
@@ -47,13 +49,15 @@ impl Log {
         if !self.is_readable() {
             return maintenance;
         }
-        let deleted = self.count_deleted(now.wall, high_watermark);
+        // Count and look up in one copy of the list, since an exchange may merge segments in between.
+        let segments = self.segments();
+        let deleted = self.count_deleted(&segments, now.wall, high_watermark);
         if deleted > 0 {
-            if deleted == self.segments().len() {
+            if deleted == segments.len() {
                 let next = self.next_segment(now);
                 self.enter(next);
             }
-            let start = self.segments().get(deleted).map_or_else(|| self.log_end(), |segment| segment.base());
+            let start = segments.get(deleted).map_or_else(|| self.log_end(), |segment| segment.base());
             if start > self.log_start() {
                 maintenance.start = Some((start, wal::Record::LogStart { tp: self.partition, offset: start }));
             } else {
@@ -67,7 +71,7 @@ impl Log {
         maintenance
     }
 
-    fn is_readable(&self) -> bool {
+    pub(super) fn is_readable(&self) -> bool {
         !self.is_poisoned() && self.published.corruption.load().is_none()
     }
 
@@ -100,14 +104,13 @@ impl Log {
     }
 
     /// Counts the oldest segments that retention should delete now.
-    fn count_deleted(&self, now: Timestamp, high_watermark: Offset) -> usize {
-        let segments = self.segments();
+    fn count_deleted(&self, segments: &[Arc<Segment>], now: Timestamp, high_watermark: Offset) -> usize {
         let mut surplus = match u64::try_from(self.config.retention_bytes) {
-            Ok(bytes) => self.size_bytes().saturating_sub(bytes),
+            Ok(bytes) => segments.iter().map(|segment| segment.used()).sum::<u64>().saturating_sub(bytes),
             Err(_) => 0,
         };
         let mut count = 0;
-        for segment in &segments {
+        for segment in segments {
             let (used, next) = (segment.used(), segment.next());
             let by_size = used > 0 && used <= surplus;
             if used == 0 || next > high_watermark || !(by_size || self.is_expired(segment, now)) {
@@ -120,7 +123,9 @@ impl Log {
     }
 
     fn is_expired(&self, segment: &Arc<Segment>, now: Timestamp) -> bool {
-        self.config.retention_ms >= 0 && now.saturating_sub(newest(segment)) > self.config.retention_ms
+        // Compaction can leave a segment without any record. Such a segment must not keep later ones from expiring.
+        let is_hollow = segment.content().read().max_timestamp() == NO_MAX;
+        self.config.retention_ms >= 0 && (is_hollow || now.saturating_sub(newest(segment)) > self.config.retention_ms)
     }
 
     /// When the next files can be removed, or the next producer expires.

@@ -93,11 +93,8 @@ impl Log {
     pub(super) fn enter(&mut self, next: Arc<Segment>) {
         self.active.set_sealed(true);
         self.ahead.seal(self.active.clone(), self.log_end(), &self.producers);
-        let mut segments = self.segments();
-        segments.push(next.clone());
+        self.published.push_segment(&next);
         self.active = next;
-        // The new segment is empty, so the log's published size need not be recomputed.
-        self.published.segments.store(Arc::new(segments));
     }
 
     /// Creates the file of an empty segment with room for `size` bytes, using the preallocated spare file if possible.

@@ -8,7 +8,7 @@ use millrace_types::{Now, Offset};
 
 use super::Log;
 use crate::segment::Segment;
-use crate::upkeep::{CorruptRange, Cursor, ScrubPosition, SegmentRepair, Upkeep, UpkeepJob};
+use crate::upkeep::{CorruptRange, Cursor, Rebuild, ScrubPosition, SegmentRepair, Upkeep, UpkeepJob};
 
 /// The result of `Log::check_from`: whether the segment with the given offset can be checked for corruption now.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Log {
         let at = cursor.map_or(0, |cursor| segments.partition_point(|segment| segment.base() < cursor.segment));
         let same_segment = cursor.and_then(|cursor| {
             let (segment, upto) = self.flushed_segment(segments.get(at..=at)?)?;
-            let is_left = cursor.segment == segment.base() && cursor.position < segment.used() && cursor.due < upto;
+            let is_left = is_inside(&cursor, segment) && cursor.due < upto;
             is_left.then_some((segment, upto, (cursor.position, cursor.due)))
         });
         let behind = cursor.map_or(0, |cursor| segments.partition_point(|segment| segment.base() <= cursor.segment));
@@ -66,7 +66,7 @@ impl Log {
         if segment.next() > self.flushed_offset() {
             return SegmentCheck::NotFlushed;
         }
-        let continued = next.filter(|ScrubPosition(at)| at.segment == segment.base() && at.position < segment.used());
+        let continued = next.filter(|ScrubPosition(at)| is_inside(at, segment));
         let at = continued.map(|ScrubPosition(at)| (at.position, at.due));
         SegmentCheck::Ready(self.check(segment, at, offset..segment.next()))
     }
@@ -125,6 +125,24 @@ impl Log {
         Some(SegmentRepair::new(self.home.clone(), self.published.clone(), segment, corrupt.clone()))
     }
 
+    /// Begins to write the segments that hold `offsets` anew, to repair a compacted log. The log's own batches are used
+    /// only from `own_from` on.
+    ///
+    /// Seals the active segment if it holds some of the offsets. Returns `None` until all the segments are flushed.
+    pub fn begin_rebuild(&mut self, offsets: Range<Offset>, own_from: Offset, now: Now) -> Option<Rebuild> {
+        if offsets.end > self.active.base() && self.active.used() > 0 {
+            let next = self.next_segment(now);
+            self.enter(next);
+        }
+        Some(Rebuild::new(self.begin_exchange(offsets)?, self.published.clone(), own_from))
+    }
+
+    /// Counts a reset or a repair as a finished removal ([`Log::removals`]). Both replace records by those of another
+    /// replica, which may have removed other tombstones.
+    pub const fn count_replacement(&mut self) {
+        self.removals += 2;
+    }
+
     /// Refuses reads of `range`, whose records have not been checked yet.
     pub fn quarantine(&self, range: Range<Offset>) {
         self.published.quarantine(range);
@@ -148,6 +166,11 @@ impl Log {
         let segment = below.find(|segment| segment.is_created() && segment.used() > 0)?;
         Some((segment, segment.next().min(flushed)))
     }
+}
+
+/// Whether `cursor` points at a batch of `segment`.
+fn is_inside(cursor: &Cursor, segment: &Segment) -> bool {
+    (cursor.segment, cursor.revision) == (segment.base(), segment.revision()) && cursor.position < segment.used()
 }
 
 /// The scrub visits the logs in turn, and takes at most this many steps in one log before it moves on. Otherwise a

@@ -8,6 +8,7 @@ use millrace_mutation::mutation;
 use millrace_types::Offset;
 
 use crate::disk::{Disk, DiskError};
+use crate::exchange::is_staged;
 use crate::segment::{FileKind, Home, SPARE, file_name, parse_file_name, remove_if_there};
 
 /// The offsets parsed from the directory's file names, by kind of file. Files with other names are left alone.
@@ -58,7 +59,7 @@ impl Files {
 }
 
 fn is_temporary(name: &str) -> bool {
-    name == SPARE || name.strip_suffix(".tmp").is_some_and(|name| parse_file_name(name).is_some())
+    name == SPARE || is_staged(name) || name.strip_suffix(".tmp").is_some_and(|name| parse_file_name(name).is_some())
 }
 
 /// Removes the file of a segment and its sidecar.

@@ -46,6 +46,8 @@ pub struct Known {
     /// Whether a flush of this log has failed since the machine booted. If so, recovery truncates the log at its
     /// flushed offset: later records may be in the page cache only (consensus rules, 2.2).
     pub suspect: bool,
+    /// How far the log is compacted.
+    pub compacted: wal::CompactionState,
 }
 
 impl Known {
@@ -65,6 +67,7 @@ impl Known {
             volatile: state.volatile,
             clean: clean && !state.missed_loss,
             suspect: state.suspect,
+            compacted: state.compacted,
         }
     }
 }

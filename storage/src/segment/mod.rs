@@ -7,6 +7,7 @@ mod file;
 mod names;
 mod open;
 mod read;
+mod retire;
 mod seal;
 mod search;
 mod swap;
@@ -58,6 +59,8 @@ pub(crate) struct Segment {
     /// Counts truncations and removals of the file. A repair of corrupt records is abandoned if the count has changed
     /// since it began. The repair holds this lock while it swaps in the repaired file.
     life: Mutex<u64>,
+    /// Counts the exchanges that have rewritten this segment's offsets since the log was opened.
+    revision: AtomicU64,
     /// The wall-clock time at which the segment was created or opened. It determines the segment's age if the records
     /// have no timestamps.
     opened_at: AtomicI64,
@@ -91,6 +94,7 @@ impl Segment {
             warm_failure: Mutex::new(None),
             indexing: Mutex::new(()),
             life: Mutex::new(0),
+            revision: AtomicU64::new(0),
             opened_at: AtomicI64::new(now),
         })
     }

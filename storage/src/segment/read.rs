@@ -51,11 +51,36 @@ impl Segment {
         let Some(first) = Walk::new(&bytes).find(|walked| walked.header.last_offset() >= range.from) else {
             return Ok(empty);
         };
+        if first.header.is_filler() && first.header.base_offset < range.from && !self.is_in_sequence(&bytes, range.from)
+        {
+            // Report the batch as one that begins too late, which makes the caller refuse the read.
+            return Ok(Found::Batches { bytes, first: range.from + 1, next: range.from + 1 });
+        }
         let (end, next) = self.extend(&bytes, start, (first.position, first.header.base_offset), range);
         if end == first.position {
             return Ok(empty);
         }
         Ok(Found::Batches { bytes: bytes.slice(first.position..end), first: first.header.base_offset, next })
+    }
+
+    /// Whether the batches up to the one that holds `offset` have consecutive offsets. `bytes` begins at the last
+    /// indexed batch at or below `offset`.
+    ///
+    /// No checksum covers a base offset. A filler with a corrupt one could seem to cover records that follow it, and
+    /// the reader would skip them.
+    fn is_in_sequence(self: &Arc<Self>, bytes: &[u8], offset: Offset) -> bool {
+        let mut walk = Walk::new(bytes);
+        let mut due = Walk::new(bytes).next().map_or(0, |first| first.header.base_offset);
+        if self.content().read().index().is_some() {
+            due = self.floor_of(offset).1;
+        }
+        while due <= offset {
+            match walk.next() {
+                Some(walked) if walked.header.base_offset == due => due = walked.header.last_offset() + 1,
+                _ => return false,
+            }
+        }
+        true
     }
 
     /// Whether the page at `position` may have left the page cache. If so, a read must first check that it is in

@@ -9,6 +9,7 @@ use millrace_types::Instant;
 use parking_lot::Mutex;
 
 use super::check::STEP;
+use crate::cleaner::Cleaner;
 
 /// How corruption was found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +63,7 @@ struct Inner {
     /// cannot begin earlier.
     reserved: Mutex<Instant>,
     scrubbed: AtomicU64,
+    cleaner: Cleaner,
     found: [Tally; DetectedBy::ALL.len()],
     repaired: [Tally; DetectedBy::ALL.len()],
     given_up: [AtomicU64; DetectedBy::ALL.len()],
@@ -125,6 +127,12 @@ impl Upkeep {
         let turn = ScrubTurn { last: reserved.max(now), pause, left: steps };
         *reserved = turn.last.after(pause.saturating_mul(steps));
         Some(turn)
+    }
+
+    /// The queue in which the broker's logs wait for their compaction.
+    #[must_use]
+    pub fn cleaner(&self) -> &Cleaner {
+        &self.0.cleaner
     }
 
     /// Counts bytes that the scrub has read.

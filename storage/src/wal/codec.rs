@@ -24,12 +24,13 @@
 //! | 13 Seen | `Seen` | broker i32, directory 16, incarnation u64, nonce u64 |
 //! | 14 WitnessEnd | `WitnessEnd` | tp, end i64 |
 //! | 15 Told | `Reported` | broker i32, incarnation u64, nonce u64 |
+//! | 16 Compacted | `Compacted` | tp, cleaned i64, compared i64, purged i64, optional horizon i64 |
 
 use millrace_types::{BrokerId, DirectoryId, Offset, TopicId, TopicPartition};
 use thiserror::Error;
 use uuid::Uuid;
 
-use super::record::{Configuration, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole};
+use super::record::{CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole};
 
 const VERSION: u8 = 1;
 const HEAD: usize = 4;
@@ -37,7 +38,7 @@ const HEAD: usize = 4;
 const OPTIONAL: u8 = 128;
 
 /// Names of the record kinds, as used in the file format and in errors. Kind `n` is at index `n - 1`.
-const NAMES: [&str; 15] = [
+const NAMES: [&str; 16] = [
     "Vote",
     "Epoch",
     "Trunc",
@@ -53,6 +54,7 @@ const NAMES: [&str; 15] = [
     "Seen",
     "WitnessEnd",
     "Told",
+    "Compacted",
 ];
 
 /// Why the bytes of a record cannot be decoded.
@@ -99,6 +101,16 @@ impl Writer<'_> {
     fn offset(&mut self, kind: u8, tp: TopicPartition, offset: Offset) -> u8 {
         self.tp(tp).bytes(&offset.to_le_bytes());
         kind
+    }
+
+    /// Writes the body of a `Compacted` record, and returns its kind.
+    fn compacted(&mut self, tp: TopicPartition, state: &CompactionState) -> u8 {
+        self.tp(tp).bytes(&state.cleaned.to_le_bytes()).bytes(&state.compared.to_le_bytes());
+        self.bytes(&state.purged.to_le_bytes()).bytes(&[u8::from(state.horizon.is_some())]);
+        if let Some(horizon) = state.horizon {
+            self.bytes(&horizon.to_le_bytes());
+        }
+        16
     }
 }
 
@@ -174,6 +186,7 @@ fn encode_body(record: &Record, out: &mut Writer<'_>) -> Result<u8, TooLong> {
             13
         }
         Record::WitnessEnd { tp, end } => out.offset(14, *tp, *end),
+        Record::Compacted { tp, state } => out.compacted(*tp, state),
         Record::Reported(reported) => {
             out.bytes(&reported.broker.0.to_le_bytes());
             out.bytes(&reported.incarnation.to_le_bytes()).bytes(&reported.nonce.to_le_bytes());
@@ -311,6 +324,11 @@ fn decode_body(kind: u8, body: &mut Reader<'_>) -> Option<Record> {
         11 => Record::Recovering { tp, recovering: body.flag()? },
         12 => Record::Truncating { tp, to: body.i64()?, epoch: body.i32()? },
         14 => Record::WitnessEnd { tp, end: body.i64()? },
+        16 => {
+            let (cleaned, compared, purged) = (body.i64()?, body.i64()?, body.i64()?);
+            let horizon = if body.flag()? { Some(body.i64()?) } else { None };
+            Record::Compacted { tp, state: CompactionState { cleaned, compared, purged, horizon } }
+        }
         _ => return None,
     })
 }

@@ -1,7 +1,7 @@
 //! The records of the write-ahead log: everything a broker must make durable before it acts on it (consensus rules,
 //! 2.1).
 
-use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 /// The role of a member in its partition's configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,6 +80,27 @@ pub struct ReportedStart {
     pub incarnation: Incarnation,
     /// The random number that this broker drew at that process start.
     pub nonce: u64,
+}
+
+/// How far a replica's log is compacted. All offsets are exclusive ends, and 0 in a log that was never compacted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct CompactionState {
+    /// The cleaned offset: this replica has compacted the records below it. The next pass collects keys from here on.
+    pub cleaned: Offset,
+    /// The compared offset: older records may have been removed in favour of records below it, here or in a log that
+    /// this one was copied from. A truncation below it can therefore lose keys (compaction K13).
+    pub compared: Offset,
+    /// The purged offset: tombstones and transaction markers below it may have been removed.
+    pub purged: Offset,
+    /// The earliest delete horizon among the tombstones and transaction markers below `cleaned`.
+    pub horizon: Option<Timestamp>,
+}
+
+impl CompactionState {
+    /// Updates the state for a truncation to `to`. The records that are appended there next are not compacted yet.
+    pub(crate) fn truncate(&mut self, to: Offset) {
+        self.cleaned = self.cleaned.min(to);
+    }
 }
 
 /// A record of the write-ahead log.
@@ -183,6 +204,13 @@ pub enum Record {
         /// The log end offset, as the leader has sent it.
         end: Offset,
     },
+    /// How far the log is compacted. It replaces the previous such record.
+    Compacted {
+        /// The partition.
+        tp: TopicPartition,
+        /// The state.
+        state: CompactionState,
+    },
     /// The replica was deleted.
     Forget {
         /// The partition.
@@ -215,6 +243,7 @@ impl Record {
             | Self::Flushed { tp, .. }
             | Self::LogStart { tp, .. }
             | Self::WitnessEnd { tp, .. }
+            | Self::Compacted { tp, .. }
             | Self::Suspect { tp }
             | Self::Forget { tp } => Some(*tp),
             Self::ProcessStart(_) | Self::Seen(_) | Self::Reported(_) => None,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition};
 
-use super::record::{Configuration, ProcessStart, Record, ReportedStart, SeenStart};
+use super::record::{CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart};
 
 /// Number of recent process starts to keep.
 ///
@@ -55,6 +55,8 @@ pub struct HardState {
     pub witness_end: Option<Offset>,
     /// The latest configuration.
     pub configuration: Option<Configuration>,
+    /// How far the log is compacted.
+    pub compacted: CompactionState,
 }
 
 /// The starts of the broker's process on this data directory.
@@ -109,6 +111,7 @@ impl State {
             | Record::Flushed { tp, .. }
             | Record::Suspect { tp }
             | Record::WitnessEnd { tp, .. }
+            | Record::Compacted { tp, .. }
             | Record::LogStart { tp, .. } => self.partitions.entry(*tp).or_default().apply(record),
         }
     }
@@ -190,6 +193,7 @@ impl HardState {
             Record::Suspect { .. } => self.suspect = true,
             Record::LogStart { offset, .. } => self.raise_log_start(*offset),
             Record::WitnessEnd { end, .. } => self.witness_end = Some(*end),
+            Record::Compacted { state, .. } => self.compacted = *state,
             // An older epoch or configuration than the known one changes nothing.
             Record::Vote { .. } | Record::Configuration { .. } => {}
             // These records do not update a single partition's hard state.
@@ -212,6 +216,7 @@ impl HardState {
         // Flushed records above the truncation are gone on purpose; a later start must not report them as missing.
         self.flushed = self.flushed.map(|flushed| flushed.min(to));
         self.witness_end = self.witness_end.map(|end| end.min(to));
+        self.compacted.truncate(to);
         // A log that is reset may begin below its old start.
         self.log_start = self.log_start.map(|start| start.min(to));
     }
@@ -240,6 +245,9 @@ impl HardState {
         records.extend(self.epochs.iter().map(|(epoch, start)| Record::Epoch { tp, epoch: *epoch, start: *start }));
         records.extend(self.log_start.map(|offset| Record::LogStart { tp, offset }));
         records.extend(self.witness_end.map(|end| Record::WitnessEnd { tp, end }));
+        // Releases without compaction refuse this kind of record, so it is written only for compacted logs.
+        let compacted = Some(self.compacted).filter(|state| *state != CompactionState::default());
+        records.extend(compacted.map(|state| Record::Compacted { tp, state }));
         records.extend(self.volatile.then_some(Record::Volatile { tp, volatile: true }));
         records.extend(self.recovering.then_some(Record::Recovering { tp, recovering: true }));
         records.extend(self.flushed.map(|upto| Record::Flushed { tp, upto }));

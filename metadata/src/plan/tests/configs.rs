@@ -168,6 +168,18 @@ fn broker_keys_are_checked() {
 }
 
 #[test]
+fn compaction_is_accepted_once_an_upgrade_is_finalized() {
+    let mut cluster = with_topic();
+    let compact = [("cleanup.policy", Append, Some("compact")), ("min.cleanable.dirty.ratio", Set, Some("0.01"))];
+    assert!(step(&mut cluster, on_topic("t"), &compact).unwrap_err().1.contains("millrace cluster finalize"));
+    let finalize = crate::Change::Membership(crate::membership::MembershipChange::SetFeature(crate::membership::FEATURE_LEVEL));
+    crate::apply(&mut cluster.image, &crate::Entry::new(vec![finalize])).unwrap();
+    assert_eq!(step(&mut cluster, on_topic("t"), &compact), Ok(()));
+    let settings = &cluster.image.topic("t").unwrap().settings;
+    assert!(settings.compact && settings.delete && settings.min_dirty_millionths == 10_000);
+}
+
+#[test]
 fn the_offsets_topic_stays_compacted() {
     let mut cluster = Cluster::new(1, &[]);
     cluster.run(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() });
@@ -179,7 +191,7 @@ fn the_offsets_topic_stays_compacted() {
 }
 
 #[test]
-fn keys_without_effect_are_accepted_and_kept() {
+fn keys_that_may_have_no_effect_are_accepted_and_kept() {
     let mut cluster = with_topic();
     for (key, value, kept) in [
         ("unclean.leader.election.enable", "FALSE", "false"),

@@ -171,7 +171,7 @@ fn configuration_is_checked() {
     assert_eq!(error(with("b", "segment.bytes", Some("1"))).0, ErrorCode::InvalidConfig);
     let (code, text) = error(with("b", "cleanup.policy", Some("compact")));
     assert_eq!(code, ErrorCode::InvalidConfig);
-    assert!(text.contains("compaction is supported for the cluster's internal topics only"), "{text}");
+    assert!(text.contains("millrace cluster finalize"), "{text}");
     assert_eq!(error(with("b", "cleanup.policy", Some("compact,delete"))).0, ErrorCode::InvalidConfig);
     let everything = cluster.create_one(with("b", "cleanup.policy", Some(""))).unwrap();
     assert_eq!(everything.overrides.get("cleanup.policy").map(String::as_str), Some(""), "as in Kafka");

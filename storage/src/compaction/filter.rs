@@ -1,0 +1,218 @@
+//! Decides which batches and records stay. It sees the batches of the log in order, from the first one on.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use millrace_mutation::mutation;
+use millrace_protocol::{BatchHeader, RawRecord};
+use millrace_types::{Offset, ProducerId, Timestamp};
+
+use super::key_map::{KeyMap, LastOffsets};
+use super::mapping::Work;
+use super::plan::{Backlog, Plan};
+use super::reader::Batch;
+use super::transactions::{Aborted, Remains, Unfinished};
+
+/// The decision about a batch.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// The batch stays as it is.
+    Keep,
+    /// These bytes take the batch's place.
+    Replace(Vec<u8>),
+    /// A filler takes the batch's place.
+    Drop,
+}
+
+/// The state of the second phase.
+#[derive(Debug)]
+pub(super) struct Filter {
+    map: KeyMap,
+    /// Takes the place of `map` once the pass has reached the dirty records.
+    last_offsets: Option<LastOffsets>,
+    /// The offsets whose keys are in the map. Later records stay, since the map knows nothing about them.
+    pub(super) mapped: Range<Offset>,
+    /// For each known producer, the offsets from its fifth-last batch to its last record or marker.
+    recent: BTreeMap<ProducerId, Range<Offset>>,
+    unfinished: Unfinished,
+    /// Whether a group of segments was skipped for lack of space. Older values and batches may then be left, so
+    /// tombstones and markers stay as they are.
+    pub(super) has_skipped: bool,
+    /// The wall-clock time of the current step.
+    pub(super) now: Timestamp,
+    /// The offset after the last tombstone or marker that was removed from the current group; 0 if none.
+    pub(super) purged: Offset,
+    /// The number of records that were removed from the current group.
+    pub(super) removed: u64,
+    /// The tombstones and markers that stay for a later pass.
+    pub(super) backlog: Backlog,
+}
+
+impl Filter {
+    pub(super) fn new(map: KeyMap, mapped: Range<Offset>, recent: BTreeMap<ProducerId, Range<Offset>>) -> Self {
+        Self {
+            map,
+            last_offsets: None,
+            mapped,
+            recent,
+            unfinished: Unfinished::default(),
+            has_skipped: false,
+            now: 0,
+            purged: 0,
+            removed: 0,
+            backlog: Backlog::default(),
+        }
+    }
+
+    /// Decides about the next batch. `aborted` lists the aborted transactions of its segment.
+    pub(super) fn judge(&mut self, batch: &Batch, aborted: &Aborted, plan: &Plan, work: &mut Work) -> Verdict {
+        let header = &batch.header;
+        if header.is_filler() || header.base_offset >= self.mapped.end {
+            return Verdict::Keep;
+        }
+        if header.base_offset >= self.mapped.start && self.last_offsets.is_none() {
+            self.last_offsets = Some(self.map.take_offsets());
+        }
+        if header.is_control() {
+            return self.judge_marker(batch, plan);
+        }
+        let verdict = self.judge_data(batch, aborted.holds(header), plan, work);
+        self.unfinished.add(header, !matches!(verdict, Verdict::Drop));
+        verdict
+    }
+
+    fn judge_marker(&mut self, batch: &Batch, plan: &Plan) -> Verdict {
+        let (header, offset) = (&batch.header, batch.header.last_offset());
+        let remains = self.unfinished.end(header);
+        if remains == Remains::Batches || self.is_last_of_producer(header) {
+            return Verdict::Keep;
+        }
+        if remains == Remains::Nothing && self.purges(header, offset, plan) {
+            self.removed += 1;
+            return Verdict::Drop;
+        }
+        let horizon = self.postpone(header, offset, plan);
+        let plain = header.plain_records(&batch.bytes, plan.max_decompressed);
+        match plain.as_ref().ok().and_then(|plain| batch.parse(plain)) {
+            Some(records) => self.rewrite(header, &records, horizon),
+            None => Verdict::Keep,
+        }
+    }
+
+    fn judge_data(&mut self, batch: &Batch, is_aborted: bool, plan: &Plan, work: &mut Work) -> Verdict {
+        let (header, last) = (&batch.header, batch.header.last_offset());
+        let is_obsolete = last < self.mapped.end
+            && self.last_offsets.as_mut().is_some_and(|offsets| !offsets.has_any(header.base_offset, last));
+        if header.records == 0 || ((is_aborted || is_obsolete) && !plan.ends_log(last)) {
+            return self.without_records(header);
+        }
+        let plain = header.plain_records(&batch.bytes, plan.max_decompressed);
+        work.decompressed += plain.as_ref().map_or(plan.max_decompressed, |plain| plain.len()) as u64;
+        let Some(mut records) = plain.as_ref().ok().and_then(|plain| batch.parse(plain)) else { return Verdict::Keep };
+        let needed = records.last().copied().filter(|_| plan.ends_log(last));
+        if is_aborted {
+            records.clear();
+        } else {
+            self.remove_superseded(header, &mut records);
+        }
+        let is_tombstone = |record: &RawRecord<'_>| record.value.is_none();
+        records.retain(|record| !is_tombstone(record) || !self.purges(header, header.offset_of(record), plan));
+        let tombstone = records.iter().find(|record| is_tombstone(record));
+        let horizon = tombstone.and_then(|record| self.postpone(header, header.offset_of(record), plan));
+        if let Some(needed) = needed.filter(|needed| records.last() != Some(needed)) {
+            records.push(needed);
+        }
+        if records.is_empty() { self.without_records(header) } else { self.rewrite(header, &records, horizon) }
+    }
+
+    /// Removes the records without a key, and those for whose key the map has a later offset.
+    fn remove_superseded(&mut self, header: &BatchHeader, records: &mut Vec<RawRecord<'_>>) {
+        let end = self.mapped.end;
+        records.retain(|record| record.key.is_some() || header.offset_of(record) >= end);
+        if let Some(last_offsets) = &mut self.last_offsets {
+            records.retain(|record| {
+                let offset = header.offset_of(record);
+                offset >= end || last_offsets.has_any(offset, offset)
+            });
+        } else if !self.map.is_empty() {
+            let hashes: Vec<_> = records.iter().map(|record| self.map.hash(record.key.unwrap_or_default())).collect();
+            self.map.prefetch(hashes.iter().copied());
+            let mut latest = hashes.into_iter().map(|hash| self.map.get(hash));
+            records.retain(|record| latest.next().flatten().is_none_or(|latest| latest <= header.offset_of(record)));
+        }
+    }
+
+    /// Whether the tombstone or marker at `offset` goes now. If so, it is counted as removed.
+    fn purges(&mut self, header: &BatchHeader, offset: Offset, plan: &Plan) -> bool {
+        let goes = !self.has_skipped && !plan.ends_log(header.last_offset()) && self.is_due(header, offset, plan);
+        if goes {
+            self.purged = offset + 1;
+        }
+        goes
+    }
+
+    /// Whether a tombstone or marker has stayed long enough. An earlier pass must have removed the records that it
+    /// applies to, and consumers that have read those records need time to reach it (compaction K8).
+    #[mutation(PurgeInOnePass => offset < plan.removal_limit)]
+    fn is_due(&self, header: &BatchHeader, offset: Offset, plan: &Plan) -> bool {
+        header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
+            && header.last_offset() < plan.dirty.start
+            && offset < plan.removal_limit
+    }
+
+    /// Leaves the tombstone or marker at `offset` to a later pass. Returns the delete horizon that its batch must have.
+    fn postpone(&mut self, header: &BatchHeader, offset: Offset, plan: &Plan) -> Option<Timestamp> {
+        if self.has_skipped || header.last_offset() >= self.mapped.end {
+            return header.delete_horizon();
+        }
+        let new = || self.now.saturating_add(plan.config.delete_retention_ms);
+        let horizon = header.delete_horizon().unwrap_or_else(new);
+        self.backlog.add(horizon, offset, plan.ends_log(header.last_offset()), plan);
+        Some(horizon)
+    }
+
+    fn rewrite(&mut self, header: &BatchHeader, kept: &[RawRecord<'_>], horizon: Option<Timestamp>) -> Verdict {
+        let removed = u64::from(header.records.unsigned_abs()) - kept.len() as u64;
+        if removed == 0 && (horizon.is_none() || horizon == header.delete_horizon()) {
+            return Verdict::Keep;
+        }
+        match header.rewritten(kept, horizon) {
+            Ok(bytes) => {
+                self.removed += removed;
+                Verdict::Replace(bytes)
+            }
+            Err(error) => {
+                // The batch keeps records that should go, so the tombstones of their keys must stay too.
+                tracing::warn!(%error, offset = header.base_offset, "cannot rewrite a batch; it is not compacted");
+                self.has_skipped = true;
+                Verdict::Keep
+            }
+        }
+    }
+
+    /// Decides about a data batch of which no record stays.
+    fn without_records(&mut self, header: &BatchHeader) -> Verdict {
+        self.removed += u64::from(header.records.unsigned_abs());
+        if !self.is_recent(header) {
+            Verdict::Drop
+        } else if header.records == 0 {
+            Verdict::Keep
+        } else {
+            Verdict::Replace(header.emptied().to_vec())
+        }
+    }
+
+    /// Whether the batch is one of the last five of a known producer. A replica that copies this log needs their
+    /// headers to recognize the producer's retries (compaction K10).
+    #[mutation(ForgetRecentBatches => false)]
+    fn is_recent(&self, header: &BatchHeader) -> bool {
+        self.recent.get(&header.producer_id).is_some_and(|recent| recent.contains(&header.base_offset))
+    }
+
+    /// Whether the marker is the last thing that a known producer has in the log. A replica that copies this log learns
+    /// the producer's epoch and its coordinator's epoch from it (compaction K10).
+    #[mutation(ForgetLastMarker => false)]
+    fn is_last_of_producer(&self, marker: &BatchHeader) -> bool {
+        self.recent.get(&marker.producer_id).is_some_and(|recent| recent.end == marker.last_offset() + 1)
+    }
+}

@@ -1,0 +1,106 @@
+//! The second phase of a pass for one group of segments: writes the batches that stay into a new segment.
+
+use std::sync::Arc;
+
+use millrace_types::Offset;
+
+use super::filter::{Filter, Verdict};
+use super::mapping::Work;
+use super::plan::Plan;
+use super::reader::{Batch, Reader, Stop};
+use super::transactions::Aborted;
+use crate::exchange::Exchange;
+use crate::segment::Segment;
+
+/// The first change in a segment, while the batches before it are copied.
+#[derive(Debug)]
+struct FirstChange {
+    earlier: Reader,
+    batch: Batch,
+    verdict: Verdict,
+}
+
+/// Consecutive segments that are being rewritten.
+#[derive(Debug)]
+pub(super) struct Group {
+    pub(super) exchange: Exchange,
+    /// Whether batches are written. A single segment is only read until its first change, since it may have none.
+    pub(super) is_writing: bool,
+    first_change: Option<FirstChange>,
+    segment: Arc<Segment>,
+    reader: Reader,
+    aborted: Aborted,
+    later: std::vec::IntoIter<Arc<Segment>>,
+}
+
+impl Group {
+    /// Begins to rewrite `segments`. Returns `None` if there are none.
+    pub(super) fn new(segments: Vec<Arc<Segment>>, plan: &Plan) -> Option<Self> {
+        let exchange = Exchange::new(plan.permit.clone(), segments.clone(), plan.segment_bytes);
+        let mut later = segments.into_iter();
+        let segment = later.next()?;
+        let (reader, aborted) = (Reader::new(segment.clone()), Aborted::of(&segment, &plan.view));
+        Some(Self { exchange, is_writing: later.len() > 0, first_change: None, segment, reader, aborted, later })
+    }
+
+    /// The offset after the group's last segment.
+    pub(super) fn end(&self) -> Offset {
+        self.exchange.offsets().end
+    }
+
+    /// Does one step's work. Returns whether all batches are done and the new files, if any, are flushed.
+    pub(super) fn step(&mut self, filter: &mut Filter, plan: &Plan, work: &mut Work) -> Result<bool, Stop> {
+        while !work.is_enough() {
+            if let Some(change) = self.first_change.take() {
+                self.copy_earlier(change, plan, work)?;
+            } else if let Some(batch) = self.reader.next(&plan.epochs)? {
+                work.read += batch.bytes.len() as u64;
+                let verdict = filter.judge(&batch, &self.aborted, plan, work);
+                if self.is_writing {
+                    self.write(&batch, &verdict, work)?;
+                } else if !matches!(verdict, Verdict::Keep) {
+                    self.is_writing = true;
+                    self.first_change =
+                        Some(FirstChange { earlier: Reader::new(self.segment.clone()), batch, verdict });
+                }
+            } else if let Some(segment) = self.later.next() {
+                (self.reader, self.aborted) = (Reader::new(segment.clone()), Aborted::of(&segment, &plan.view));
+                self.segment = segment;
+            } else {
+                self.exchange.stage()?;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Copies the next batch before the first change. After the last of them, writes that change.
+    fn copy_earlier(&mut self, mut change: FirstChange, plan: &Plan, work: &mut Work) -> Result<(), Stop> {
+        let next = change.earlier.next(&plan.epochs)?;
+        let Some(batch) = next.filter(|batch| batch.header.base_offset < change.batch.header.base_offset) else {
+            return self.write(&change.batch, &change.verdict, work);
+        };
+        work.read += batch.bytes.len() as u64;
+        self.first_change = Some(change);
+        self.write(&batch, &Verdict::Keep, work)
+    }
+
+    fn write(&mut self, batch: &Batch, verdict: &Verdict, work: &mut Work) -> Result<(), Stop> {
+        let header = &batch.header;
+        let bytes: &[u8] = match verdict {
+            Verdict::Keep if !header.is_filler() => &batch.bytes,
+            Verdict::Replace(bytes) => bytes,
+            Verdict::Keep | Verdict::Drop => {
+                return Ok(self
+                    .exchange
+                    .push_gap(header.base_offset..header.last_offset() + 1, header.leader_epoch)?);
+            }
+        };
+        work.written += bytes.len() as u64;
+        self.exchange.push(bytes)?;
+        if let Some(aborted) = self.aborted.ended_by(header) {
+            self.exchange.add_aborted(aborted);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,191 @@
+//! Decides when a pass is due, which segments it takes, and which of them it merges.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+use millrace_protocol::RecordIter;
+use millrace_types::{Offset, Timestamp, TopicPartition};
+
+use crate::config::{CompactionConfig, LogConfig};
+use crate::epoch_cache::EpochCache;
+use crate::exchange::Permit;
+use crate::index::NO_MAX;
+use crate::segment::Segment;
+use crate::view::LogView;
+use crate::wal::CompactionState;
+
+/// Maximum number of segments that are merged into one. All of them are mapped at once during the exchange.
+const MAX_GROUP: usize = 128;
+
+/// The work that a pass has left for a later one. It tells when that pass can achieve something.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Backlog {
+    /// The earliest delete horizon of all tombstones and markers that stay.
+    pub(crate) horizon: Option<Timestamp>,
+    /// The earliest delete horizon of those that wait for nothing else.
+    free: Option<Timestamp>,
+    /// The earliest delete horizon and the lowest offset of those that also wait for the removal limit to pass them.
+    limited: Option<(Timestamp, Offset)>,
+    /// The delete horizon and the end of the log's last batch, which stays until another one follows.
+    last: Option<(Timestamp, Offset)>,
+    /// Whether the key map was full before the last dirty record.
+    pub(crate) has_more: bool,
+}
+
+impl Backlog {
+    /// The backlog of a log of which only the durable state is known.
+    pub(crate) fn of(state: &CompactionState) -> Self {
+        Self { horizon: state.horizon, free: state.horizon, ..Self::default() }
+    }
+
+    /// Adds the tombstone or marker at `offset`. `is_last` tells whether it is in the last batch of the log.
+    pub(super) fn add(&mut self, horizon: Timestamp, offset: Offset, is_last: bool, plan: &Plan) {
+        let earliest = |known: Option<Timestamp>| Some(known.map_or(horizon, |known| known.min(horizon)));
+        self.horizon = earliest(self.horizon);
+        if is_last {
+            self.last = Some((horizon, plan.dirty.end));
+        } else if offset >= plan.removal_limit {
+            let (earliest, lowest) = self.limited.unwrap_or((horizon, offset));
+            self.limited = Some((earliest.min(horizon), lowest));
+        } else {
+            self.free = earliest(self.free);
+        }
+    }
+
+    pub(super) const fn with_more(self, has_more: bool) -> Self {
+        Self { has_more, ..self }
+    }
+
+    fn is_due(&self, plan: &Plan, now: Timestamp) -> bool {
+        self.has_more
+            || (self.free.is_some_and(|horizon| horizon <= now) && plan.removal_limit > 0)
+            || self.limited.is_some_and(|(horizon, offset)| horizon <= now && offset < plan.removal_limit)
+            || self.last.is_some_and(|(horizon, end)| horizon <= now && end < plan.stable)
+    }
+}
+
+/// The inputs of a pass, fixed when it begins.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) partition: TopicPartition,
+    pub(crate) permit: Permit,
+    pub(super) view: LogView,
+    pub(super) epochs: EpochCache,
+    pub(super) config: CompactionConfig,
+    /// The segments of the pass, from the start of the log.
+    pub(super) segments: Vec<Arc<Segment>>,
+    /// The offsets of `segments` that are not compacted yet.
+    pub(super) dirty: Range<Offset>,
+    /// The end of the records that every consumer may read.
+    stable: Offset,
+    /// Tombstones and markers at or above this offset stay, because another replica has yet to fetch them.
+    pub(crate) removal_limit: Offset,
+    pub(super) segment_bytes: u64,
+    /// If segments are also deleted by their age: the length of the periods within which they may be merged.
+    period_ms: Option<i64>,
+    pub(super) max_decompressed: usize,
+    pub(super) max_producers: usize,
+    pub(super) producer_expiration_ms: i64,
+}
+
+impl Plan {
+    /// Plans a pass over the log `view`, which is durable below `flushed` and compacted below `cleaned`. Returns `None`
+    /// if the log is not a compacted one, or if no segment can be taken now.
+    pub(crate) fn new(
+        (partition, view, permit): (TopicPartition, LogView, Permit),
+        log_config: &LogConfig,
+        (cleaned, flushed): (Offset, Offset),
+        now: Timestamp,
+    ) -> Option<Self> {
+        let config = log_config.compaction?;
+        let (start, stable) = (view.log_start(), stable_end(&view));
+        let is_old = |segment: &Segment| {
+            config.min_lag_ms == 0 || segment.content().read().max_timestamp() <= now.saturating_sub(config.min_lag_ms)
+        };
+        let is_taken = |segment: &Arc<Segment>| {
+            let is_final = segment.is_sealed() && segment.used() > 0 && segment.next() <= stable.min(flushed);
+            is_final && (segment.next() <= cleaned || is_old(segment))
+        };
+        let in_log = view.segments().into_iter().filter(|segment| segment.next() > start);
+        let segments: Vec<_> = in_log.take_while(is_taken).collect();
+        let end = segments.last()?.next();
+        (cleaned <= end).then(|| Self {
+            partition,
+            permit,
+            epochs: view.epochs(),
+            view,
+            config,
+            segments,
+            dirty: cleaned.max(start)..end,
+            stable,
+            removal_limit: 0,
+            segment_bytes: log_config.segment_limit(),
+            period_ms: (log_config.retention_ms >= 0).then_some(log_config.segment_ms.max(1)),
+            max_decompressed: RecordIter::MAX_DECOMPRESSED.max(log_config.max_message_bytes),
+            max_producers: log_config.max_producers,
+            producer_expiration_ms: log_config.producer_expiration_ms,
+        })
+    }
+
+    /// Whether the pass is worth running now (compaction K16).
+    pub(crate) fn is_due(&self, state: &CompactionState, backlog: &Backlog, now: Timestamp) -> bool {
+        let dirty = || self.segments.iter().filter(|segment| segment.next() > self.dirty.start);
+        let (dirty_bytes, all_bytes) = (size(dirty()), size(self.segments.iter()));
+        #[allow(clippy::cast_precision_loss, reason = "the ratio need not be exact")]
+        let is_dirty = dirty_bytes as f64 >= self.config.min_dirty_ratio * all_bytes as f64;
+        // The first timestamp of a segment is unknown after a restart. Such a segment counts as overdue.
+        let oldest = dirty().map(|segment| segment.content().read().first_timestamp().unwrap_or(0).max(0)).min();
+        let is_overdue = oldest.is_some_and(|oldest| now.saturating_sub(oldest) > self.config.max_lag_ms);
+        let was_interrupted = state.compared > self.dirty.start;
+        (dirty_bytes > 0 && (is_dirty || is_overdue || was_interrupted)) || backlog.is_due(self, now)
+    }
+
+    /// Whether no consumer can read a batch after the one that ends with offset `last`. That batch keeps its last
+    /// record, because some clients never get past offsets for which they receive no record (compaction K5).
+    #[mutation(CompactLastRecord => false)]
+    pub(super) fn ends_log(&self, last: Offset) -> bool {
+        last + 1 >= self.stable
+    }
+
+    /// Takes the segments that begin below `end`, in groups of which each becomes one segment.
+    pub(super) fn take_groups(&mut self, end: Offset) -> VecDeque<Vec<Arc<Segment>>> {
+        let mut groups: VecDeque<Vec<Arc<Segment>>> = VecDeque::new();
+        for segment in std::mem::take(&mut self.segments).into_iter().filter(|segment| segment.base() < end) {
+            match groups.back_mut().filter(|group| self.may_merge(group, &segment)) {
+                Some(group) => group.push(segment),
+                None => groups.push_back(vec![segment]),
+            }
+        }
+        groups
+    }
+
+    fn may_merge(&self, group: &[Arc<Segment>], next: &Arc<Segment>) -> bool {
+        group.len() < MAX_GROUP
+            && size(group.iter()) + next.used() <= self.segment_bytes
+            && group.first().is_some_and(|first| next.next() - first.base() <= i64::from(i32::MAX))
+            && self.is_one_period(group.iter().chain([next]))
+    }
+
+    /// Whether the newest records of all `segments` fall into one period. Retention judges a segment by its newest
+    /// record, so old records would never expire if they were merged with newer ones again and again (compaction K15).
+    #[mutation(MergeAcrossRetention => true)]
+    fn is_one_period<'a>(&self, segments: impl Iterator<Item = &'a Arc<Segment>>) -> bool {
+        let Some(period_ms) = self.period_ms else { return true };
+        let newest = segments.map(|segment| segment.content().read().max_timestamp());
+        let mut periods = newest.filter(|newest| *newest != NO_MAX).map(|newest| newest.div_euclid(period_ms));
+        periods.next().is_none_or(|first| periods.all(|period| period == first))
+    }
+}
+
+/// The end of the records that compaction may rely on. An election can truncate a later record, or a marker can abort
+/// it. The older value of its key must still exist then (compaction K1).
+#[mutation(CompactToLogEnd => view.log_end())]
+fn stable_end(view: &LogView) -> Offset {
+    view.last_stable_offset()
+}
+
+fn size<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>) -> u64 {
+    segments.map(|segment| segment.used()).sum()
+}

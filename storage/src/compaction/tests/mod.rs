@@ -1,0 +1,6 @@
+//! Compaction on the simulated disk, compared with a model that keeps every record.
+
+mod crashes;
+mod rig;
+mod rules;
+mod walks;

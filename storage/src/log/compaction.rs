@@ -1,0 +1,110 @@
+//! The log's part in compaction: it starts passes, and keeps the durable record of their progress.
+
+use millrace_types::{Now, Offset, Timestamp};
+
+use super::Log;
+use crate::cleaner::Ticket;
+use crate::compaction::{Pass, PassEnd, Plan};
+use crate::wal::{self, CompactionState};
+
+impl Log {
+    /// Whether this is a compacted log in which a pass may have something to do, now or later.
+    #[must_use]
+    pub fn awaits_compaction(&self) -> bool {
+        let has_dirty = self.log_end() > self.compacted.cleaned.max(self.log_start());
+        self.config.compaction.is_some() && (has_dirty || self.compacted.horizon.is_some())
+    }
+
+    /// Seals the active segment of a compacted log if it is too old, and returns whether it did. Only sealed segments
+    /// are compacted, so a topic without new appends would otherwise never lose its old values (compaction K16).
+    pub fn roll_for_compaction(&mut self, now: Now) -> bool {
+        let Some(config) = self.config.compaction.filter(|_| self.active.used() > 0 && self.is_readable()) else {
+            return false;
+        };
+        let opened_at = self.active.opened_at();
+        let first = self.active.content().read().first_timestamp().filter(|first| *first >= 0).unwrap_or(opened_at);
+        // A restart makes the last file the active segment, even if it is compacted already.
+        let is_due = self.active.base() < self.compacted.cleaned
+            || now.wall.saturating_sub(first) > config.max_lag_ms
+            || now.wall.saturating_sub(first.max(opened_at)) > self.config.segment_ms;
+        if is_due {
+            let next = self.next_segment(now);
+            self.enter(next);
+        }
+        is_due
+    }
+
+    /// Whether a pass is worth running now. Tombstones and transaction markers at or above `removal_limit` must stay.
+    #[must_use]
+    pub fn is_compaction_due(&self, now: Now, removal_limit: Offset) -> bool {
+        self.plan(now, removal_limit).is_some_and(|plan| plan.is_due(&self.compacted, &self.backlog, now.wall))
+    }
+
+    /// Begins a pass, once `ticket` has its turn. Returns `None` if no segment can be compacted now.
+    #[must_use]
+    pub fn begin_pass(&self, ticket: Ticket, now: Now, removal_limit: Offset) -> Option<Box<Pass>> {
+        Some(Pass::new(self.plan(now, removal_limit)?, ticket))
+    }
+
+    /// Approves the exchange that `pass` has staged, and returns the WAL records that must be durable before its next
+    /// step. Call [`Log::exchange_ended`] after that step.
+    ///
+    /// Returns `None` if the pass must be abandoned, because the log has changed or `removal_limit` has fallen.
+    pub fn approve_exchange(&mut self, pass: &Pass, removal_limit: Offset) -> Option<Vec<wal::Record>> {
+        let staged = pass.staged_state().filter(|staged| staged.purged <= removal_limit)?;
+        self.removals |= u64::from(staged.purged > 0);
+        let known = self.compacted;
+        let compacted = self.set_compaction_state(CompactionState {
+            cleaned: known.cleaned.max(staged.cleaned),
+            compared: known.compared.max(staged.compared),
+            purged: known.purged.max(staged.purged),
+            horizon: earliest(known.horizon, staged.horizon),
+        });
+        Some(self.flushed_record(pass.end_offset()).into_iter().chain([compacted]).collect())
+    }
+
+    /// Called when the step after [`Log::approve_exchange`] has run or will never run. Other calls have no effect.
+    pub const fn exchange_ended(&mut self) {
+        self.removals = self.removals.next_multiple_of(2);
+    }
+
+    /// Applies the outcome of a pass. Returns a WAL record if the durable state changes; nothing has to wait for it.
+    pub fn end_pass(&mut self, end: &PassEnd) -> Option<wal::Record> {
+        if end.permit.is_revoked() {
+            return None;
+        }
+        let known = self.compacted;
+        let horizon = end.backlog.map_or_else(|| earliest(known.horizon, end.horizon), |backlog| backlog.horizon);
+        let state = CompactionState { cleaned: known.cleaned.max(end.cleaned), horizon, ..known };
+        let record = (state != known).then(|| self.set_compaction_state(state));
+        self.backlog = end.backlog.unwrap_or(self.backlog);
+        record
+    }
+
+    /// Whether the latest pass has left dirty records because its key map was full.
+    #[must_use]
+    pub const fn has_more_to_compact(&self) -> bool {
+        self.backlog.has_more
+    }
+
+    fn plan(&self, now: Now, removal_limit: Offset) -> Option<Plan> {
+        if !self.is_readable() || !self.published.quarantined().is_empty() {
+            return None;
+        }
+        let (log, offsets) =
+            ((self.partition, self.view(), self.permit()), (self.compacted.cleaned, self.flushed_offset()));
+        let mut plan = Plan::new(log, &self.config, offsets, now.wall)?;
+        plan.removal_limit = removal_limit;
+        Some(plan)
+    }
+
+    /// The record that the log is flushed up to `upto`. After a failed flush, recovery truncates the log to the flushed
+    /// offset in the WAL. That offset can lag, and a filler that spans it would be taken for corruption.
+    fn flushed_record(&self, upto: Offset) -> Option<wal::Record> {
+        Some(wal::Record::Flushed { tp: self.partition, upto }).filter(|_| upto <= self.flushed_offset())
+    }
+}
+
+fn earliest(one: Option<Timestamp>, other: Option<Timestamp>) -> Option<Timestamp> {
+    one.into_iter().chain(other).min()
+}
