@@ -196,6 +196,14 @@ impl Directory {
         self.generation.advance();
     }
 
+    /// The views of the local replicas for which `is_wanted` is true, in the order of their partitions.
+    #[must_use]
+    pub fn partitions_where(&self, is_wanted: impl Fn(&PartitionView) -> bool) -> Vec<Arc<PartitionView>> {
+        let mut views: Vec<_> = self.partitions.read().values().filter(|view| is_wanted(view)).cloned().collect();
+        views.sort_unstable_by_key(|view| view.partition);
+        views
+    }
+
     /// The bytes in the log of each replica hosted here.
     #[must_use]
     pub fn log_sizes(&self) -> BTreeMap<TopicPartition, u64> {

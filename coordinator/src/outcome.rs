@@ -1,5 +1,6 @@
 //! The result of a request or a timer: the records that the caller must append, and the replies that it must send.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -30,6 +31,9 @@ impl Record {
 pub struct Outcome<R = GroupResponse> {
     /// The records to append, in this order.
     pub records: Vec<Record>,
+    /// Ranges of `records` that must each be appended in one batch, because a crash must not leave a part of them
+    /// (groups G1). The ranges are in ascending order.
+    pub atomic: Vec<Range<usize>>,
     /// The batches of transactions to append after `records`, in this order.
     pub transactional: Vec<TransactionalWrite>,
     /// The responses, each with the token of its request.
@@ -40,7 +44,7 @@ pub struct Outcome<R = GroupResponse> {
 
 impl<R> Default for Outcome<R> {
     fn default() -> Self {
-        Self { records: Vec::new(), transactional: Vec::new(), replies: Vec::new(), oversized: Vec::new() }
+        Self { records: Vec::new(), atomic: Vec::new(), transactional: Vec::new(), replies: Vec::new(), oversized: Vec::new() }
     }
 }
 
@@ -69,8 +73,8 @@ pub enum TransactionalWrite {
         /// The records; there is at least one.
         records: Vec<Record>,
     },
-    /// The marker that ends a transaction.
-    Marker(Marker),
+    /// The marker that ends a transaction, with the condition of its request.
+    Marker(Marker, Option<Verified>),
 }
 
 impl TransactionalWrite {
@@ -79,7 +83,7 @@ impl TransactionalWrite {
     pub fn size(&self) -> usize {
         match self {
             Self::Offsets { records, .. } => records.iter().map(Record::size).sum(),
-            Self::Marker(_) => 0,
+            Self::Marker(..) => 0,
         }
     }
 }

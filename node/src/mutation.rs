@@ -19,6 +19,8 @@ pub enum Mutation {
     AnswerMetadataBeforeDurable,
     /// A group coordinator answers before its record is committed.
     AnswerGroupBeforeCommit,
+    /// Compaction K18: a coordinator goes on loading although tombstones were removed from its log.
+    LoadAcrossRemovals,
     /// Transactions T15: a transaction is aborted as hanging although a coordinator has not answered.
     AbortWithoutAllCoordinators,
     /// A producer's later batch is appended although its earlier one was refused for lack of a coordinator.

@@ -188,6 +188,10 @@ impl Observer for ArbiterHost<'_> {
         }
     }
 
+    fn hanging_transaction_aborted(&mut self) {
+        self.0.shared.meters.hanging_transactions.increment(1);
+    }
+
     fn forced(&mut self, token: u64, result: Result<Forced, ForceRefusal>) {
         self.0.forcing.answer(token, result);
     }

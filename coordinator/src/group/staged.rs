@@ -111,12 +111,17 @@ impl Group {
     }
 
     /// Drops the staged offsets of a partition, because a later record outside any transaction has the same key.
-    #[mutation(StagedOffsetWinsByMarker => {})]
     pub(super) fn supersede_staged(&mut self, topic: &Arc<str>, partition: i32) {
-        if self.has_staged() {
+        if self.is_superseded(topic, partition) {
             let list = self.staged.remove(&(Arc::clone(topic), partition)).unwrap_or_default();
             self.usage.staged_bytes -= list_bytes(&self.id, topic, &list);
         }
+    }
+
+    /// Whether a record outside any transaction replaces a staged offset of this partition.
+    #[mutation(StagedOffsetWinsByMarker => false)]
+    fn is_superseded(&self, topic: &Arc<str>, partition: i32) -> bool {
+        self.is_staged(topic, partition)
     }
 
     /// Lets `edit` remove entries from the list of each partition.

@@ -14,7 +14,7 @@ use super::{GroupShard, ReplayError};
 use crate::group::{Group, StagedOffset, staged_bytes};
 use crate::outcome::{Outcome, TransactionalWrite, Written};
 use crate::record::{Key, OffsetValue};
-use crate::request::{CommitInTransaction, CommitOffsets};
+use crate::request::{CommitInTransaction, CommitOffsets, Verified};
 use crate::response::{CommittedTopic, GroupResponse};
 
 /// An upper bound on the bytes that a batch adds to the key and value of each record.
@@ -29,6 +29,13 @@ pub(super) struct Transactions {
     pending: VecDeque<(u64, PendingWrite)>,
     /// The number of writes that have a result. Serial numbers count the writes from 1.
     finished: u64,
+}
+
+impl Transactions {
+    /// Whether no transaction is open, and none has written since the shard was loaded.
+    pub(super) fn is_unused(&self) -> bool {
+        self.groups.is_empty() && self.pending.is_empty() && self.finished == 0
+    }
 }
 
 #[derive(Debug)]
@@ -101,9 +108,9 @@ impl GroupShard {
     }
 
     /// Queues a marker. Its request is answered when the marker is committed and applied.
-    pub(super) fn write_marker(&mut self, token: u64, marker: Marker, out: &mut Outcome) {
+    pub(super) fn write_marker(&mut self, token: u64, marker: Marker, verified: Option<Verified>, out: &mut Outcome) {
         self.transactions.pending.push_back((token, PendingWrite::Marker(marker)));
-        out.transactional.push(TransactionalWrite::Marker(marker));
+        out.transactional.push(TransactionalWrite::Marker(marker, verified));
     }
 
     /// Handles the result of the oldest [`TransactionalWrite`] that had none, and answers its request.
@@ -179,3 +186,6 @@ impl GroupShard {
 fn is_new_marker(written: Written) -> bool {
     written == Written::Committed
 }
+
+#[cfg(test)]
+mod tests;

@@ -12,17 +12,23 @@ use crate::call::Answer;
 /// Returns the call that appends `write`.
 pub(super) fn operation(write: TransactionalWrite, now: Now, deadline: Instant) -> Result<PartitionOp, AppendFault> {
     match write {
-        TransactionalWrite::Marker(marker) => Ok(PartitionOp::WriteMarker { marker, deadline }),
-        TransactionalWrite::Offsets { producer, verified: Verified { leader_epoch, log_end, flow }, records } => {
+        TransactionalWrite::Marker(marker, None) => Ok(PartitionOp::WriteMarker { marker, deadline }),
+        TransactionalWrite::Marker(marker, Some(verified)) => {
+            Ok(PartitionOp::WriteVerifiedMarker { marker, token: token(verified), deadline })
+        }
+        TransactionalWrite::Offsets { producer, verified, records } => {
             // The batch needs no sequence number, because a coordinator never sends a batch twice.
             let batch = BatchBuilder::new(now.wall, Codec::None).producer(producer.id, producer.epoch, NO_SEQUENCE);
             let batch =
                 records.iter().fold(batch, |batch, record| batch.push(Some(&record.key), record.value.as_deref()));
-            let (batches, token) =
-                (finish(batch.transactional(), now)?, VerificationToken { leader_epoch, log_end, flow });
-            Ok(PartitionOp::ProduceVerified { batches, token, acks: Acks::All, deadline })
+            let batches = finish(batch.transactional(), now)?;
+            Ok(PartitionOp::ProduceVerified { batches, token: token(verified), acks: Acks::All, deadline })
         }
     }
+}
+
+const fn token(Verified { leader_epoch, log_end, flow }: Verified) -> VerificationToken {
+    VerificationToken { leader_epoch, log_end, flow }
 }
 
 /// Reads the partition's answer to a transactional write. Returns `None` if the append has failed in a way that leaves

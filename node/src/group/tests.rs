@@ -1,10 +1,12 @@
 //! Tests of the coordinator on a real replica with a simulated disk.
 
 mod checkpoint;
+mod compacted;
 mod deleted_topics;
 mod loading;
 mod members;
 mod moving;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -204,7 +206,7 @@ fn commit(offsets: &[(i32, i64)], metadata: &str) -> GroupRequest {
 }
 
 fn fetch() -> GroupRequest {
-    GroupRequest::Fetch(FetchOffsets { group: "g".into(), topics: None, require_stable: true })
+    GroupRequest::Fetch(FetchOffsets { member: None, group: "g".into(), topics: None, require_stable: true })
 }
 
 fn is_committed(response: &GroupResponse) -> bool {

@@ -42,7 +42,7 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
     let call = match call {
         // A group coordinator must see every marker of its partition, so it appends them itself.
         RoutedCall::WriteMarker { topic, marker, .. } if &*topic == CONSUMER_OFFSETS => {
-            Call::Group(number, GroupRequest::WriteMarker(marker))
+            Call::Group(number, GroupRequest::WriteMarker(marker, None))
         }
         RoutedCall::WriteMarker { marker, .. } => {
             let deadline = now.instant.after(CALL_TIMEOUT);

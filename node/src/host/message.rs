@@ -166,6 +166,7 @@ pub(super) fn reply(to: ReplyTo, answer: Answer, host: &mut impl Host) {
             host.send(Message::Coordinator(id, CoordinatorEvent::Answer { token, answer }));
         }
         Caller::Calls => host.send(Message::Calls(CallsEvent::Answer { token, answer: answer.routed() })),
+        Caller::Hanging => host.send(Message::Metadata(MetadataInput::Hanging(answer.routed()))),
         // The metadata store makes no calls.
         Caller::Metadata => {}
     }

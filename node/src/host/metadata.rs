@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use millrace_cluster::calls::RoutedAnswer;
 use millrace_cluster::sessions::{Plane, PlaneMessage, SessionsEvent};
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_raft::{Configuration, Voter};
@@ -14,14 +15,15 @@ use millrace_replica::{Core, Part, Replica, ReplicaEvent, Witness};
 use millrace_storage::Recovery;
 use millrace_types::{Now, TopicPartition};
 
+use super::hanging::HostedHanging;
 use super::message::reply;
 use super::opened_log::{OpenedLog, configure};
 use super::{
-    Address, Host, HostedPartition, JournalWrite, LogToOpen, Message, OpenResult, Remembered, SupervisorEvent,
-    membership,
+    Host, HostedPartition, JournalWrite, LogToOpen, Message, OpenResult, Remembered, SupervisorEvent, membership,
 };
 use crate::call::Answer;
 use crate::coordinator::{CoordinatorEvent, CoordinatorId};
+use crate::hanging::HangingEvent;
 use crate::metadata_store::{MetadataEffect, MetadataEvent, MetadataStore};
 
 /// An input of [`HostedMetadata`].
@@ -31,6 +33,8 @@ pub enum MetadataInput {
     Store(MetadataEvent),
     /// Results of [`super::DiskIo::open_logs`].
     Opened(Vec<OpenResult>),
+    /// An answer for the search for hanging transactions, which runs beside the store.
+    Hanging(RoutedAnswer),
 }
 
 /// Runs the metadata store and carries out its effects.
@@ -53,6 +57,7 @@ pub struct HostedMetadata {
     writing: usize,
     /// Whether a metadata image was published since the last `end_turn`.
     published: bool,
+    hanging: HostedHanging,
 }
 
 impl HostedMetadata {
@@ -70,6 +75,7 @@ impl HostedMetadata {
             to_write: Vec::new(),
             writing: 0,
             published: false,
+            hanging: HostedHanging::new(),
         }
     }
 
@@ -90,8 +96,11 @@ impl HostedMetadata {
         let event = match input {
             MetadataInput::Store(event) => event,
             MetadataInput::Opened(logs) => return logs.into_iter().for_each(|log| self.opened(log, host)),
+            MetadataInput::Hanging(answer) => return self.hanging.step(now, HangingEvent::Answer(answer), host),
         };
         match &event {
+            MetadataEvent::Start => self.hanging.start(now, host),
+            MetadataEvent::Timer => self.hanging.timer_fired(now, host),
             MetadataEvent::Persisted { .. } => self.writing = self.writing.saturating_sub(1),
             MetadataEvent::ReplicaRetired { partition, hard_state } => {
                 self.remembered.insert(*partition, Remembered::of_retired(hard_state));
@@ -167,7 +176,7 @@ impl HostedMetadata {
             MetadataEffect::DeleteReplica { partition } => self.delete(partition, host),
             MetadataEffect::ForgetTopics(topics) => forget_offsets(&topics, host),
             MetadataEffect::Answer { to, result } => reply(to, Answer::Metadata(result), host),
-            MetadataEffect::Timer(at) => host.set_timer(Address::Metadata, at),
+            MetadataEffect::Timer(at) => self.hanging.wake_store_at(at, host),
         }
     }
 

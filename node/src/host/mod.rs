@@ -6,6 +6,7 @@
 //! | `connection.rs`, `coordinator.rs`, `metadata.rs`, `partition.rs`, `sessions.rs` | a core, and one `match` over its effects |
 //! | `gossip.rs`, `load_meter.rs` | gossip between brokers, and the load figures that it spreads |
 //! | `calls.rs` | sends each call to its receiver, which may run on another broker |
+//! | `hanging.rs` | the search for transactions that no coordinator will end |
 //! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
 //! | `supervisor.rs` | starts and stops the partitions and coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
@@ -20,6 +21,7 @@ mod calls;
 mod connection;
 mod coordinator;
 mod gossip;
+mod hanging;
 mod journal;
 mod load_meter;
 mod membership;

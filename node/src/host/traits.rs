@@ -160,6 +160,9 @@ pub trait Observer {
     /// A session with `broker` was refused: by the peer if `by_remote` is true, otherwise by this broker.
     fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal);
 
+    /// A transaction that no coordinator would have ended was aborted.
+    fn hanging_transaction_aborted(&mut self) {}
+
     /// A replica has answered an operator's request to give up lost voters by force. `token` identifies the request.
     fn forced(&mut self, _token: u64, _result: Result<Forced, ForceRefusal>) {}
 }

@@ -1,0 +1,86 @@
+//! Tests of `TxnOffsetCommit`. The test answers in place of both coordinators.
+
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_coordinator::CommittedTopic;
+use millrace_types::{Instant, TopicPartition, TransactionFlow};
+
+use super::*;
+
+const UNKNOWN_TOPIC: i16 = ErrorCode::UnknownTopicOrPartition.code();
+
+fn coordinating() -> GroupApis {
+    let mut apis = GroupApis::with_offsets_topic();
+    apis.world.finalize();
+    let image = apis.world.shared.directory.image();
+    let topic = image.topic(CONSUMER_OFFSETS).expect("it is created").id;
+    apis.world.start_replica(TopicPartition::new(topic, partition_of(&image, "g").expect("it has partitions")));
+    apis.world.run();
+    apis
+}
+
+/// Commits offsets of an unknown topic and of a known one, and returns the two error codes. The transaction's
+/// coordinator answers with `verifications`, in turn.
+fn commit_in_transaction(apis: &mut GroupApis, version: i16, verifications: &[ErrorCode]) -> Vec<i16> {
+    let offsets = |name| {
+        let offset = TxnOffsetCommitRequestPartition::default().with_committed_offset(42);
+        TxnOffsetCommitRequestTopic::default().with_name(topic(name)).with_partitions(vec![offset])
+    };
+    let request =
+        TxnOffsetCommitRequest::default().with_group_id(group("g")).with_topics(vec![offsets("x"), offsets("t")]);
+    let (body, mut verifications) =
+        (crate::wire::encode_body(&request, version).unwrap().to_bytes(), verifications.iter());
+    let cx = &mut GroupApis::context(&apis.world, &mut apis.connection, &mut apis.out, version);
+    let mut step = Resume::from((api(TxnOffsetCommitRequest::KEY).unwrap().handle)(cx, body).unwrap());
+    if let Resume::Become(mut waiting) = step {
+        step = Resume::Wait;
+        while matches!(step, Resume::Wait) {
+            step = match cx.out.calls.pop() {
+                Some((token, Call::Routed(RoutedCall::Verify { flow, .. }))) => {
+                    assert_eq!(flow == TransactionFlow::V2, version >= 5);
+                    let answer = RoutedAnswer::from(*verifications.next().expect("no more questions"));
+                    waiting.resume(cx, token, Answer::Routed(answer))
+                }
+                Some((token, Call::Group(_, GroupRequest::CommitInTransaction(_)))) => {
+                    let committed = CommittedTopic { name: "t".into(), partitions: vec![(0, ErrorCode::None)] };
+                    waiting.resume(cx, token, Answer::Group(GroupResponse::Commit(vec![committed])))
+                }
+                None if waiting.deadline() < Instant::NEVER => waiting.expire(cx),
+                other => panic!("{other:?}"),
+            }
+            .unwrap();
+        }
+    }
+    let Resume::Reply(frame) = step else { panic!("a response is due") };
+    let response = TxnOffsetCommitResponse::decode(&mut frame.to_bytes(), version).unwrap();
+    response.topics.iter().map(|topic| topic.partitions[0].error_code).collect()
+}
+
+#[test]
+fn a_failed_verification_gets_the_code_that_each_version_understands() {
+    use ErrorCode::*;
+    let mut apis = coordinating();
+    for version in 0..=5 {
+        let missing = if version >= 4 { TransactionAbortable } else { InvalidTxnState };
+        for (verifications, expected) in [
+            (&[None][..], None),
+            (&[ConcurrentTransactions, ConcurrentTransactions, None], None),
+            (&[ConcurrentTransactions; 10], CoordinatorLoadInProgress),
+            (&[NotCoordinator], CoordinatorLoadInProgress),
+            (&[ProducerFenced], InvalidProducerEpoch),
+            (&[TransactionAbortable], missing),
+        ] {
+            let codes = commit_in_transaction(&mut apis, version, verifications);
+            assert_eq!(codes, [UNKNOWN_TOPIC, expected.code()], "version {version} after {verifications:?}");
+        }
+    }
+}
+
+#[test]
+fn a_broker_that_does_not_coordinate_the_group_asks_no_transaction_coordinator() {
+    let mut apis = GroupApis::with_offsets_topic();
+    apis.world.finalize();
+    assert_eq!(commit_in_transaction(&mut apis, 5, &[]), [UNKNOWN_TOPIC, ErrorCode::NotCoordinator.code()]);
+}

@@ -1,0 +1,77 @@
+//! Tests of offsets in transactions, with the batches and markers in a real log.
+
+use millrace_coordinator::{CommitInTransaction, Verified};
+use millrace_storage::VerificationToken;
+use millrace_types::TransactionOutcome::{Abort, Commit};
+use millrace_types::{Marker, Producer, TransactionFlow, TransactionOutcome};
+
+use super::*;
+
+const PRODUCER: Producer = Producer { id: 7, epoch: 1 };
+
+fn verified(host: &Host) -> Verified {
+    let VerificationToken { leader_epoch, log_end, flow } =
+        host.world.view(host.partition).verification_token(TransactionFlow::V1);
+    Verified { leader_epoch, log_end, flow }
+}
+
+fn staging(producer: Producer, verified: Verified, offsets: &[(i32, i64)]) -> GroupRequest {
+    let GroupRequest::Commit(commit) = commit(offsets, "") else { panic!("a commit") };
+    GroupRequest::CommitInTransaction(CommitInTransaction { commit, producer, verified })
+}
+
+fn stage(host: &mut Host, offsets: &[(i32, i64)]) {
+    let request = staging(PRODUCER, verified(host), offsets);
+    assert!(is_committed(&host.answer(request)));
+}
+
+fn marker(outcome: TransactionOutcome, decided_at: i64) -> GroupRequest {
+    let (flow, decided_at) = (TransactionFlow::V1, Some(decided_at));
+    GroupRequest::WriteMarker(Marker { producer: PRODUCER, outcome, flow, coordinator_epoch: 1, decided_at }, None)
+}
+
+#[test]
+fn a_load_applies_the_markers_and_keeps_an_open_transaction() {
+    let mut host = Host::new();
+    stage(&mut host, &[(0, 1), (1, 1)]);
+    assert_eq!(host.answer(marker(Commit, 1)), GroupResponse::MarkerWritten);
+    stage(&mut host, &[(0, 2)]);
+    assert_eq!(host.answer(marker(Abort, 2)), GroupResponse::MarkerWritten);
+    stage(&mut host, &[(1, 3)]);
+    stage(&mut host, &[(1, 4)]);
+
+    let mut host = host.crash(CrashKind::Process);
+    assert_eq!(host.offsets(), [(0, 1), (1, -1)].into(), "partition 1 is unstable");
+    assert_eq!(host.answer(marker(Abort, 2)), GroupResponse::MarkerWritten, "a late repetition");
+    assert_eq!(host.answer(marker(Commit, 3)), GroupResponse::MarkerWritten);
+    assert_eq!(host.offsets(), [(0, 1), (1, 4)].into());
+}
+
+#[test]
+fn writes_reach_the_log_in_the_order_of_their_requests() {
+    let mut host = Host::new();
+    host.world.hold = true;
+    let staged = staging(PRODUCER, verified(&host), &[(0, 2), (1, 2)]);
+    for request in [commit(&[(2, 1)], ""), commit(&[(0, 1)], ""), staged, commit(&[(1, 3)], ""), marker(Commit, 1)] {
+        host.ask(request);
+    }
+    while host.work() {}
+    host.world.hold = false;
+    assert_eq!(host.responses.len(), 5);
+    let expected = BTreeMap::from([(0, 2), (1, 3), (2, 1)]);
+    assert_eq!(host.offsets(), expected);
+    assert_eq!(host.crash(CrashKind::Process).offsets(), expected);
+}
+
+#[test]
+fn offsets_behind_their_marker_and_those_of_a_fenced_producer_are_refused() {
+    let mut host = Host::new();
+    let before_marker = verified(&host);
+    host.answer(marker(Abort, 1));
+    let late = staging(PRODUCER, before_marker, &[(0, 1)]);
+    assert_eq!(host.answer(late), GroupResponse::Failed(ErrorCode::ConcurrentTransactions));
+    let fenced = staging(Producer { epoch: 0, ..PRODUCER }, verified(&host), &[(0, 1)]);
+    assert_eq!(host.answer(fenced), GroupResponse::Failed(ErrorCode::InvalidProducerEpoch));
+    host.answer(marker(Commit, 2));
+    assert_eq!(host.offsets(), BTreeMap::new());
+}

@@ -1,0 +1,211 @@
+//! Finds and aborts hanging transactions: those that are open in a partition, but that no coordinator will ever end.
+//!
+//! A forced recovery or a power loss can lose a marker that its coordinator has already counted as written. Consumers
+//! with `read_committed` would then stop at that transaction forever (transactions T15).
+//!
+//! A partition does not know the transactional id of a producer. So when a transaction has been open for longer than
+//! any may be, its leader asks every coordinator about it. One transaction is examined at a time.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::Directory;
+use millrace_cluster::calls::{CALL_TIMEOUT, RoutedAnswer, RoutedCall};
+use millrace_coordinator::{GroupRequest, Verified};
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use millrace_mutation::mutation;
+use millrace_replica::{Core, PartitionOp, PartitionView};
+use millrace_storage::{OpenTransaction, VerificationToken};
+use millrace_types::{
+    ErrorCode, Instant, Marker, Now, Offset, ProducerId, TopicPartition, TransactionFlow, TransactionOutcome,
+};
+
+use crate::call::Call;
+
+/// The shortest and the longest time between two searches. Within these limits, it is a quarter of the timeout.
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
+
+/// An input of [`HangingTransactions`].
+#[derive(Debug)]
+pub(crate) enum HangingEvent {
+    /// [`HangingTransactions::deadline`] has passed.
+    Timer,
+    /// The answer to a call of the transaction that is being examined.
+    Answer(RoutedAnswer),
+}
+
+/// A request of [`HangingTransactions`] to its host.
+#[derive(Debug)]
+pub(crate) enum HangingEffect {
+    /// Make a call, and deliver its answer.
+    Call(Call),
+    /// Count a hanging transaction that was aborted.
+    Aborted,
+}
+
+/// The search for hanging transactions in the partitions of one broker.
+#[derive(Debug)]
+pub(crate) struct HangingTransactions {
+    directory: Arc<Directory>,
+    /// `transaction.max.timeout.ms`.
+    max_timeout: Duration,
+    next_search: Instant,
+    /// When each open transaction was first seen, by partition, producer id and first offset. Followers keep these times
+    /// too, so that a change of leader does not restart the wait.
+    first_seen: BTreeMap<(TopicPartition, ProducerId, Offset), Instant>,
+    /// The transactions of the latest search that were open for too long, and are not examined yet.
+    overdue: VecDeque<(TopicPartition, OpenTransaction)>,
+    inquiry: Option<Inquiry>,
+}
+
+/// The examination of one transaction.
+#[derive(Debug)]
+struct Inquiry {
+    view: Arc<PartitionView>,
+    topic: Arc<str>,
+    transaction: OpenTransaction,
+    /// The position of the log before the coordinators were asked.
+    token: VerificationToken,
+    /// The number of coordinators that have not answered. At 0, the inquiry waits for its abort marker.
+    unanswered: i32,
+    /// Whether every coordinator so far has said that it will not end the transaction.
+    is_disowned: bool,
+}
+
+impl HangingTransactions {
+    pub(crate) fn new(now: Instant, directory: Arc<Directory>, max_timeout: Duration) -> Self {
+        let (first_seen, overdue) = (BTreeMap::new(), VecDeque::new());
+        Self {
+            directory,
+            max_timeout,
+            next_search: now.after(interval(max_timeout)),
+            first_seen,
+            overdue,
+            inquiry: None,
+        }
+    }
+
+    /// The time of the next [`HangingEvent::Timer`].
+    pub(crate) const fn deadline(&self) -> Instant {
+        self.next_search
+    }
+
+    fn search(&mut self, now: Instant) {
+        self.next_search = now.after(interval(self.max_timeout));
+        let earlier = std::mem::take(&mut self.first_seen);
+        self.overdue.clear();
+        for view in self.directory.partitions_where(|view| view.log.last_stable_offset() < view.log.high_watermark()) {
+            for transaction in view.log.open_transactions() {
+                let key = (view.partition, transaction.producer.id, transaction.first_offset);
+                let since = earlier.get(&key).copied().unwrap_or(now);
+                self.first_seen.insert(key, since);
+                if now.since(since) >= self.max_timeout {
+                    self.overdue.push_back((view.partition, transaction));
+                }
+            }
+        }
+    }
+
+    /// Asks all coordinators about `transaction`, if this broker leads its partition and it is still open.
+    fn ask(&self, at: TopicPartition, transaction: OpenTransaction, out: &mut Vec<HangingEffect>) -> Option<Inquiry> {
+        let image = self.directory.image();
+        let view = self.directory.partition(&at).filter(|view| view.leader_epoch().is_some())?;
+        let token = view.verification_token(TransactionFlow::V1);
+        view.log.open_transaction(transaction.producer.id).filter(|open| *open == transaction)?;
+        let topic = Arc::clone(&image.topic_by_id(at.topic)?.name);
+        let coordinators = Some(image.topic(TRANSACTION_STATE)?.partition_count()).filter(|count| *count > 0)?;
+        for coordinator in 0..coordinators {
+            let (producer_id, topic, partition) = (transaction.producer.id, Arc::clone(&topic), at.partition);
+            let call = RoutedCall::FindTransaction { coordinator, producer_id, topic, partition };
+            out.push(HangingEffect::Call(Call::Routed(call)));
+        }
+        Some(Inquiry { view, topic, transaction, token, unanswered: coordinators, is_disowned: true })
+    }
+
+    fn answered(&mut self, now: Instant, answer: RoutedAnswer, out: &mut Vec<HangingEffect>) {
+        let Some(mut inquiry) = self.inquiry.take() else { return };
+        if inquiry.unanswered == 0 {
+            // After a failure the next search finds the transaction again.
+            if answer == RoutedAnswer::Done {
+                inquiry.report();
+                out.push(HangingEffect::Aborted);
+            }
+            return;
+        }
+        inquiry.unanswered -= 1;
+        inquiry.is_disowned &= disowns(answer);
+        if inquiry.unanswered > 0 {
+            self.inquiry = Some(inquiry);
+        } else if inquiry.is_disowned {
+            out.push(HangingEffect::Call(inquiry.abort(now.after(CALL_TIMEOUT))));
+            self.inquiry = Some(inquiry);
+        }
+    }
+}
+
+impl Inquiry {
+    /// Returns the call that writes the abort marker.
+    ///
+    /// The partition refuses the marker if the producer has written to it since the coordinators were asked. Those
+    /// records could belong to a new transaction, which the marker would abort too.
+    fn abort(&self, deadline: Instant) -> Call {
+        let VerificationToken { leader_epoch, log_end, flow } = self.token;
+        // A marker without `decided_at` does not raise the coordinator epoch that the partition stores.
+        let marker = Marker {
+            producer: self.transaction.producer,
+            outcome: TransactionOutcome::Abort,
+            flow,
+            coordinator_epoch: i32::MAX,
+            decided_at: None,
+        };
+        if &*self.topic == CONSUMER_OFFSETS {
+            let request = GroupRequest::WriteMarker(marker, Some(Verified { leader_epoch, log_end, flow }));
+            return Call::Group(self.view.partition.partition, request);
+        }
+        Call::Partition(self.view.partition, PartitionOp::WriteVerifiedMarker { marker, token: self.token, deadline })
+    }
+
+    fn report(&self) {
+        tracing::error!(
+            topic = &*self.topic,
+            partition = self.view.partition.partition,
+            producer_id = self.transaction.producer.id,
+            first_offset = self.transaction.first_offset,
+            "aborted a hanging transaction: its marker was lost, and no coordinator has it open. If its producer had \
+             committed it, its records in this partition are lost"
+        );
+    }
+}
+
+fn interval(max_timeout: Duration) -> Duration {
+    (max_timeout / 4).clamp(MIN_INTERVAL, MAX_INTERVAL)
+}
+
+/// Whether a coordinator has said that it will not end the transaction (transactions T15). A coordinator that cannot be
+/// reached may still commit it.
+#[mutation(AbortWithoutAllCoordinators => answer != RoutedAnswer::Done)]
+fn disowns(answer: RoutedAnswer) -> bool {
+    answer == RoutedAnswer::Failed(ErrorCode::TransactionalIdNotFound)
+}
+
+impl Core for HangingTransactions {
+    type Event = HangingEvent;
+    type Effect = HangingEffect;
+
+    fn step(&mut self, now: Now, event: HangingEvent, out: &mut Vec<HangingEffect>) {
+        match event {
+            HangingEvent::Timer => self.search(now.instant),
+            HangingEvent::Answer(answer) => self.answered(now.instant, answer, out),
+        }
+        while self.inquiry.is_none()
+            && let Some((partition, transaction)) = self.overdue.pop_front()
+        {
+            self.inquiry = self.ask(partition, transaction, out);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Tests of the search for hanging transactions, on a real replica.
+
+use millrace_metadata::Command;
+use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
+use millrace_replica::Acks;
+
+use super::*;
+use crate::call::Answer;
+use crate::mutation::{Mutation, assert_noticed};
+use crate::testing::World;
+
+const TIMEOUT_MS: u64 = 4_000;
+const NOT_FOUND: RoutedAnswer = RoutedAnswer::Failed(ErrorCode::TransactionalIdNotFound);
+
+/// A broker with one partition, in which a transaction is open.
+struct Scene {
+    world: World,
+    partition: TopicPartition,
+    core: HangingTransactions,
+    /// The number of questions to coordinators that have no answer yet.
+    asked: usize,
+    aborted: usize,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let mut world = World::new(1);
+        world.finalize();
+        world.change(Command::EnsureInternalTopic { name: TRANSACTION_STATE.to_owned() });
+        let partition = TopicPartition::new(world.topic("t", 1, &[]), 0);
+        let directory = Arc::clone(&world.shared.directory);
+        let core = HangingTransactions::new(world.now.instant, directory, Duration::from_millis(TIMEOUT_MS));
+        let mut scene = Self { world, partition, core, asked: 0, aborted: 0 };
+        scene.produce(0);
+        scene
+    }
+
+    fn produce(&mut self, sequence: i32) {
+        let batch = BatchBuilder::new(self.world.now.wall, Codec::None).producer(7, 0, sequence).transactional();
+        let batch = batch.push(None, Some(b"x")).build().unwrap();
+        let batches = ValidBatches::check(batch, &BatchLimits::default(), self.world.now.wall).unwrap();
+        let token = self.world.view(self.partition).verification_token(TransactionFlow::V1);
+        let op = PartitionOp::ProduceVerified { batches, token, acks: Acks::All, deadline: Instant::NEVER };
+        self.world.call(self.partition, 0, op);
+        self.world.answers.clear();
+    }
+
+    fn step(&mut self, event: HangingEvent) {
+        let mut effects = Vec::new();
+        self.core.step(self.world.now, event, &mut effects);
+        for effect in effects {
+            match effect {
+                HangingEffect::Call(Call::Partition(partition, op)) => {
+                    self.world.call(partition, 0, op);
+                    let answer = self.world.answers.remove(&0).expect("the marker is answered");
+                    self.step(HangingEvent::Answer(Answer::Partition(answer).routed()));
+                }
+                HangingEffect::Call(_) => self.asked += 1,
+                HangingEffect::Aborted => self.aborted += 1,
+            }
+        }
+    }
+
+    /// Runs the timer until the coordinators are asked. Returns the milliseconds that have passed.
+    fn await_questions(&mut self) -> u64 {
+        for waited in (1_000..=3 * TIMEOUT_MS).step_by(1_000) {
+            self.world.advance(1_000);
+            if self.core.deadline() <= self.world.now.instant {
+                self.step(HangingEvent::Timer);
+            }
+            if self.asked > 0 {
+                return waited;
+            }
+        }
+        panic!("the coordinators are not asked")
+    }
+
+    /// Answers all questions: the first one with `first`, the others with "not found".
+    fn answer(&mut self, first: RoutedAnswer) {
+        let answers = std::iter::once(first).chain(std::iter::repeat(NOT_FOUND)).take(std::mem::take(&mut self.asked));
+        answers.for_each(|answer| self.step(HangingEvent::Answer(answer)));
+    }
+
+    fn is_open(&self) -> bool {
+        self.world.view(self.partition).log.last_stable_offset() == 0
+    }
+}
+
+#[test]
+fn a_transaction_is_aborted_once_every_coordinator_has_disowned_it() {
+    let mut scene = Scene::new();
+    assert!(scene.await_questions() > TIMEOUT_MS);
+    for first in [RoutedAnswer::Done, ErrorCode::CoordinatorNotAvailable.into()] {
+        scene.answer(first);
+        assert!(scene.is_open(), "after {first:?}");
+        scene.await_questions();
+    }
+    scene.answer(NOT_FOUND);
+    assert!(!scene.is_open() && scene.aborted == 1);
+    assert_eq!(scene.world.view(scene.partition).log.aborted_transactions(0..1).len(), 1);
+}
+
+#[test]
+fn a_transaction_whose_producer_writes_during_the_inquiry_is_not_aborted() {
+    let mut scene = Scene::new();
+    scene.await_questions();
+    scene.produce(1);
+    scene.answer(NOT_FOUND);
+    assert!(scene.is_open() && scene.aborted == 0);
+}
+
+#[test]
+fn a_broken_rule_of_hanging_transactions_is_noticed() {
+    assert_noticed(
+        "a_broken_rule_of_hanging_transactions_is_noticed",
+        &[(Mutation::AbortWithoutAllCoordinators, a_transaction_is_aborted_once_every_coordinator_has_disowned_it)],
+    );
+}
