@@ -1,10 +1,12 @@
 //! Settings of the clients. The documentation of each field starts with the name of Kafka's setting. Defaults are those
 //! of Kafka unless stated otherwise.
 
+mod group_protocol;
 mod transaction;
 
 use std::time::Duration;
 
+pub use self::group_protocol::GroupProtocol;
 pub use self::transaction::TransactionConfig;
 use crate::error::{ClientError, Result};
 use crate::record::Codec;

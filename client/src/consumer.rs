@@ -1,5 +1,8 @@
 //! The consumer on tokio.
 
+mod commits;
+mod latest;
+mod protocol;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -12,16 +15,17 @@ use millrace_types::Offset;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use crate::config::ConsumerConfig;
+pub use self::latest::{KeyUpdate, LatestValues};
+use crate::config::{ConsumerConfig, GroupProtocol};
+use crate::core::Machine;
 use crate::core::admin::LookupKey;
 use crate::core::call::CallId;
 use crate::core::cluster::Goal;
 use crate::core::consumer::{ConsumerCore, ConsumerEvent, Polled, Rebalance};
-use crate::core::{Machine, Random};
 use crate::error::{ClientError, Result};
 use crate::finding::PATIENCE;
 use crate::model::{ConsumerRecord, FoundOffset, OffsetAndMetadata, OffsetSpec, PartitionDescription, TopicPartition};
-use crate::net::{Front, Host, seed};
+use crate::net::{Front, Host};
 
 /// Upper bound for waits, since the runtime's clock overflows with [`Duration::MAX`].
 const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -135,20 +139,23 @@ impl Consumer {
     /// # Errors
     /// The configuration is invalid.
     pub fn connect_lazy(config: ConsumerConfig) -> Result<Self> {
-        let client = config.client.clone();
+        Self::connect_lazy_with(config, GroupProtocol::Classic)
+    }
+
+    fn start(core: ConsumerCore, config: &ConsumerConfig) -> Self {
         let (max_poll_records, patience) = (config.max_poll_records, (config.max_poll_interval / 3).min(LONGEST_WAIT));
         let changed = Arc::new(Notify::new());
         let front = ConsumerFront {
-            core: ConsumerCore::new(config, Random::new(seed()))?,
+            core,
             commits: BTreeMap::new(),
             offsets: BTreeMap::new(),
             lookups: BTreeMap::new(),
             leaving: Vec::new(),
             changed: Arc::clone(&changed),
         };
-        let host = Host::start(front, &client);
+        let host = Host::start(front, &config.client);
         let listener = Arc::new(Mutex::new(None));
-        Ok(Self { host, changed, listener, max_poll_records, patience, api_timeout: client.api_timeout })
+        Self { host, changed, listener, max_poll_records, patience, api_timeout: config.client.api_timeout }
     }
 
     /// Subscribes to these topics as a member of the group. This replaces an earlier subscription. The consumer joins
@@ -398,61 +405,6 @@ impl Consumer {
     pub fn positions(&self) -> BTreeMap<TopicPartition, Offset> {
         let positions = self.host.peek(|front, _| front.core.positions());
         positions.into_iter().map(|(partition, position)| (partition, position.offset)).collect()
-    }
-
-    /// Commits the current positions, which cover all records that `poll` has returned, and waits for the response.
-    ///
-    /// # Errors
-    /// The consumer has no group or is no longer a member, or the coordinator has not responded in time.
-    pub async fn commit(&self) -> Result<()> {
-        self.commit_async()?.await
-    }
-
-    /// Commits these offsets and waits for the response.
-    ///
-    /// # Errors
-    /// The consumer has no group or is no longer a member, or the coordinator has not responded in time.
-    pub async fn commit_offsets(&self, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) -> Result<()> {
-        self.begin_commit(offsets)?.await
-    }
-
-    /// Starts to commit the positions. The commit happens even if the returned future is dropped.
-    ///
-    /// # Errors
-    /// The consumer has no group or is no longer a member.
-    pub fn commit_async(&self) -> Result<BoxFuture<'static, Result<()>>> {
-        let positions = self.host.peek(|front, _| front.core.positions());
-        self.begin_commit(&positions)
-    }
-
-    fn begin_commit(&self, offsets: &Offsets) -> Result<BoxFuture<'static, Result<()>>> {
-        if offsets.is_empty() {
-            return Ok(Box::pin(std::future::ready(Ok(()))));
-        }
-        let (send, receive) = oneshot::channel();
-        self.host.with(|front, now| {
-            let id = front.core.commit(now, offsets)?;
-            front.commits.insert(id, send);
-            Ok(())
-        })?;
-        Ok(Box::pin(async move { receive.await.unwrap_or(Err(ClientError::Closed)) }))
-    }
-
-    /// Returns the group's committed offsets for `partitions`. Partitions without a committed offset are omitted.
-    ///
-    /// # Errors
-    /// The consumer has no group, or the coordinator has not responded in time.
-    pub async fn committed(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>> {
-        let (send, receive) = oneshot::channel();
-        self.host.with(|front, now| {
-            let id = front.core.committed(now, partitions)?;
-            front.offsets.insert(id, send);
-            Ok(())
-        })?;
-        receive.await.unwrap_or(Err(ClientError::Closed))
     }
 
     /// Looks up one offset per partition. `specs` says which offset, for example the first at or after a timestamp. The

@@ -54,13 +54,21 @@
 //!   partitions.
 //! - [`Admin`] manages topics, configuration, groups and their offsets.
 //!
+//! # Transactions, new groups and compacted topics
+//!
+//! - [`TransactionalProducer`] writes records and a consumer's offsets in one transaction, so that a pipeline processes
+//!   each record exactly once.
+//! - [`Consumer::connect_with`] selects the [`GroupProtocol`] of KIP-848, which also has
+//!   [`Consumer::subscribe_pattern`].
+//! - [`LatestValues`] reads a compacted topic as a table: the latest value of each key, and then every change.
+//!
 //! # Errors
 //!
 //! Every error is a [`ClientError`]. Three of its methods tell an application how to continue:
 //! [`is_retriable`](ClientError::is_retriable) means that another attempt may succeed,
 //! [`is_fatal`](ClientError::is_fatal) that the client cannot be used any more, and
 //! [`possibly_written`](ClientError::possibly_written) that the record may be in the log although its delivery has
-//! failed.
+//! failed. In a transaction, [`is_abortable`](ClientError::is_abortable) means that the application must abort it.
 //!
 //! # Other runtimes
 //!
@@ -86,9 +94,9 @@ mod wire;
 pub use admin::Admin;
 pub use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
-pub use config::TransactionConfig;
 pub use config::{Acks, Assignor, ClientConfig, ConsumerConfig, Isolation, OffsetReset, ProducerConfig};
-pub use consumer::{Consumer, RebalanceListener};
+pub use config::{GroupProtocol, TransactionConfig};
+pub use consumer::{Consumer, KeyUpdate, LatestValues, RebalanceListener};
 pub use error::{ClientError, OtherProtocol, Result};
 pub use model::{Broker, ConsumerRecord, FoundOffset, Header, OffsetAndMetadata, OffsetSpec, PartitionDescription};
 pub use model::{GroupOffsets, ProducerRecord, RecordMetadata, TopicPartition};

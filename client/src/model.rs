@@ -188,6 +188,18 @@ impl GroupOffsets {
     pub fn new(group_id: impl Into<String>, offsets: BTreeMap<TopicPartition, OffsetAndMetadata>) -> Self {
         Self { offsets, group_id: group_id.into(), generation: -1, member_id: String::new(), instance_id: None }
     }
+
+    /// The id of the group member that has read the records. It is empty if the offsets belong to no member.
+    #[must_use]
+    pub fn member_id(&self) -> &str {
+        &self.member_id
+    }
+
+    /// The member's generation or member epoch, or -1 without a member.
+    #[must_use]
+    pub const fn generation(&self) -> i32 {
+        self.generation
+    }
 }
 
 /// Specifies which offset of a partition to look up.

@@ -14,6 +14,7 @@ use millrace_client::{
     Acks, Admin, Assignor, ClientConfig, Codec, Consumer, ConsumerConfig, OffsetReset, OffsetSpec, Producer,
     ProducerConfig, ProducerRecord, TopicPartition,
 };
+use millrace_client::{GroupProtocol, Isolation, KeyUpdate, LatestValues, TransactionConfig, TransactionalProducer};
 
 /// Returns the bootstrap addresses and a fresh topic name, or `None` if no test cluster is configured.
 fn cluster(test: &str) -> Option<(String, String)> {
@@ -189,6 +190,112 @@ async fn offsets_are_looked_up_committed_and_deleted() {
             outcome.unwrap();
         }
         assert!(!admin.group_offsets(&group).await.unwrap().contains_key(&partition));
+    })
+    .await;
+}
+
+async fn transactional(bootstrap: &str, id: &str, force_v1: bool) -> TransactionalProducer {
+    let mut transactions = TransactionConfig::new(id);
+    transactions.force_v1 = force_v1;
+    TransactionalProducer::connect(ProducerConfig::new(bootstrap), transactions).await.unwrap()
+}
+
+/// Begins a transaction with one record, and waits until the record is in the log.
+async fn begin_with(producer: &mut TransactionalProducer, topic: &str, value: &str) {
+    producer.begin().unwrap();
+    let record = ProducerRecord::to(topic).key(value.to_owned()).value(value.to_owned());
+    producer.send(record).await.unwrap().await.unwrap();
+}
+
+fn reader(bootstrap: &str, group: &str) -> ConsumerConfig {
+    let mut config = ConsumerConfig::new(bootstrap);
+    (config.group_id, config.auto_commit) = (Some(group.to_owned()), false);
+    (config.offset_reset, config.isolation) = (OffsetReset::Earliest, Isolation::ReadCommitted);
+    config
+}
+
+#[tokio::test]
+async fn transactions_commit_abort_and_fence_in_both_versions() {
+    for (force_v1, protocol) in [(true, GroupProtocol::Classic), (false, GroupProtocol::consumer())] {
+        let Some((bootstrap, topic)) = cluster("transactions") else { return };
+        within(async {
+            create(&bootstrap, &topic, 1).await;
+            let mut old = transactional(&bootstrap, &topic, force_v1).await;
+            begin_with(&mut old, &topic, "aborted").await;
+            old.abort().await.unwrap();
+            begin_with(&mut old, &topic, "first").await;
+            old.commit().await.unwrap();
+            begin_with(&mut old, &topic, "fenced").await;
+            let mut new = transactional(&bootstrap, &topic, force_v1).await;
+            assert!(old.commit().await.unwrap_err().is_fatal());
+
+            let consumer = Consumer::connect_with(reader(&bootstrap, &topic), protocol).await.unwrap();
+            consumer.subscribe(&[&topic]).unwrap();
+            for commits in [false, true] {
+                assert_eq!(receive(&consumer, 1).await, BTreeSet::from(["first".to_owned()]));
+                begin_with(&mut new, &topic, &format!("commits: {commits}")).await;
+                new.send_offsets(consumer.group_offsets().unwrap()).await.unwrap();
+                if commits { new.commit().await } else { new.abort().await }.unwrap();
+                consumer.rewind();
+            }
+            assert_eq!(receive(&consumer, 1).await, BTreeSet::from(["commits: true".to_owned()]));
+            new.close().await.unwrap();
+            consumer.close().await.unwrap();
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn members_of_the_consumer_protocol_share_the_topics_of_a_pattern() {
+    let Some((bootstrap, topic)) = cluster("pattern") else { return };
+    within(async {
+        create(&bootstrap, &topic, 4).await;
+        let producer = Producer::connect(ProducerConfig::new(&bootstrap)).await.unwrap();
+        send(&producer, &topic, (0..100).map(|n| n.to_string())).await;
+        let member = async || {
+            let member = Consumer::connect_with(reader(&bootstrap, &topic), GroupProtocol::consumer()).await.unwrap();
+            member.subscribe_pattern(&format!("{topic}.*")).unwrap();
+            member
+        };
+        let first = member().await;
+        receive(&first, 100).await;
+        first.commit().await.unwrap();
+        let second = member().await;
+        while first.assignment().len() != 2 || second.assignment().len() != 2 {
+            let (a, b) = tokio::join!(first.poll(Duration::from_millis(100)), second.poll(Duration::from_millis(100)));
+            assert!(a.unwrap().is_empty() && b.unwrap().is_empty(), "everything was committed");
+        }
+        first.close().await.unwrap();
+        while second.assignment().len() != 4 {
+            second.poll(Duration::from_millis(100)).await.unwrap();
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_latest_values_come_once_and_changes_follow() {
+    let Some((bootstrap, topic)) = cluster("latest") else { return };
+    within(async {
+        create(&bootstrap, &topic, 3).await;
+        let mut producer = transactional(&bootstrap, &topic, false).await;
+        let mut write = async |writes: &[(&'static str, Option<&'static str>)]| {
+            producer.begin().unwrap();
+            for (key, value) in writes {
+                let record = ProducerRecord { value: value.map(Into::into), ..ProducerRecord::to(&*topic).key(*key) };
+                producer.send(record).await.unwrap();
+            }
+            producer.commit().await.unwrap();
+        };
+        write(&[("a", Some("1")), ("b", Some("2")), ("a", Some("3")), ("b", None)]).await;
+        // The partitions end with transaction markers, which the reader has to pass without getting a record.
+        let mut values = LatestValues::connect(ConsumerConfig::new(&bootstrap), &topic, 1 << 20).await.unwrap();
+        assert!(matches!(values.next().await, Ok(KeyUpdate::Value(record)) if record.value_text() == "3"));
+        assert_eq!(values.next().await, Ok(KeyUpdate::CaughtUp));
+        write(&[("a", None)]).await;
+        assert!(matches!(values.next().await, Ok(KeyUpdate::Deleted(record)) if record.key_text() == "a"));
+        assert!(LatestValues::connect(ConsumerConfig::new(&bootstrap), "no-such-topic", 1).await.is_err());
     })
     .await;
 }

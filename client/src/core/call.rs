@@ -192,6 +192,7 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
         ResponseKind::OffsetCommit(response) => first(uniform(
             response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code),
         )),
+        ResponseKind::ConsumerGroupHeartbeat(response) => response.error_code,
         ResponseKind::ListGroups(response) => response.error_code,
         ResponseKind::DescribeGroups(response) => first(uniform(response.groups.iter().map(|group| group.error_code))),
         ResponseKind::DeleteGroups(response) => first(uniform(response.results.iter().map(|group| group.error_code))),

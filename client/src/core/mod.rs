@@ -20,6 +20,7 @@ pub(crate) mod call;
 pub mod cluster;
 mod connection;
 pub mod consumer;
+pub(crate) mod latest;
 pub(crate) mod lookup;
 pub mod producer;
 #[cfg(test)]

@@ -89,7 +89,8 @@ pub(crate) struct Metadata {
     /// Whether topics stay in the cache without being used.
     pub(crate) keep_idle: bool,
     interest: BTreeMap<Arc<str>, Instant>,
-    auto_create: bool,
+    /// Whether Metadata requests may create missing topics.
+    pub(crate) auto_create: bool,
     needed: bool,
     next_try: Instant,
     /// Earliest allowed time for the next Metadata request. The planned time, `next_try`, may be later because of a

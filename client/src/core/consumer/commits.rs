@@ -138,7 +138,9 @@ impl ConsumerCore {
                 self.commits.put_back(commit);
             }
         }
-        if joining || self.commits.under_way.is_some() {
+        let awaits_epoch =
+            self.commit_generation() >= 0 && self.incremental().is_some_and(|member| member.awaits_epoch);
+        if joining || awaits_epoch || self.commits.under_way.is_some() {
             return;
         }
         let Some(mut commit) = self.commits.next.take() else { return };
@@ -190,10 +192,19 @@ impl ConsumerCore {
         let result = result.and_then(partitions);
         let result = result.and_then(|rows| rows.into_iter().try_for_each(|(_, row)| row));
         if let Err(error) = &result {
-            let outdated = [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId];
+            let outdated = [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId, ErrorCode::StaleMemberEpoch];
             let outdated = error.code().is_some_and(|code| outdated.contains(&code));
             if outdated && commit.generation != self.commit_generation() {
                 // The error refers to an earlier generation, so retry the commit under the current one.
+                self.commits.put_back(commit);
+                return None;
+            }
+            if error.code() == Some(ErrorCode::StaleMemberEpoch)
+                && let Some(group) = self.group.as_mut().filter(|group| group.generation >= 0)
+                && let Some(member) = &mut group.incremental
+            {
+                // The response with the new member epoch was lost. Another heartbeat fetches that epoch.
+                (member.awaits_epoch, group.next_heartbeat) = (true, now);
                 self.commits.put_back(commit);
                 return None;
             }

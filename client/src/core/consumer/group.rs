@@ -16,6 +16,8 @@
 //!
 //! The consumer leaves `Received` and `Losing` only when the application polls. A rejoin that revokes partitions also
 //! waits for a poll.
+//!
+//! A member of the consumer protocol (KIP-848) uses the same phases, except `Planning`, `Syncing` and `Received`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use millrace_types::{ErrorCode, Instant, Now};
 
 use super::ConsumerCore;
 use super::commits::refusal;
+use super::incremental::Incremental;
 use super::join::Planned;
 use super::reader::{Reader, Stage};
 use crate::config::Assignor;
@@ -93,6 +96,8 @@ pub(super) struct Group {
     pub(super) protocol: String,
     pub(super) planned: Option<Planned>,
     pub(super) fatal: Option<ClientError>,
+    /// The state of the consumer protocol (KIP-848), or `None` in the classic protocol.
+    pub(super) incremental: Option<Incremental>,
 }
 
 impl Group {
@@ -113,6 +118,7 @@ impl Group {
             protocol: String::new(),
             planned: None,
             fatal: None,
+            incremental: None,
         }
     }
 
@@ -260,6 +266,9 @@ impl ConsumerCore {
     /// Does the group work that is due: sends a heartbeat, joins, or continues a rebalance.
     pub(super) fn group_advance(&mut self, now: Instant) {
         self.check_poll_interval(now);
+        if self.incremental().is_some() {
+            return self.advance_incremental(now);
+        }
         self.send_heartbeat(now);
         let cooperative = self.is_cooperative();
         let Some(group) = &mut self.group else { return };
@@ -302,7 +311,8 @@ impl ConsumerCore {
             _ => Instant::NEVER,
         };
         let patience = if group.generation >= 0 && group.last_poll.is_some() { patience } else { Instant::NEVER };
-        beat.min(session).min(join).min(patience)
+        let names = group.incremental.as_ref().and_then(|member| member.next_name_lookup).unwrap_or(Instant::NEVER);
+        beat.min(session).min(join).min(patience).min(names)
     }
 
     /// Starts to revoke `partitions`; `then` is the step that follows.
@@ -320,7 +330,7 @@ impl ConsumerCore {
     }
 
     /// Applies a new assignment. First revokes any owned partitions that are not in `assigned`.
-    fn apply(&mut self, now: Instant, assigned: Vec<TopicPartition>) {
+    pub(super) fn apply(&mut self, now: Instant, assigned: Vec<TopicPartition>) {
         let kept: BTreeSet<&TopicPartition> = assigned.iter().collect();
         let revoked: Vec<TopicPartition> =
             self.readers.keys().filter(|partition| !kept.contains(partition)).cloned().collect();
@@ -336,6 +346,11 @@ impl ConsumerCore {
             assigned.into_iter().filter(|partition| !self.readers.contains_key(partition)).collect();
         for partition in &added {
             self.readers.insert(partition.clone(), Reader::new(Stage::Committed));
+        }
+        // A lookup from an earlier ownership of a partition could miss what another member has committed since.
+        let is_stale = |(_, asked): &mut (CallId, Vec<TopicPartition>)| asked.iter().any(|at| added.contains(at));
+        if let Some((call, _)) = self.committed_call.take_if(is_stale) {
+            self.calls.cancel(call);
         }
         if added.is_empty() {
             self.compare_topics_again();
@@ -361,13 +376,18 @@ impl ConsumerCore {
         result: Result<ResponseKind>,
     ) -> Option<Result<ResponseKind>> {
         let Some(group) = &mut self.group else { return Some(result) };
-        if group.heartbeat == Some(id) {
-            group.heartbeat = None;
+        let is_heartbeat = group.heartbeat.take_if(|request| *request == id).is_some();
+        let is_join = matches!(group.phase, Phase::Joining(request) if request == id);
+        if group.incremental.is_some() && (is_heartbeat || is_join) {
+            self.member_heartbeat_answered(now, result);
+            return None;
+        }
+        if is_heartbeat {
             self.heartbeat_answered(now, result);
             return None;
         }
         match group.phase {
-            Phase::Joining(request) if request == id => self.joined(now, result),
+            Phase::Joining(_) if is_join => self.joined(now, result),
             Phase::Syncing(request) if request == id => self.synced(now, result),
             _ => return Some(result),
         }

@@ -22,7 +22,7 @@ impl ConsumerCore {
             return;
         }
         tracing::warn!(group = %group.id, "no poll within max_poll_interval: leaving the group");
-        if self.config.group_instance_id.is_none() {
+        if self.announces_leaving() {
             let _call = self.send_leave(now);
         }
         self.expelled(now, self.config.group_instance_id.is_none());
@@ -43,7 +43,7 @@ impl ConsumerCore {
         if group.heartbeat.is_some() || group.next_heartbeat > now {
             return;
         }
-        let request = m::HeartbeatRequest::default()
+        let classic = m::HeartbeatRequest::default()
             .with_group_id(text(&group.id).into())
             .with_generation_id(group.generation)
             .with_member_id(text(&group.member_id))
@@ -51,7 +51,12 @@ impl ConsumerCore {
         group.next_heartbeat = now.after(self.config.heartbeat_interval);
         let target = Target::Coordinator(Arc::clone(&group.id));
         let timeout = self.config.session_timeout.min(self.config.client.request_timeout);
-        group.heartbeat = Some(self.cluster.send(now, target, RequestKind::Heartbeat(request), timeout));
+        let epoch = group.generation;
+        let request = self.member_heartbeat(epoch).unwrap_or(RequestKind::Heartbeat(classic));
+        let request = self.cluster.send(now, target, request, timeout);
+        if let Some(group) = &mut self.group {
+            group.heartbeat = Some(request);
+        }
     }
 
     pub(super) fn heartbeat_answered(&mut self, now: Instant, result: Result<ResponseKind>) {

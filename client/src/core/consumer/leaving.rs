@@ -46,7 +46,7 @@ impl ConsumerCore {
         self.readers.clear();
         self.ahead.clear();
         self.selection = Selection::Nothing;
-        let is_static = self.config.group_instance_id.is_some();
+        let is_silent = !self.announces_leaving();
         let Some(group) = &mut self.group else {
             self.events.push_back(ConsumerEvent::Left);
             return;
@@ -57,7 +57,7 @@ impl ConsumerCore {
         }
         group.rejoin = None;
         group.heartbeat = None;
-        let call = if group.member_id.is_empty() || is_static { None } else { self.send_leave(now) };
+        let call = if group.member_id.is_empty() || is_silent { None } else { self.send_leave(now) };
         let Some(group) = &mut self.group else { return };
         group.generation = -1;
         group.member_id.clear();
@@ -67,6 +67,12 @@ impl ConsumerCore {
         }
     }
 
+    /// Whether the member tells the coordinator that it leaves. A static member of the classic protocol must not,
+    /// because its partitions would then go to other members.
+    pub(super) fn announces_leaving(&self) -> bool {
+        self.config.group_instance_id.is_none() || self.group.as_ref().is_some_and(|group| group.incremental.is_some())
+    }
+
     pub(super) fn send_leave(&mut self, now: Instant) -> Option<CallId> {
         let group = self.group.as_ref()?;
         let member = m::leave_group_request::MemberIdentity::default().with_member_id(text(&group.member_id));
@@ -74,7 +80,8 @@ impl ConsumerCore {
         let target = Target::Coordinator(Arc::clone(&group.id));
         // Use a short timeout: even without LeaveGroup, the coordinator removes the member after the session timeout.
         let deadline = now.after(Duration::from_secs(3).min(self.config.client.api_timeout));
-        Some(self.calls.begin(&self.cluster, target, RequestKind::LeaveGroup(request), deadline, None))
+        let request = self.last_heartbeat().unwrap_or(RequestKind::LeaveGroup(request));
+        Some(self.calls.begin(&self.cluster, target, request, deadline, None))
     }
 
     /// If `id` is the pending LeaveGroup call, completes the leave and returns `None`. Otherwise returns `result` for

@@ -143,6 +143,7 @@ impl ConsumerCore {
         self.topics_seen.keep(&topics);
         self.cluster.metadata.want_only(now.instant, topics.iter().cloned());
         self.selection = Selection::Topics(topics);
+        self.set_pattern(now.instant, None);
         self.changed = true;
         Ok(())
     }
@@ -301,13 +302,10 @@ impl ConsumerCore {
     /// consumer can recognise partitions that are added later.
     fn count_partitions(&mut self) {
         let metadata = &self.cluster.metadata;
-        match &self.selection {
-            Selection::Topics(topics) => self.topics_seen.look(topics.iter().cloned(), metadata),
-            _ => {
-                let topics = self.readers.keys().map(|partition| Arc::clone(&partition.topic));
-                self.topics_seen.look(topics, metadata);
-            }
+        if let Selection::Topics(topics) = &self.selection {
+            self.topics_seen.look(topics.iter().cloned(), metadata);
         }
+        self.topics_seen.look(self.readers.keys().map(|partition| Arc::clone(&partition.topic)), metadata);
     }
 
     /// Why a partition cannot be read, if known: no broker is reachable, or the partition has no usable leader.

@@ -8,6 +8,7 @@ mod commits;
 mod fetcher;
 mod group;
 mod heartbeat;
+mod incremental;
 mod join;
 mod leaving;
 mod machine;

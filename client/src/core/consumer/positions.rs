@@ -297,7 +297,7 @@ impl ConsumerCore {
         self.changed = true;
     }
 
-    /// Handles the result of a commit, a LeaveGroup, or the consumer's own OffsetFetch, and returns `None`. For any
+    /// Handles the result of a commit, a LeaveGroup, or a lookup of the consumer's own, and returns `None`. For any
     /// other call, returns `result` for the caller to handle.
     pub(super) fn own_call(
         &mut self,
@@ -310,6 +310,7 @@ impl ConsumerCore {
             return None;
         }
         let result = self.commit_answered(now, id, result)?;
+        let result = self.names_answered(now, id, result)?;
         self.group_call(id, result)
     }
 }

@@ -4,6 +4,7 @@ mod failover;
 mod giving_up;
 mod moving;
 mod refused;
+mod transaction_walk;
 mod transactions;
 
 use std::collections::BTreeMap;

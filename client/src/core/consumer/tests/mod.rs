@@ -4,6 +4,7 @@ mod closing;
 mod expulsion;
 mod failover;
 mod followers;
+mod incremental;
 mod membership;
 mod newer;
 mod planning;

@@ -49,3 +49,26 @@ fn marker(offset: i64, producer: i64, kind: u8) -> Vec<u8> {
     bytes[..8].copy_from_slice(&offset.to_be_bytes());
     transactional(bytes, producer, 0x30)
 }
+
+#[test]
+fn batches_without_records_are_stepped_over() {
+    let mut net = Net::new(&[("t", &[(1, 1)])]);
+    let mut config = config();
+    (config.isolation, config.check_crcs) = (Isolation::ReadCommitted, false);
+    let mut core = reading(config, &mut net);
+    // Bytes 23 to 26 of a batch are the distance between its first and last offset.
+    let emptied = |base: i64, last_delta: i32| {
+        let mut bytes = batch(base, &[]);
+        bytes[23..27].copy_from_slice(&last_delta.to_be_bytes());
+        bytes
+    };
+    // Compaction has removed the offsets 10 to 19, and the marker at 20 from its control batch.
+    let records = [emptied(10, 9), transactional(emptied(20, 0), 7, 0x30)];
+    let aborted = m::fetch_response::AbortedTransaction::default().with_producer_id(7.into()).with_first_offset(10);
+    let ResponseKind::Fetch(mut response) = fetched(1, 0, ErrorCode::None, records.concat()) else { panic!() };
+    response.responses[0].partitions[0].aborted_transactions = Some(vec![aborted]);
+    let sent = net.next();
+    net.answer(&mut core, &sent, ResponseKind::Fetch(response));
+    assert_eq!(poll(&mut core, &mut net), Ok(Polled::Nothing));
+    assert_eq!((core.position(&partition(0)), fetch_offsets(&net.next())), (Ok(Some(21)), vec![(0, 21)]));
+}

@@ -1,0 +1,159 @@
+//! Reads a compacted topic as a table: first the latest value of each key, then every change.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use futures_util::Stream;
+use millrace_types::{ErrorCode, Offset};
+
+use super::Consumer;
+use crate::config::{ConsumerConfig, OffsetReset};
+use crate::core::Machine;
+use crate::core::consumer::{ConsumerCore, Polled};
+use crate::core::latest::Snapshot;
+use crate::error::{ClientError, Result};
+use crate::model::{ConsumerRecord, OffsetSpec, TopicPartition};
+
+/// An item of [`LatestValues`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeyUpdate {
+    /// The record's key has the record's value.
+    Value(ConsumerRecord),
+    /// The record's key was deleted. This only occurs after [`KeyUpdate::CaughtUp`].
+    Deleted(ConsumerRecord),
+    /// Every key that had a value when the reader connected has been returned once, or has been deleted since.
+    CaughtUp,
+}
+
+/// Reads the latest value of each key of a topic, and then follows the topic's changes.
+///
+/// The reader first reads all partitions to their end, and keeps the latest values in memory. So it returns each key
+/// once before [`KeyUpdate::CaughtUp`], however much of the topic the brokers have compacted. It skips records without
+/// a key. A reader that takes longer than the topic's `delete.retention.ms` to catch up may miss a deletion.
+#[derive(Debug)]
+pub struct LatestValues {
+    consumer: Consumer,
+    topic: Arc<str>,
+    /// The end offsets that the reader must reach, and the values so far. `None` once it has reached them.
+    loading: Option<(BTreeMap<TopicPartition, Offset>, Snapshot)>,
+    ready: VecDeque<KeyUpdate>,
+    /// The error that has made the values incomplete. Every later call returns it.
+    failure: Option<ClientError>,
+}
+
+impl LatestValues {
+    /// Connects to the cluster and looks up the end of `topic`. `max_bytes` limits the memory for the latest values.
+    /// The settings `group_id` and `offset_reset` are ignored.
+    ///
+    /// # Errors
+    /// The errors of [`Consumer::connect`], or the topic does not exist, or its end is not known within `api_timeout`.
+    pub async fn connect(mut config: ConsumerConfig, topic: &str, max_bytes: usize) -> Result<Self> {
+        (config.group_id, config.offset_reset, config.allow_auto_create_topics) = (None, OffsetReset::Earliest, false);
+        let (consumer, topic) = (Consumer::connect(config).await?, Arc::from(topic));
+        let found = tokio::time::timeout(consumer.api_timeout, find_topic(&consumer, &topic)).await;
+        found.unwrap_or_else(|_| Err(ClientError::timeout("waiting for the topic's metadata", consumer.obstacle())))?;
+        let mut reader = Self { consumer, topic, loading: None, ready: VecDeque::new(), failure: None };
+        reader.assign_all_partitions()?;
+        let specs = reader.consumer.assignment().into_iter().map(|partition| (partition, OffsetSpec::Latest));
+        let ends = reader.consumer.offsets(&specs.collect()).await?;
+        let ends = ends.into_iter().map(|(partition, end)| (partition, end.offset)).collect();
+        reader.loading = Some((ends, Snapshot::new(max_bytes)));
+        Ok(reader)
+    }
+
+    /// Waits for the next item. No item is lost if the future is dropped.
+    ///
+    /// # Errors
+    /// The errors of [`Consumer::poll`], or the latest values need more memory than `max_bytes`.
+    pub async fn next(&mut self) -> Result<KeyUpdate> {
+        let notify = Arc::clone(&self.consumer.changed);
+        loop {
+            if let Some(error) = &self.failure {
+                return Err(error.clone());
+            }
+            if let Some(update) = self.ready.pop_front() {
+                return Ok(update);
+            }
+            let changed = notify.notified();
+            tokio::pin!(changed);
+            // Register for notifications before calling the core, so that no change in between is missed.
+            changed.as_mut().enable();
+            self.assign_all_partitions()?;
+            // `Consumer::poll` would keep waiting if a partition ends with batches that have no records to return.
+            match self.consumer.host.with(|front, _| front.core.poll(self.consumer.max_poll_records))? {
+                Polled::Records(records) => self.failure = self.take(records).err(),
+                _ if self.has_reached_ends() => {}
+                _ => changed.await,
+            }
+            if self.has_reached_ends()
+                && let Some((_, snapshot)) = self.loading.take()
+            {
+                self.ready.extend(snapshot.into_records().into_iter().map(KeyUpdate::Value));
+                self.ready.push_back(KeyUpdate::CaughtUp);
+            }
+        }
+    }
+
+    /// Returns the items as a stream. It ends only after an error from which the reader cannot recover.
+    pub fn stream(self) -> impl Stream<Item = Result<KeyUpdate>> + Send {
+        futures_util::stream::unfold(Some(self), |reader| async move {
+            let mut reader = reader?;
+            let item = reader.next().await;
+            let has_ended = reader.failure.is_some() || item.as_ref().is_err_and(ClientError::is_fatal);
+            Some((item, (!has_ended).then_some(reader)))
+        })
+    }
+
+    fn take(&mut self, records: Vec<ConsumerRecord>) -> Result<()> {
+        for record in records.into_iter().filter(|record| record.key.is_some()) {
+            match &mut self.loading {
+                Some((_, snapshot)) => snapshot.apply(record)?,
+                None if record.value.is_some() => self.ready.push_back(KeyUpdate::Value(record)),
+                None => self.ready.push_back(KeyUpdate::Deleted(record)),
+            }
+        }
+        Ok(())
+    }
+
+    fn has_reached_ends(&self) -> bool {
+        let Some((ends, _)) = &self.loading else { return false };
+        let positions = self.consumer.positions();
+        ends.iter().all(|(partition, end)| positions.get(partition).is_some_and(|position| position >= end))
+    }
+
+    /// Assigns all partitions of the topic to the consumer, if the cached metadata has more than are assigned.
+    fn assign_all_partitions(&self) -> Result<()> {
+        let count = self.consumer.host.peek(|front, _| partition_count(&mut front.core, &self.topic));
+        let count = count.ok().flatten().unwrap_or(0);
+        if count <= self.consumer.assignment().len() {
+            return Ok(());
+        }
+        let all = (0..).take(count).map(|partition| TopicPartition::new(Arc::clone(&self.topic), partition));
+        self.consumer.assign(&all.collect::<Vec<_>>())
+    }
+}
+
+/// Waits until the consumer knows the partitions of `topic`.
+async fn find_topic(consumer: &Consumer, topic: &Arc<str>) -> Result<()> {
+    consumer.host.with(|front, now| front.core.cluster().metadata.want(now.instant, topic));
+    loop {
+        let moved = consumer.host.moved.notified();
+        tokio::pin!(moved);
+        moved.as_mut().enable();
+        if consumer.host.peek(|front, _| partition_count(&mut front.core, topic))?.is_some() {
+            return Ok(());
+        }
+        moved.await;
+    }
+}
+
+/// The number of partitions of `topic` in the cached metadata, or `None` if the client has to wait for it.
+fn partition_count(core: &mut ConsumerCore, topic: &str) -> Result<Option<usize>> {
+    let Some(known) = core.cluster().metadata.topics.get(topic) else { return Ok(None) };
+    let error = ClientError::broker_with("Metadata", known.error, Some(topic));
+    match known.error {
+        ErrorCode::None => Ok(Some(known.partitions.len())),
+        code if code != ErrorCode::UnknownTopicOrPartition && error.is_retriable() => Ok(None),
+        _ => Err(error),
+    }
+}
