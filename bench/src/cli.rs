@@ -4,11 +4,13 @@ use clap::{Parser, Subcommand};
 
 use crate::clients::Clients;
 use crate::compare::Compare;
+use crate::crash::Crash;
 use crate::failover::Failover;
 use crate::growth::Growth;
 use crate::history::History;
 use crate::membership::Membership;
 use crate::run::{Invocation, Single};
+use crate::scenario::{Commits, Compaction, Copier, ExactlyOnce, Rebalance, Scenario, Transactions};
 use crate::workload::{Consume, EndToEnd, Produce, Workload};
 
 /// Load generator for any cluster that speaks the Kafka protocol.
@@ -37,6 +39,10 @@ pub(crate) enum Command {
     History(Box<History>),
     /// Pauses and delays while brokers join, leave and die.
     Membership(Box<Membership>),
+    /// A scenario during which brokers are killed.
+    Crash(Box<Crash>),
+    /// The application that `exactly-once` starts and kills.
+    Copier(Copier),
 }
 
 #[derive(Debug, Subcommand)]
@@ -47,6 +53,20 @@ enum Subcommands {
     Consume(Invocation<Consume>),
     /// Produce at a rate, and measure the time until each record is consumed.
     EndToEnd(Invocation<EndToEnd>),
+    /// Commit offsets as fast as the cluster accepts them.
+    Commits(Invocation<Commits>),
+    /// Commit transactions as fast as the cluster accepts them.
+    Transactions(Invocation<Transactions>),
+    /// Let a member of each of many groups die, and measure the time until its partitions have new owners.
+    Rebalance(Invocation<Rebalance>),
+    /// Fill a topic, let the brokers compact it, and check that exactly the last value of each key is left.
+    Compaction(Invocation<Compaction>),
+    /// Copy a topic in transactions while the copiers are killed, and check that each record arrives once.
+    ExactlyOnce(Invocation<ExactlyOnce>),
+    /// Start brokers, and kill them during `rebalance`, `compaction` or `exactly-once`.
+    Crash(Box<Crash>),
+    #[command(hide = true)]
+    Copier(Copier),
     /// Run one workload against two clusters in alternating order (A B, B A, ...), and show medians, spread and ratios.
     Compare(Box<Compare>),
     /// Start brokers, stop or kill the leader of a partition repeatedly, and measure how long no record is
@@ -69,6 +89,13 @@ impl clap::FromArgMatches for Command {
             Subcommands::Produce(invocation) => Self::Run(Box::new(invocation.single(Workload::Produce))),
             Subcommands::Consume(invocation) => Self::Run(Box::new(invocation.single(Workload::Consume))),
             Subcommands::EndToEnd(invocation) => Self::Run(Box::new(invocation.single(Workload::EndToEnd))),
+            Subcommands::Commits(invocation) => scenario(invocation, Scenario::Commits),
+            Subcommands::Transactions(invocation) => scenario(invocation, Scenario::Transactions),
+            Subcommands::Rebalance(invocation) => scenario(invocation, Scenario::Rebalance),
+            Subcommands::Compaction(invocation) => scenario(invocation, Scenario::Compaction),
+            Subcommands::ExactlyOnce(invocation) => scenario(invocation, Scenario::ExactlyOnce),
+            Subcommands::Crash(crash) => Self::Crash(crash),
+            Subcommands::Copier(copier) => Self::Copier(copier),
             Subcommands::Compare(compare) => Self::Compare(compare),
             Subcommands::Failover(failover) => Self::Failover(failover),
             Subcommands::Clients(clients) => Self::Clients(clients),
@@ -82,6 +109,10 @@ impl clap::FromArgMatches for Command {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+fn scenario<W: clap::Args>(invocation: Invocation<W>, wrap: fn(W) -> Scenario) -> Command {
+    Command::Run(Box::new(invocation.single(|options| Workload::Scenario(wrap(options)))))
 }
 
 impl Subcommand for Command {
@@ -125,8 +156,8 @@ mod tests {
     #[test]
     fn a_run_has_usable_defaults() {
         let run = single("produce");
-        let load = run.workload.load();
-        assert_eq!((load.client, load.acks, load.partitions), (Client::Raw, Acks::All, 4));
+        let load = run.workload.load().unwrap();
+        assert_eq!((load.client, load.acks, load.topic.partitions), (Client::Raw, Acks::All, 4));
         assert_eq!(load.duration, Duration::from_secs(10));
         assert_eq!(run.target().label, run.target().bootstrap);
         assert!(run.workload.validate().is_ok());
@@ -136,8 +167,8 @@ mod tests {
     fn topic_settings_and_times_are_parsed() {
         let run =
             single("end-to-end --rate 20000 --topic-config flush.messages=1 --duration 2.5s --warm-up 0 --pid 1,2");
-        let load = run.workload.load();
-        assert_eq!(load.topic_config, [("flush.messages".to_owned(), "1".to_owned())]);
+        let load = run.workload.load().unwrap();
+        assert_eq!(load.topic.topic_config, [("flush.messages".to_owned(), "1".to_owned())]);
         assert_eq!((load.duration, load.warm_up), (Duration::from_millis(2500), Duration::ZERO));
         assert_eq!(run.target().pids, [1, 2]);
     }
@@ -152,6 +183,14 @@ mod tests {
     }
 
     #[test]
+    fn a_scenario_runs_alone_in_a_comparison_and_with_crashes() {
+        assert!(single("rebalance").workload.validate().is_ok());
+        let Ok(Command::Compare(compare)) = parse("compare a:1 b:2 transactions --force-v1") else { panic!("refused") };
+        assert!(serde_json::to_value(&compare.workload).unwrap()["transactions"]["force_v1"] == true);
+        assert!(matches!(parse("crash --set a=1 exactly-once --duration 600"), Ok(Command::Crash(_))));
+    }
+
+    #[test]
     fn contradictions_are_refused() {
         for line in [
             "produce --rate 0",
@@ -160,6 +199,9 @@ mod tests {
             "end-to-end --acks 0",
             "end-to-end --codec lz4",
             "end-to-end --record-size 15",
+            "transactions --duration 0",
+            "rebalance --members 21",
+            "compaction --gigabytes 0.5",
         ] {
             assert!(single(line).workload.validate().is_err(), "{line}");
         }

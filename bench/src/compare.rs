@@ -40,8 +40,8 @@ type Read = fn(&RunResult) -> Option<f64>;
 
 /// The measurements to compare: name, whether lower is better, and the function that extracts it from a run.
 const FIGURES: &[(&str, bool, Read)] = &[
-    ("throughput, MB/s", false, |run| Some(run.mb_per_s)),
-    ("throughput, records/s", false, |run| Some(run.records_per_s)),
+    ("throughput, MB/s", false, |run| (run.bytes > 0).then_some(run.mb_per_s)),
+    ("throughput, records/s", false, |run| (run.records > 0).then_some(run.records_per_s)),
     ("broker CPU, s/GB", true, |run| run.broker_cpu_s_per_gb),
     ("broker CPU, us/record", true, |run| run.broker_cpu_us_per_record),
     ("broker memory without mapped files, MiB", true, |run| Some(run.broker.as_ref()?.anonymous_mib)),
@@ -83,6 +83,9 @@ pub(crate) fn summarize(runs: &[RunResult], compare: &Compare) -> Comparison {
     let (a, b): (Vec<&RunResult>, Vec<&RunResult>) =
         (runs.iter().step_by(2).collect(), runs.iter().skip(1).step_by(2).collect());
     let mut figures = Vec::new();
+    for (name, own) in runs.first().iter().flat_map(|run| &run.figures) {
+        figures.extend(figure(name, own.lower_is_better, &a, &b, &|run| Some(run.figures.get(name)?.value)));
+    }
     for (name, lower_is_better, read) in FIGURES {
         figures.extend(figure(name, *lower_is_better, &a, &b, read));
     }

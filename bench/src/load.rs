@@ -1,4 +1,4 @@
-//! The settings that every workload has.
+//! The settings that several workloads have.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use crate::parse::{key_value, millis, seconds};
 
-/// The settings that all workloads share.
+/// The topic of a workload.
 #[derive(Debug, Clone, Args, Serialize)]
-pub(crate) struct Load {
+pub(crate) struct TopicOptions {
     /// Topic to use. By default, a new topic is created and deleted afterwards.
     #[arg(long)]
     pub(crate) topic: Option<String>,
@@ -25,6 +25,15 @@ pub(crate) struct Load {
     /// Do not delete the created topic.
     #[arg(long)]
     pub(crate) keep_topic: bool,
+}
+
+/// The settings that `produce`, `consume` and `end-to-end` share.
+#[derive(Debug, Clone, Args, Serialize)]
+pub(crate) struct Load {
+    /// The topic under load.
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub(crate) topic: TopicOptions,
     /// Bytes of a record's value.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=64 << 20))]
     pub(crate) record_size: u32,

@@ -5,6 +5,7 @@ mod cli;
 mod clients;
 mod clock;
 mod compare;
+mod crash;
 mod error;
 mod failover;
 mod growth;
@@ -20,6 +21,7 @@ mod progress;
 mod raw;
 mod report;
 mod run;
+mod scenario;
 mod stats;
 mod tally;
 #[cfg(test)]
@@ -56,6 +58,8 @@ fn run(cli: &Cli) -> Result<(), BenchError> {
         Command::Growth(options) => return growth::run(options),
         Command::History(options) => return history::run(options),
         Command::Membership(options) => return membership::run(options),
+        Command::Copier(options) => return scenario::run_copier(options),
+        Command::Crash(options) => (vec![crash::run(options)?], None, &options.output),
         Command::Compare(compare) => {
             compare.workload.validate()?;
             let runs = compare::run(compare)?;

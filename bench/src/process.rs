@@ -91,9 +91,14 @@ impl Meter {
         Self { pids: pids.to_vec(), before: pids.iter().map(|pid| Usage::read(*pid)).collect() }
     }
 
+    /// Ends the measurement, and returns the result of [`Meter::read`].
+    pub(crate) fn stop(self) -> Option<BrokerUse> {
+        self.read()
+    }
+
     /// Returns the total usage since `start`. Only processes that could be read both then and now are counted. Returns
     /// `None` if there is no such process.
-    pub(crate) fn stop(self) -> Option<BrokerUse> {
+    pub(crate) fn read(&self) -> Option<BrokerUse> {
         let mut sum = Usage::default();
         let mut pids = Vec::new();
         for (pid, before) in self.pids.iter().zip(&self.before) {

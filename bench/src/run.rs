@@ -11,8 +11,9 @@ use crate::clock::{Window, now_ns, unix_ms};
 use crate::error::BenchError;
 use crate::process::{self, BrokerUse, Meter};
 use crate::raw::Cluster;
+use crate::scenario::{self, Killable, Scenario, Stage};
 use crate::stats::{LatencySummary, ratio};
-use crate::tally::{Outcome, Tally};
+use crate::tally::{Outcome, OwnFigure, Tally};
 use crate::workload::{self, BenchTopic, Workload};
 use crate::{machine, progress};
 
@@ -47,6 +48,9 @@ pub(crate) struct RunResult {
     pub(crate) mb_per_s: f64,
     /// Latencies by the name of the measurement.
     pub(crate) latencies: BTreeMap<&'static str, LatencySummary>,
+    /// The workload's own figures, by their name with unit.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) figures: BTreeMap<&'static str, OwnFigure>,
     /// Error counts by name. The measurements of a run with errors are invalid.
     pub(crate) errors: BTreeMap<String, u64>,
     /// Resource usage of the brokers in the measurement window, if their processes are on this machine.
@@ -70,30 +74,71 @@ struct Resources {
     stolen_s: Option<f64>,
 }
 
+impl Resources {
+    /// Adds to `broker` the CPU seconds that this process has used and lost since it had `client` and `stolen` seconds.
+    fn since(broker: Option<BrokerUse>, client: f64, stolen: Option<f64>) -> Self {
+        Self {
+            broker,
+            client_cpu_s: process::own_cpu_seconds() - client,
+            stolen_s: machine::stolen_seconds().zip(stolen).map(|(after, before)| after - before),
+        }
+    }
+}
+
 /// Runs a workload against a cluster.
 pub(crate) fn run(target: &Target, workload: &Workload, quiet: bool) -> Result<RunResult, BenchError> {
-    let load = workload.load();
+    run_killing(target, workload, quiet, None)
+}
+
+/// Runs a workload against a cluster. A scenario may kill the cluster's `brokers`.
+pub(crate) fn run_killing(
+    target: &Target,
+    workload: &Workload,
+    quiet: bool,
+    brokers: Option<&mut dyn Killable>,
+) -> Result<RunResult, BenchError> {
+    let options = workload.topic();
     let mut cluster = Cluster::open(&target.bootstrap)?;
     let started_unix_ms = unix_ms();
     let topic =
-        load.topic.clone().unwrap_or_else(|| format!("millrace-bench-{started_unix_ms}-{}", std::process::id()));
+        options.topic.clone().unwrap_or_else(|| format!("millrace-bench-{started_unix_ms}-{}", std::process::id()));
     let is_new = !cluster.has_topic(&topic)?;
     if is_new {
-        cluster.create_topic(&topic, load)?;
+        cluster.create_topic(&topic, options)?;
     }
     let leaders = cluster.leaders(&topic)?;
     let bench_topic = BenchTopic { bootstrap: target.bootstrap.clone(), topic, leaders };
-    let measured = measure(target, workload, &bench_topic, is_new, quiet);
-    if is_new && !load.keep_topic {
-        // Reconnect to delete the topic: the broker may have closed the first connection, which was idle during the
-        // run.
-        let deleted = Cluster::open(&target.bootstrap).and_then(|mut cluster| cluster.delete_topic(&bench_topic.topic));
-        if let Err(error) = deleted {
-            eprintln!("millrace-bench: cannot delete the topic after the run: {error}");
+    let measured = match workload {
+        Workload::Scenario(scenario) if scenario.needs_new_topic() && !is_new => {
+            Err(BenchError::Options(format!("{} needs a topic that does not exist yet", scenario.name())))
         }
+        Workload::Scenario(scenario) => play(target, scenario, &bench_topic, brokers),
+        _ => measure(target, workload, &bench_topic, is_new, quiet),
+    };
+    if is_new && !options.keep_topic {
+        Cluster::delete_after_run(&target.bootstrap, &bench_topic.topic);
     }
     let (tally, outcome, resources) = measured?;
     Ok(result(target, workload, started_unix_ms, &tally, outcome, resources))
+}
+
+/// The process ids of the brokers whose resources are measured.
+fn pids(target: &Target) -> Vec<u32> {
+    if target.pids.is_empty() { process::listening(&target.bootstrap) } else { target.pids.clone() }
+}
+
+/// Runs a scenario. The CPU time of the load generator includes the scenario's preparation and checks.
+fn play(
+    target: &Target,
+    scenario: &Scenario,
+    bench_topic: &BenchTopic,
+    brokers: Option<&mut dyn Killable>,
+) -> Result<(Arc<Tally>, Outcome, Resources), BenchError> {
+    let partitions = bench_topic.leaders.iter().map(|led| led.partitions.len()).sum::<usize>() as i32;
+    let (bootstrap, topic) = (target.bootstrap.clone(), bench_topic.topic.clone());
+    let (client, stolen) = (process::own_cpu_seconds(), machine::stolen_seconds());
+    let measured = scenario::run(scenario, &Stage { bootstrap, topic, partitions, pids: pids(target) }, brokers)?;
+    Ok((Arc::new(measured.tally), measured.outcome, Resources::since(measured.broker, client, stolen)))
 }
 
 fn measure(
@@ -103,10 +148,10 @@ fn measure(
     is_new: bool,
     quiet: bool,
 ) -> Result<(Arc<Tally>, Outcome, Resources), BenchError> {
-    let load = workload.load();
+    let (warm_up, duration) = workload.load().map(|load| (load.warm_up, load.duration)).unwrap_or_default();
     workload::prepare(workload, bench_topic, is_new)?;
-    let pids = if target.pids.is_empty() { process::listening(&target.bootstrap) } else { target.pids.clone() };
-    let window = Window::new(now_ns() + LEAD_NS, load.warm_up, load.duration);
+    let pids = pids(target);
+    let window = Window::new(now_ns() + LEAD_NS, warm_up, duration);
     let tally = Arc::new(Tally::new(window));
     let title = format!("{} {}", target.label, workload.name());
     std::thread::scope(|scope| {
@@ -115,11 +160,7 @@ fn measure(
         progress::watch(&tally, window.from, &title, quiet, &is_done);
         let (meter, client, stolen) = (Meter::start(&pids), process::own_cpu_seconds(), machine::stolen_seconds());
         progress::watch(&tally, window.until, &title, quiet, &is_done);
-        let resources = Resources {
-            broker: meter.stop(),
-            client_cpu_s: process::own_cpu_seconds() - client,
-            stolen_s: machine::stolen_seconds().zip(stolen).map(|(after, before)| after - before),
-        };
+        let resources = Resources::since(meter.stop(), client, stolen);
         let outcome = driving.join().map_err(|_| BenchError::Worker)??;
         Ok((Arc::clone(&tally), outcome, resources))
     })
@@ -148,6 +189,7 @@ fn result(
         records_per_s: records as f64 / seconds,
         mb_per_s: bytes as f64 / seconds / 1e6,
         latencies: outcome.latencies.iter().map(|(what, latencies)| (*what, latencies.summary())).collect(),
+        figures: outcome.figures,
         errors: outcome.errors,
         broker_cpu_s_per_gb: per(bytes as f64 / 1e9),
         broker_cpu_us_per_record: per(records as f64 / 1e6),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use millrace_types::ErrorCode;
+use serde::Serialize;
 
 use crate::clock::Window;
 use crate::stats::Latencies;
@@ -58,6 +59,15 @@ impl Tally {
     }
 }
 
+/// A result that only one kind of workload has, such as transactions per second.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub(crate) struct OwnFigure {
+    /// The measured value.
+    pub(crate) value: f64,
+    /// Whether a lower value is better.
+    pub(crate) lower_is_better: bool,
+}
+
 /// The results of one worker.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
@@ -65,12 +75,24 @@ pub(crate) struct Outcome {
     pub(crate) latencies: BTreeMap<&'static str, Latencies>,
     /// Error counts by name.
     pub(crate) errors: BTreeMap<String, u64>,
+    /// The workload's own figures, by their name with unit.
+    pub(crate) figures: BTreeMap<&'static str, OwnFigure>,
 }
 
 impl Outcome {
     /// Records a latency in nanoseconds.
     pub(crate) fn latency(&mut self, what: &'static str, nanos: u64) {
         self.latencies.entry(what).or_default().record_ns(nanos);
+    }
+
+    /// Sets a figure for which a lower value is better.
+    pub(crate) fn lower_is_better(&mut self, name: &'static str, value: f64) {
+        self.figures.insert(name, OwnFigure { value, lower_is_better: true });
+    }
+
+    /// Sets a figure for which a higher value is better.
+    pub(crate) fn higher_is_better(&mut self, name: &'static str, value: f64) {
+        self.figures.insert(name, OwnFigure { value, lower_is_better: false });
     }
 
     /// Counts an error code of the protocol.
@@ -87,6 +109,7 @@ impl Outcome {
 
     /// Adds the results of another worker.
     pub(crate) fn merge(&mut self, other: Self) {
+        self.figures.extend(other.figures);
         for (what, latencies) in other.latencies {
             self.latencies.entry(what).or_default().merge(&latencies);
         }

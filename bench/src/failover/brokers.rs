@@ -28,6 +28,19 @@ pub(crate) struct Launch {
 }
 
 impl Launch {
+    /// Parses the values of `--broker ID=COMMAND`.
+    pub(crate) fn parse_all(options: &[String]) -> Result<Vec<Self>, BenchError> {
+        let split = |text: &String| {
+            let (id, command) = text.split_once('=')?;
+            let words: Vec<String> = command.split_whitespace().map(str::to_owned).collect();
+            let id = id.trim().parse().ok()?;
+            (!words.is_empty()).then_some(Self { id, command: words, log: None })
+        };
+        let read =
+            |text| split(text).ok_or_else(|| BenchError::Options(format!("--broker: `{text}` is not ID=COMMAND")));
+        options.iter().map(read).collect()
+    }
+
     fn start(&self) -> Result<Process, BenchError> {
         let (program, arguments) = self
             .command

@@ -91,15 +91,7 @@ pub(crate) struct Failover {
 impl Failover {
     /// Parses the `--broker ID=COMMAND` options into the brokers' command lines.
     pub(super) fn brokers(&self) -> Result<Vec<Launch>, BenchError> {
-        let split = |text: &String| {
-            let (id, command) = text.split_once('=')?;
-            let words: Vec<String> = command.split_whitespace().map(str::to_owned).collect();
-            let id = id.trim().parse().ok()?;
-            (!words.is_empty()).then_some(Launch { id, command: words, log: None })
-        };
-        let read =
-            |text| split(text).ok_or_else(|| BenchError::Options(format!("--broker: `{text}` is not ID=COMMAND")));
-        self.broker.iter().map(read).collect()
+        Launch::parse_all(&self.broker)
     }
 
     /// Returns a filler value of `--record-size` bytes for the produced records.

@@ -18,7 +18,7 @@ use super::connection::protocol;
 use super::{CREATE_TOPICS, Connection, DELETE_TOPICS, ELECT_LEADERS, LIST_OFFSETS, METADATA, VERSIONS};
 use crate::clock;
 use crate::error::BenchError;
-use crate::load::Load;
+use crate::load::TopicOptions;
 
 /// How long to wait for every partition of a new topic to get a leader.
 const LEADERS_SECONDS: u64 = 60;
@@ -80,9 +80,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Creates a topic with the settings in `load`, unless it exists.
-    pub(crate) fn create_topic(&mut self, name: &str, load: &Load) -> Result<(), BenchError> {
-        self.create_plain(name, load.partitions, load.replication_factor, &load.topic_config)
+    /// Creates a topic with the settings in `topic`, unless it exists.
+    pub(crate) fn create_topic(&mut self, name: &str, topic: &TopicOptions) -> Result<(), BenchError> {
+        self.create_plain(name, topic.partitions, topic.replication_factor, &topic.topic_config)
     }
 
     /// Creates a topic, unless it exists.
@@ -139,6 +139,20 @@ impl Cluster {
             .with_timeout_ms(TOPIC_TIMEOUT_MS);
         let response = self.connection.call(&request, DELETE_TOPICS)?;
         check_code(&format!("deleting topic {name}"), response.responses.first().map_or(0, |topic| topic.error_code))
+    }
+
+    /// Deletes a topic after a run, and only warns if that fails. It opens a new connection, because the broker may have
+    /// closed one that was idle during the run.
+    pub(crate) fn delete_after_run(bootstrap: &str, name: &str) {
+        if let Err(error) = Self::open(bootstrap).and_then(|mut cluster| cluster.delete_topic(name)) {
+            eprintln!("millrace-bench: cannot delete the topic after the run: {error}");
+        }
+    }
+
+    /// The number of brokers that this broker reports to clients.
+    pub(crate) fn brokers(&mut self) -> Result<usize, BenchError> {
+        let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+        Ok(self.connection.call(&request, METADATA)?.brokers.len())
     }
 
     /// Whether a topic exists. The request does not create it.

@@ -6,6 +6,7 @@
 pub(crate) mod cluster;
 pub(crate) mod connection;
 pub(crate) mod fetch;
+pub(crate) mod log_dirs;
 pub(crate) mod payload;
 pub(crate) mod produce;
 mod reader;

@@ -123,6 +123,9 @@ fn runs(out: &mut String, runs: &[RunResult]) {
             }
         }
         out.push('\n');
+        for (name, figure) in &run.figures {
+            put(out, format_args!("<tr><td colspan=\"14\">{}: {}\n", escape(name), number(figure.value)));
+        }
         for (name, count) in &run.errors {
             put(out, format_args!("<tr><td class=\"fault\" colspan=\"14\">{}: {count}\n", escape(name)));
         }

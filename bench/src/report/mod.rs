@@ -119,6 +119,7 @@ pub(crate) mod tests {
             records_per_s: 1_000.0,
             mb_per_s,
             latencies: BTreeMap::from([("ack", latencies.summary())]),
+            figures: BTreeMap::new(),
             errors: BTreeMap::new(),
             broker: None,
             broker_cpu_s_per_gb: None,

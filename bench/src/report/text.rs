@@ -24,6 +24,9 @@ pub(crate) fn render(report: &Report) -> String {
 fn describe(out: &mut String, run: &RunResult) {
     let rate = format!("{:.1} MB/s, {:.0} records/s", run.mb_per_s, run.records_per_s);
     line(out, format_args!("{} {}: {rate} over {:.1} s", run.label, run.name, run.seconds));
+    for (name, figure) in &run.figures {
+        line(out, format_args!("  {name}: {}", (figure.value * 100.0).round() / 100.0));
+    }
     for (what, latency) in &run.latencies {
         let ms = |micros: u64| micros as f64 / 1e3;
         line(

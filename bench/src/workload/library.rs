@@ -9,7 +9,6 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use millrace_client::{Consumer, ConsumerConfig, Delivery, OffsetSpec, Producer, ProducerConfig};
 use millrace_client::{ProducerRecord, TopicPartition};
 use millrace_types::Offset;
-use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 
 use super::{BenchTopic, Workload};
@@ -17,6 +16,7 @@ use crate::clock::now_ns;
 use crate::error::BenchError;
 use crate::load::{Acks, Load};
 use crate::raw::payload::Values;
+use crate::scenario::runtime;
 use crate::tally::{Outcome, Tally};
 
 /// The maximum number of records awaiting their delivery result. The producer's buffer separately limits unsent
@@ -29,20 +29,15 @@ const STAMP_BYTES: usize = 16;
 
 /// Runs a workload.
 pub(crate) fn run(workload: &Workload, bench_topic: &BenchTopic, tally: &Arc<Tally>) -> Result<Outcome, BenchError> {
-    let load = workload.load();
     match workload {
-        Workload::Produce(it) => runtime()?.block_on(async {
-            let producer = Producer::connect(producer_config(load, &bench_topic.bootstrap)).await?;
-            produce(producer, load, it.rate, bench_topic, Arc::clone(tally), Arc::new(Account::default())).await
+        Workload::Produce(it) => runtime(2)?.block_on(async {
+            let producer = Producer::connect(producer_config(&it.load, &bench_topic.bootstrap)).await?;
+            produce(producer, &it.load, it.rate, bench_topic, Arc::clone(tally), Arc::new(Account::default())).await
         }),
-        Workload::Consume(_) => runtime()?.block_on(consume(bench_topic, tally)),
-        Workload::EndToEnd(it) => runtime()?.block_on(end_to_end(load, it.rate, bench_topic, tally)),
+        Workload::Consume(_) => runtime(2)?.block_on(consume(bench_topic, tally)),
+        Workload::EndToEnd(it) => runtime(2)?.block_on(end_to_end(&it.load, it.rate, bench_topic, tally)),
+        Workload::Scenario(it) => Err(BenchError::Options(format!("{} has no measurement window", it.name()))),
     }
-}
-
-fn runtime() -> Result<Runtime, BenchError> {
-    let built = Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    built.map_err(|source| BenchError::Io { address: "this process".to_owned(), operation: "start tokio", source })
 }
 
 fn producer_config(load: &Load, bootstrap: &str) -> ProducerConfig {

@@ -58,11 +58,11 @@ pub(crate) fn prepare(workload: &Workload, bench_topic: &BenchTopic, is_new: boo
 
 /// Runs a workload for the period `tally.window`, and counts its records and bytes in `tally`.
 pub(crate) fn drive(workload: &Workload, bench_topic: &BenchTopic, tally: &Arc<Tally>) -> Result<Outcome, BenchError> {
-    match (workload, workload.load().client) {
-        (Workload::Produce(it), Client::Raw) => produce::run(it, bench_topic, tally),
-        (Workload::Consume(it), Client::Raw) => consume::run(it, bench_topic, tally),
-        (Workload::EndToEnd(it), Client::Raw) => end_to_end::run(it, bench_topic, tally),
-        (workload, Client::Library) => library::run(workload, bench_topic, tally),
+    match (workload, workload.load().map(|load| load.client)) {
+        (Workload::Produce(it), Some(Client::Raw)) => produce::run(it, bench_topic, tally),
+        (Workload::Consume(it), Some(Client::Raw)) => consume::run(it, bench_topic, tally),
+        (Workload::EndToEnd(it), Some(Client::Raw)) => end_to_end::run(it, bench_topic, tally),
+        _ => library::run(workload, bench_topic, tally),
     }
 }
 

@@ -4,7 +4,8 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::error::BenchError;
-use crate::load::{Acks, Client, Codec, Load};
+use crate::load::{Acks, Client, Codec, Load, TopicOptions};
+use crate::scenario::Scenario;
 
 /// The load of a run.
 #[derive(Debug, Clone, Subcommand, Serialize)]
@@ -16,6 +17,10 @@ pub(crate) enum Workload {
     Consume(Consume),
     /// Produce at a rate, and measure the time until each record is consumed.
     EndToEnd(EndToEnd),
+    /// A workload for consumer groups, transactions or compaction.
+    #[command(flatten)]
+    #[serde(untagged)]
+    Scenario(Scenario),
 }
 
 impl Workload {
@@ -25,23 +30,34 @@ impl Workload {
             Self::Produce(_) => "produce",
             Self::Consume(_) => "consume",
             Self::EndToEnd(_) => "end-to-end",
+            Self::Scenario(scenario) => scenario.name(),
         }
     }
 
-    /// The settings that all workloads share.
-    pub(crate) const fn load(&self) -> &Load {
+    /// The settings of the records and connections, or `None` for a scenario.
+    pub(crate) const fn load(&self) -> Option<&Load> {
         match self {
-            Self::Produce(produce) => &produce.load,
-            Self::Consume(consume) => &consume.load,
-            Self::EndToEnd(end_to_end) => &end_to_end.load,
+            Self::Produce(produce) => Some(&produce.load),
+            Self::Consume(consume) => Some(&consume.load),
+            Self::EndToEnd(end_to_end) => Some(&end_to_end.load),
+            Self::Scenario(_) => None,
+        }
+    }
+
+    /// The settings of the topic.
+    pub(crate) const fn topic(&self) -> &TopicOptions {
+        match self {
+            Self::Produce(Produce { load, .. })
+            | Self::Consume(Consume { load, .. })
+            | Self::EndToEnd(EndToEnd { load, .. }) => &load.topic,
+            Self::Scenario(scenario) => scenario.topic(),
         }
     }
 
     /// Checks rules that involve several options.
     pub(crate) fn validate(&self) -> Result<(), BenchError> {
-        let load = self.load();
         let refuse = |message: &str| Err(BenchError::Options(message.to_owned()));
-        if load.duration.is_zero() {
+        if self.load().is_some_and(|load| load.duration.is_zero()) {
             return refuse("--duration must be greater than zero");
         }
         match self {
@@ -58,6 +74,7 @@ impl Workload {
             Self::EndToEnd(it) if it.load.record_size < 16 => {
                 refuse("end-to-end records need 16 bytes for a number and a time: use --record-size 16 or more")
             }
+            Self::Scenario(scenario) => scenario.validate(),
             _ => Ok(()),
         }
     }

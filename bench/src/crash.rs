@@ -1,0 +1,123 @@
+//! Starts brokers, and runs a scenario that kills and restarts them.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::child::failed;
+use crate::error::BenchError;
+use crate::failover::{Action, Brokers, Launch, Watched};
+use crate::output::Output;
+use crate::owned::Folder;
+use crate::run::{self, RunResult, Target};
+use crate::scenario::{Killable, Scenario};
+use crate::workload::Workload;
+
+/// The options of `crash`.
+#[derive(Debug, Args)]
+pub(crate) struct Crash {
+    /// The broker's program.
+    #[arg(long, value_name = "FILE", default_value = "target/release/millrace")]
+    millrace: PathBuf,
+    /// The number of brokers to start.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
+    brokers: u16,
+    /// The first port on 127.0.0.1. Each broker uses two.
+    #[arg(long, default_value_t = 19_500, value_parser = clap::value_parser!(u16).range(1_024..65_000))]
+    port: u16,
+    /// A setting of the brokers; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// The folder for the brokers' data. By default, the system's temporary folder.
+    #[arg(long, value_name = "DIRECTORY")]
+    folder: Option<PathBuf>,
+    /// The file to which the brokers' logs are appended. By default, standard error.
+    #[arg(long, value_name = "FILE")]
+    log: Option<PathBuf>,
+    /// Start this broker of any kind instead of Millrace, as in `1=java kafka.Kafka 1.properties`. Repeat it for each
+    /// broker. The command is split at spaces.
+    #[arg(long, value_name = "ID=COMMAND", requires = "bootstrap", conflicts_with_all = ["millrace", "brokers", "port", "set", "folder"])]
+    broker: Vec<String>,
+    /// With `--broker`: the addresses of all brokers, separated by commas.
+    #[arg(long, requires = "broker")]
+    bootstrap: Option<String>,
+    /// Where the results go.
+    #[command(flatten)]
+    pub(crate) output: Output,
+    /// The scenario: `rebalance`, `compaction` or `exactly-once`.
+    #[command(subcommand)]
+    scenario: Scenario,
+}
+
+/// The running brokers.
+struct Started {
+    ids: Vec<i32>,
+    bootstrap: String,
+    brokers: Brokers,
+}
+
+impl Started {
+    /// Waits until every broker answers, and knows all others.
+    fn await_answers(&self) -> Result<(), BenchError> {
+        self.bootstrap.split(',').try_for_each(|bootstrap| {
+            let broker = Watched { bootstrap, topic: "", partition: 0 };
+            broker.when("a broker is missing", |cluster| Ok((cluster.brokers()? >= self.ids.len()).then_some(())))
+        })
+    }
+}
+
+impl Killable for Started {
+    fn ids(&self) -> Vec<i32> {
+        self.ids.clone()
+    }
+
+    fn crash(&mut self, id: i32, downtime: Duration) -> Result<(), BenchError> {
+        self.brokers.end(id, Action::Kill)?;
+        std::thread::sleep(downtime);
+        self.brokers.bring_back(id, Action::Kill)?;
+        self.await_answers()
+    }
+}
+
+/// Starts the brokers and runs the scenario.
+pub(crate) fn run(options: &Crash) -> Result<RunResult, BenchError> {
+    options.scenario.validate()?;
+    if matches!(options.scenario, Scenario::Commits(_) | Scenario::Transactions(_)) {
+        return Err(BenchError::Options(format!(
+            "{} kills no broker: run it without `crash`",
+            options.scenario.name()
+        )));
+    }
+    let folder = Folder::make(options.folder.as_deref(), "crash").map_err(failed(1, "make the folder of"))?;
+    let (mut launches, bootstrap) = match &options.bootstrap {
+        Some(bootstrap) => (Launch::parse_all(&options.broker)?, bootstrap.clone()),
+        None => millrace_launches(options, &folder)?,
+    };
+    launches.iter_mut().for_each(|launch| launch.log.clone_from(&options.log));
+    let ids = launches.iter().map(|launch| launch.id).collect();
+    let mut started = Started { ids, bootstrap: bootstrap.clone(), brokers: Brokers::start(launches)? };
+    started.await_answers()?;
+    let target = Target { label: "crash".to_owned(), bootstrap, pids: Vec::new() };
+    run::run_killing(&target, &Workload::Scenario(options.scenario.clone()), options.output.quiet, Some(&mut started))
+}
+
+/// Writes a cluster file, and returns the brokers' command lines and their bootstrap addresses.
+fn millrace_launches(options: &Crash, folder: &Folder) -> Result<(Vec<Launch>, String), BenchError> {
+    let address = |id: u16, offset: u16| format!("127.0.0.1:{}", options.port + 2 * (id - 1) + offset);
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let ids = 1..=options.brokers;
+    let listed: String =
+        ids.clone().map(|id| format!("[[brokers]]\nid = {id}\npeer = \"{}\"\n", address(id, 1))).collect();
+    std::fs::write(path("cluster.toml"), format!("cluster_id = \"crash\"\n{listed}"))
+        .map_err(failed(1, "write the cluster file of"))?;
+    let launch = |id: u16| {
+        let (program, number) = (options.millrace.display().to_string(), id.to_string());
+        let files = ["--cluster-file", &path("cluster.toml"), "--data-dir", &path(&number)];
+        let start = [&program, "serve", "--broker-id", &number, "--listen", &address(id, 0), "--admin", ""];
+        let settings = options.set.iter().flat_map(|setting| ["--set", setting]);
+        let command = start.into_iter().chain(files).chain(settings).map(str::to_owned).collect();
+        Launch { id: id.into(), command, log: None }
+    };
+    Ok((ids.clone().map(launch).collect(), ids.map(|id| address(id, 0)).collect::<Vec<_>>().join(",")))
+}

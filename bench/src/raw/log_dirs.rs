@@ -1,0 +1,21 @@
+//! Asks a broker for the sizes of its replicas.
+
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::{DescribeLogDirsRequest, TopicName};
+
+use super::Connection;
+use super::cluster::text;
+use crate::error::BenchError;
+
+/// The oldest version of DescribeLogDirs that Kafka 4 supports.
+const DESCRIBE_LOG_DIRS: i16 = 1;
+
+/// Returns the index and the bytes of each of the first `partitions` of `topic` that the broker at `address` stores.
+pub(crate) fn partition_sizes(address: &str, topic: &str, partitions: i32) -> Result<Vec<(i32, u64)>, BenchError> {
+    let topic =
+        DescribableLogDirTopic::default().with_topic(TopicName(text(topic))).with_partitions((0..partitions).collect());
+    let request = DescribeLogDirsRequest::default().with_topics(Some(vec![topic]));
+    let response = Connection::open(address)?.call(&request, DESCRIBE_LOG_DIRS)?;
+    let rows = response.results.iter().flat_map(|folder| &folder.topics).flat_map(|topic| &topic.partitions);
+    Ok(rows.map(|row| (row.partition_index, u64::try_from(row.partition_size).unwrap_or(0))).collect())
+}

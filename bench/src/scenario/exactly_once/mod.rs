@@ -1,0 +1,148 @@
+//! Checks a consume-transform-produce pipeline while its processes, and brokers if allowed, are killed.
+//!
+//! Each input record must be in the committed output once and in the order of its key. No record of an aborted
+//! transaction may be read. The last stable offsets of the output must not fall, and must pass every transaction.
+
+mod copier;
+mod copiers;
+mod flow;
+mod ledger;
+mod stable;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use millrace_client::TopicPartition;
+use millrace_types::Random;
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+
+pub(crate) use self::copier::{Copier, run_copier};
+use self::copiers::Copiers;
+use super::{ExactlyOnce, Killable, Measured, Stage, since};
+use crate::clock::{Window, now_ns, unix_ms};
+use crate::error::BenchError;
+use crate::process::Meter;
+use crate::tally::{Outcome, Tally};
+
+/// Time without new output after which the missing records count as lost.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// Time between two looks at the copiers.
+const POLL: Duration = Duration::from_millis(100);
+
+/// The state that the tasks of a run share.
+#[derive(Debug)]
+struct Progress {
+    tally: Tally,
+    /// The number of input records so far.
+    sent: AtomicU64,
+    /// The number of distinct input records that were read from the output.
+    copied: AtomicU64,
+    are_copiers_gone: AtomicBool,
+}
+
+pub(super) fn run(
+    options: &ExactlyOnce,
+    stage: &Stage,
+    output: &str,
+    runtime: &Runtime,
+    brokers: Option<&mut dyn Killable>,
+) -> Result<Measured, BenchError> {
+    let (protocol, timeout, bootstrap) = (options.protocol, options.transaction_timeout, || stage.bootstrap.clone());
+    let copier = |number| Copier {
+        bootstrap: bootstrap(),
+        input: stage.topic.clone(),
+        output: output.to_owned(),
+        number,
+        protocol,
+        timeout,
+    };
+    let mut copiers = Copiers::start((0..options.copiers).map(copier))?;
+    let tally = Tally::new(Window::new(now_ns(), Duration::ZERO, options.duration));
+    let progress = Arc::new(Progress { tally, sent: 0.into(), copied: 0.into(), are_copiers_gone: false.into() });
+    let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(output, at)).collect();
+    let limit = timeout + options.grace;
+    let watch = |partition| runtime.spawn(stable::watch(bootstrap(), partition, limit, Arc::clone(&progress)));
+    let watchers: Vec<_> = partitions.iter().cloned().map(watch).collect();
+    let (send_ends, ends) = tokio::sync::oneshot::channel();
+    let verifier = runtime.spawn(flow::verify(bootstrap(), partitions, ends, Arc::clone(&progress)));
+    let feeder = runtime.spawn(flow::feed(stage.clone(), options.rate, Arc::clone(&progress)));
+    // A restarted broker is another process, so the measured processes would miss a part of the work.
+    let meter = brokers.is_none().then(|| Meter::start(&stage.pids));
+    let mut outcome = disturb(options, progress.tally.window.until, &mut copiers, brokers)?;
+    let broker = meter.and_then(Meter::stop);
+    join(runtime, feeder)?;
+    await_output(&progress, &mut copiers, || verifier.is_finished())?;
+    outcome.lower_is_better("copiers that ended with an error", f64::from(copiers.failures));
+    drop(copiers);
+    progress.are_copiers_gone.store(true, Ordering::SeqCst);
+    let (mut ends, mut longest) = (BTreeMap::new(), Duration::ZERO);
+    for watcher in watchers {
+        let (partition, stable) = join(runtime, watcher)?;
+        let wait = Duration::from_nanos(stable.longest_wait);
+        outcome.fault("falls of a last stable offset", stable.falls);
+        outcome.fault("partitions whose last stable offset hung", u64::from(wait > limit));
+        longest = longest.max(wait);
+        ends.insert(partition, stable.offset);
+    }
+    outcome.lower_is_better("longest standstill of a last stable offset, s", longest.as_secs_f64());
+    // The verifier has ended if nobody receives, and the next line returns its error.
+    let _ignored = send_ends.send(ends);
+    outcome.merge(join(runtime, verifier)?);
+    Ok(Measured { tally: Arc::into_inner(progress).ok_or(BenchError::Worker)?.tally, outcome, broker })
+}
+
+/// Kills copiers, and brokers if allowed, at random moments until the time `until`.
+fn disturb(
+    options: &ExactlyOnce,
+    until: u64,
+    copiers: &mut Copiers,
+    mut brokers: Option<&mut dyn Killable>,
+) -> Result<Outcome, BenchError> {
+    let mut random = Random::new(unix_ms().unsigned_abs());
+    let (mut copier_kills, mut broker_kills) = (0u32, 0u32);
+    loop {
+        let (begun, pause) = (now_ns(), options.kill_every / 2 + random.delay_below(options.kill_every));
+        while since(begun) < pause && now_ns() < until {
+            copiers.revive()?;
+            std::thread::sleep(POLL.min(pause));
+        }
+        if now_ns() >= until {
+            break;
+        }
+        if let Some(brokers) = brokers.as_deref_mut().filter(|_| broker_kills < copier_kills) {
+            let ids = brokers.ids();
+            let id = ids.get(random.below(ids.len())).copied().unwrap_or(1);
+            brokers.crash(id, random.delay_below(options.kill_every))?;
+            broker_kills += 1;
+        } else {
+            copiers.replace(random.below(options.copiers as usize), random.below(4) == 0)?;
+            copier_kills += 1;
+        }
+    }
+    let mut outcome = Outcome::default();
+    outcome.higher_is_better("copiers killed or fenced", f64::from(copier_kills));
+    outcome.higher_is_better("brokers killed", f64::from(broker_kills));
+    Ok(outcome)
+}
+
+/// Waits until all input is in the output, or the output has not grown for a long time.
+fn await_output(progress: &Progress, copiers: &mut Copiers, has_failed: impl Fn() -> bool) -> Result<(), BenchError> {
+    let (mut copied, mut grown_at) = (0, now_ns());
+    while copied < progress.sent.load(Ordering::SeqCst) && since(grown_at) < PATIENCE && !has_failed() {
+        copiers.revive()?;
+        std::thread::sleep(POLL);
+        let now_copied = progress.copied.load(Ordering::SeqCst);
+        if now_copied > copied {
+            (copied, grown_at) = (now_copied, now_ns());
+        }
+    }
+    Ok(())
+}
+
+fn join<T>(runtime: &Runtime, task: JoinHandle<Result<T, BenchError>>) -> Result<T, BenchError> {
+    runtime.block_on(task).map_err(|_| BenchError::Worker)?
+}

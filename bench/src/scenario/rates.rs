@@ -1,0 +1,118 @@
+//! Measures how many offset commits or transactions a cluster completes per second.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_client::{Consumer, ConsumerConfig, ProducerConfig, ProducerRecord, TopicPartition};
+use millrace_client::{TransactionConfig, TransactionalProducer};
+use tokio::task::JoinSet;
+
+use super::{Commits, Measured, Stage, Transactions, admin};
+use crate::clock::{Window, now_ns};
+use crate::error::BenchError;
+use crate::process::Meter;
+use crate::raw::payload::Values;
+use crate::tally::{Outcome, Tally};
+
+type Workers = JoinSet<Result<Outcome, BenchError>>;
+
+/// Runs `commits`. The tally counts each commit as one record.
+pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured, BenchError> {
+    let groups: Vec<String> = (0..options.groups).map(|number| format!("{}-{number}", stage.topic)).collect();
+    let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(stage.topic.as_str(), at)).collect();
+    let mut consumers = Vec::new();
+    for group in &groups {
+        let mut config = ConsumerConfig::new(&stage.bootstrap);
+        (config.group_id, config.auto_commit) = (Some(group.clone()), false);
+        let consumer = Consumer::connect(config).await?;
+        // The lookup waits until the group's coordinator is ready, which must not count as load.
+        consumer.committed(&partitions).await?;
+        consumers.push(consumer);
+    }
+    let tally = Arc::new(Tally::new(Window::new(now_ns(), options.warm_up, options.duration)));
+    let workers = consumers.into_iter().map(|consumer| commit(consumer, partitions.clone(), Arc::clone(&tally)));
+    let workers = workers.collect();
+    let mut measured = measure(stage, tally, workers).await?;
+    measured.outcome.higher_is_better("commits/s", measured.tally.records() as f64 / measured.tally.window.seconds());
+    admin(stage).await?.delete_groups(&groups.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+    Ok(measured)
+}
+
+async fn commit(consumer: Consumer, partitions: Vec<TopicPartition>, tally: Arc<Tally>) -> Result<Outcome, BenchError> {
+    let (mut outcome, mut offsets) = (Outcome::default(), BTreeMap::new());
+    for offset in 1i64.. {
+        let begun = now_ns();
+        if begun >= tally.window.until {
+            break;
+        }
+        offsets = partitions.iter().map(|partition| (partition.clone(), offset.into())).collect();
+        consumer.commit_offsets(&offsets).await?;
+        completed(&tally, &mut outcome, "commit", begun, (1, 0));
+    }
+    outcome.fault("the last commit was not stored", u64::from(consumer.committed(&partitions).await? != offsets));
+    Ok(outcome)
+}
+
+/// Runs `transactions`.
+pub(super) async fn transactions(options: &Transactions, stage: &Stage) -> Result<Measured, BenchError> {
+    let mut producers = Vec::new();
+    for number in 0..options.producers {
+        let mut transactions = TransactionConfig::new(format!("{}-{number}", stage.topic));
+        transactions.force_v1 = options.force_v1;
+        producers.push(TransactionalProducer::connect(ProducerConfig::new(&stage.bootstrap), transactions).await?);
+    }
+    let value = Bytes::from(Values::new(1).value(options.record_size as usize));
+    let record = |partition| ProducerRecord::to(stage.topic.as_str()).partition(partition).value(value.clone());
+    let records: Vec<_> = (0..stage.partitions).cycle().take(options.records as usize).map(record).collect();
+    let tally = Arc::new(Tally::new(Window::new(now_ns(), options.warm_up, options.duration)));
+    let workers = producers.into_iter().map(|producer| transact(producer, records.clone(), Arc::clone(&tally)));
+    let workers = workers.collect();
+    let mut measured = measure(stage, tally, workers).await?;
+    let count = measured.tally.records() as f64 / f64::from(options.records);
+    measured.outcome.higher_is_better("transactions/s", count / measured.tally.window.seconds());
+    Ok(measured)
+}
+
+async fn transact(
+    mut producer: TransactionalProducer,
+    records: Vec<ProducerRecord>,
+    tally: Arc<Tally>,
+) -> Result<Outcome, BenchError> {
+    let mut outcome = Outcome::default();
+    let bytes = records.iter().filter_map(|record| record.value.as_ref()).map(|value| value.len() as u64).sum();
+    while now_ns() < tally.window.until {
+        let begun = now_ns();
+        producer.begin()?;
+        for record in &records {
+            producer.send(record.clone()).await?;
+        }
+        producer.commit().await?;
+        completed(&tally, &mut outcome, "transaction", begun, (records.len() as u64, bytes));
+    }
+    producer.close().await?;
+    Ok(outcome)
+}
+
+/// Counts an operation that has just completed.
+fn completed(tally: &Tally, outcome: &mut Outcome, what: &'static str, begun: u64, (records, bytes): (u64, u64)) {
+    let now = now_ns();
+    tally.add(now, records, bytes);
+    if tally.window.contains(now) {
+        outcome.latency(what, now - begun);
+    }
+}
+
+/// Measures the brokers during the window of `tally`, and collects the results of the workers.
+async fn measure(stage: &Stage, tally: Arc<Tally>, mut workers: Workers) -> Result<Measured, BenchError> {
+    let sleep_until = |moment: u64| tokio::time::sleep(Duration::from_nanos(moment.saturating_sub(now_ns())));
+    sleep_until(tally.window.from).await;
+    let meter = Meter::start(&stage.pids);
+    sleep_until(tally.window.until).await;
+    let (broker, mut outcome) = (meter.stop(), Outcome::default());
+    while let Some(worker) = workers.join_next().await {
+        outcome.merge(worker.map_err(|_| BenchError::Worker)??);
+    }
+    Ok(Measured { tally: Arc::into_inner(tally).ok_or(BenchError::Worker)?, outcome, broker })
+}
