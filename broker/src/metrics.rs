@@ -142,6 +142,8 @@ metrics! {
         "Unanswered requests to group coordinators. A coordinator with 200,000 of them refuses others.";
     GROUPS = "millrace_groups", Gauge, Count, "",
         "Groups that this broker coordinates.";
+    GROUPS_CONSUMER_PROTOCOL = "millrace_groups_consumer_protocol", Gauge, Count, "",
+        "Groups that this broker coordinates and that use the consumer protocol (KIP-848). The others are classic groups.";
     IN_SYNC_EXPANSIONS = "millrace_in_sync_expansions_total", Counter, Count, "",
         "Replicas that have joined the in-sync replicas of a partition led by this broker.";
     IN_SYNC_SHRINKS = "millrace_in_sync_shrinks_total", Counter, Count, "",
@@ -331,6 +333,8 @@ pub(crate) struct Meters {
     pub(crate) transactions: TransactionMeters,
     /// Groups that this broker coordinates ([`GROUPS`]).
     pub(crate) groups: Gauge,
+    /// Groups with the consumer protocol that this broker coordinates ([`GROUPS_CONSUMER_PROTOCOL`]).
+    pub(crate) consumer_groups: Gauge,
     /// Members of the groups that this broker coordinates ([`GROUP_MEMBERS`]).
     pub(crate) group_members: Gauge,
     /// Committed offsets of the groups that this broker coordinates ([`GROUP_OFFSETS`]).
@@ -420,6 +424,7 @@ impl Meters {
             witnesses: metrics::gauge!(WITNESSES),
             transactions: TransactionMeters::new(),
             groups: metrics::gauge!(GROUPS),
+            consumer_groups: metrics::gauge!(GROUPS_CONSUMER_PROTOCOL),
             group_members: metrics::gauge!(GROUP_MEMBERS),
             group_offsets: metrics::gauge!(GROUP_OFFSETS),
             group_waiting: metrics::gauge!(GROUP_WAITING),

@@ -35,6 +35,75 @@ pub struct GroupConfig {
     /// The maximum total size, in bytes, of a shard's live records: the latest record of each key that is not deleted.
     /// Offset commits that would exceed it are refused.
     pub max_live_bytes: usize,
+    /// The settings of groups that use the consumer protocol.
+    pub consumer: ConsumerConfig,
+}
+
+/// Kafka's `group.consumer.*` settings, for groups that use the consumer protocol (KIP-848).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConsumerConfig {
+    /// The timing of groups that have no configuration of their own.
+    pub timing: ConsumerTiming,
+    /// `group.consumer.max.size`: the maximum number of members of one group.
+    pub max_size: usize,
+    /// `group.consumer.assignors`: the assignors that members may ask for. The first one is the default.
+    pub assignors: Vec<Assignor>,
+    /// `group.consumer.migration.policy`.
+    pub migration: Migration,
+}
+
+/// The timing of a group that uses the consumer protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ConsumerTiming {
+    /// The time without a heartbeat after which a member is removed.
+    pub session_timeout: Duration,
+    /// The time between two heartbeats of a member, while nothing is changing.
+    pub heartbeat_interval: Duration,
+    /// The shortest time between two assignments that are caused by members joining or leaving.
+    pub assignment_interval: Duration,
+}
+
+/// An algorithm with which the coordinator assigns partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Assignor {
+    /// Gives all members equally many partitions, and moves as few as possible.
+    Uniform,
+    /// Splits each topic into consecutive ranges.
+    Range,
+}
+
+impl Assignor {
+    /// The name that clients and the configuration use.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Uniform => "uniform",
+            Self::Range => "range",
+        }
+    }
+}
+
+/// The directions in which a group with members may change its protocol. An empty group may always change it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Migration {
+    /// Both directions.
+    Bidirectional,
+    /// Only from the classic protocol to the consumer protocol.
+    Upgrade,
+    /// Only from the consumer protocol to the classic protocol.
+    Downgrade,
+    /// Neither direction.
+    Disabled,
+}
+
+impl Migration {
+    pub(crate) const fn allows_upgrade(self) -> bool {
+        matches!(self, Self::Bidirectional | Self::Upgrade)
+    }
+
+    pub(crate) const fn allows_downgrade(self) -> bool {
+        matches!(self, Self::Bidirectional | Self::Downgrade)
+    }
 }
 
 impl Default for GroupConfig {
@@ -57,6 +126,16 @@ impl Default for GroupConfig {
             max_offsets: 200_000,
             max_member_bytes: 32 << 20,
             max_live_bytes: 64 << 20,
+            consumer: ConsumerConfig {
+                timing: ConsumerTiming {
+                    session_timeout: Duration::from_secs(45),
+                    heartbeat_interval: Duration::from_secs(5),
+                    assignment_interval: Duration::from_secs(1),
+                },
+                max_size: usize::MAX,
+                assignors: vec![Assignor::Uniform, Assignor::Range],
+                migration: Migration::Bidirectional,
+            },
         }
     }
 }

@@ -40,12 +40,13 @@ pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migratio
 pub use outcome::{Outcome, Record, TransactionalWrite, Written};
 pub use pattern::Pattern;
 pub use request::{
-    CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, ConsumerHeartbeat, DeleteOffsets, FetchOffsets, GroupRequest, Heartbeat, JoinGroup,
-    JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions, Verified,
+    CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,
+    GroupRequest, Heartbeat, JoinGroup, JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions, Verified,
 };
 pub use response::{
-    AssignedTopic, CommittedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, Refusal, DescribedGroup, DescribedMember, FetchedOffset, FetchedOffsets, FetchedTopic, GroupResponse,
-    JoinedGroup, JoinedMember, LeftGroup, LeftMember, ListedGroup, SyncedGroup,
+    AssignedTopic, CommittedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, DescribedGroup,
+    DescribedMember, FetchedOffset, FetchedOffsets, FetchedTopic, GroupResponse, JoinedGroup, JoinedMember, LeftGroup,
+    LeftMember, ListedGroup, Refusal, SyncedGroup,
 };
 pub use shard::{CheckpointCursor, GroupShard, ReplayError};
 pub use state::{ConsumerState, GroupState, GroupType};

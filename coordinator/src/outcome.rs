@@ -44,7 +44,13 @@ pub struct Outcome<R = GroupResponse> {
 
 impl<R> Default for Outcome<R> {
     fn default() -> Self {
-        Self { records: Vec::new(), atomic: Vec::new(), transactional: Vec::new(), replies: Vec::new(), oversized: Vec::new() }
+        Self {
+            records: Vec::new(),
+            atomic: Vec::new(),
+            transactional: Vec::new(),
+            replies: Vec::new(),
+            oversized: Vec::new(),
+        }
     }
 }
 

@@ -1,10 +1,11 @@
 //! The requests to the group coordinator, in types that are the same for every version of the Kafka APIs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{LeaderEpoch, Marker, Offset, Producer, Timestamp, TransactionFlow};
+use millrace_types::{LeaderEpoch, Marker, Offset, Producer, Timestamp, TopicPartition, TransactionFlow};
 
 /// A request about groups. Each gets exactly one response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,8 +22,9 @@ pub enum GroupRequest {
     Commit(CommitOffsets),
     /// `TxnOffsetCommit`. The response is [`GroupResponse::Commit`](crate::GroupResponse::Commit).
     CommitInTransaction(CommitInTransaction),
-    /// Ends the transaction of a producer in this partition of `__consumer_offsets`.
-    WriteMarker(Marker),
+    /// Ends the transaction of a producer in this partition of `__consumer_offsets`. With a [`Verified`], the
+    /// marker is refused if the producer has written since then.
+    WriteMarker(Marker, Option<Verified>),
     /// `OffsetFetch` of one group.
     Fetch(FetchOffsets),
     /// `OffsetDelete`.
@@ -31,6 +33,10 @@ pub enum GroupRequest {
     DeleteGroups(Vec<Arc<str>>),
     /// `DescribeGroups`.
     Describe(Vec<Arc<str>>),
+    /// `ConsumerGroupHeartbeat`.
+    ConsumerHeartbeat(Box<ConsumerHeartbeat>),
+    /// `ConsumerGroupDescribe`.
+    DescribeConsumerGroups(Vec<Arc<str>>),
     /// `ListGroups`.
     List {
         /// Lists only groups in these states, matched case-insensitively; empty lists all groups (KIP-518).
@@ -106,6 +112,37 @@ pub struct Heartbeat {
     pub generation: i32,
 }
 
+/// A heartbeat of the consumer protocol (KIP-848). An optional field is `None` if it has not changed.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ConsumerHeartbeat {
+    /// The group id.
+    pub group: Arc<str>,
+    /// The member id; empty if the coordinator is to generate one.
+    pub member_id: Arc<str>,
+    /// Whether the member must bring its own member id (version 1, KIP-1082).
+    pub names_itself: bool,
+    /// The member epoch: 0 to join, -1 to leave, and -2 for a static member that will come back.
+    pub epoch: i32,
+    /// `group.instance.id` of a static member.
+    pub instance_id: Option<Arc<str>>,
+    /// `client.rack` of the member.
+    pub rack: Option<Arc<str>>,
+    /// `client.id` of the member.
+    pub client_id: Arc<str>,
+    /// Address of the member.
+    pub client_host: Arc<str>,
+    /// How long the member may take to give up partitions.
+    pub rebalance_timeout: Option<Duration>,
+    /// The names of the subscribed topics.
+    pub topics: Option<Vec<Arc<str>>>,
+    /// A regular expression for further topics; empty for none.
+    pub pattern: Option<Arc<str>>,
+    /// The name of the assignor that the member asks for.
+    pub assignor: Option<Arc<str>>,
+    /// The partitions that the member is consuming.
+    pub owned: Option<BTreeSet<TopicPartition>>,
+}
+
 /// Members leave, or an administrator removes them (KIP-345).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaveGroup {
@@ -177,6 +214,8 @@ pub struct FetchOffsets {
     pub topics: Option<Vec<TopicPartitions>>,
     /// Whether to refuse offsets of open transactions (KIP-447).
     pub require_stable: bool,
+    /// The member id and member epoch of a sender that uses the consumer protocol (KIP-848).
+    pub member: Option<(Arc<str>, i32)>,
 }
 
 /// Partitions of one topic.
@@ -209,7 +248,7 @@ pub struct CommitInTransaction {
 }
 
 /// The position of the group's partition of `__consumer_offsets` just before a transaction was verified. The partition
-/// refuses the offsets if the transaction has ended since then.
+/// refuses a write if the transaction has changed since then.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Verified {
     /// The partition's leader epoch.

@@ -1,11 +1,13 @@
 //! The responses of the group coordinator.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{ErrorCode, LeaderEpoch, Offset};
+use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
 
-use crate::state::GroupState;
+use crate::config::Assignor;
+use crate::state::{ConsumerState, GroupState, GroupType};
 
 /// The response to a [`GroupRequest`](crate::GroupRequest): the variant of the same name, or [`GroupResponse::Failed`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +32,10 @@ pub enum GroupResponse {
     DeleteGroups(Vec<(Arc<str>, ErrorCode)>),
     /// `DescribeGroups`: in the order of the request.
     Describe(Vec<DescribedGroup>),
+    /// `ConsumerGroupHeartbeat`.
+    ConsumerHeartbeat(Result<ConsumerBeat, Refusal>),
+    /// `ConsumerGroupDescribe`: in the order of the request.
+    DescribeConsumerGroups(Vec<Result<DescribedConsumerGroup, Refusal>>),
     /// `ListGroups`: in the order of the group ids.
     List(Vec<ListedGroup>),
     /// The request failed as a whole. It may or may not have taken effect.
@@ -148,6 +154,8 @@ pub struct FetchedOffset {
 pub struct DescribedGroup {
     /// The group id.
     pub group: Arc<str>,
+    /// The protocol that the group uses. A group of the consumer protocol is described in the nearest classic terms.
+    pub group_type: GroupType,
     /// The group's state; [`GroupState::Dead`] for a group that does not exist.
     pub state: GroupState,
     /// The group's protocol type; empty if it has none.
@@ -182,6 +190,97 @@ pub struct ListedGroup {
     pub group: Arc<str>,
     /// The group's protocol type; empty if it has none.
     pub protocol_type: Arc<str>,
+    /// The protocol that the group uses.
+    pub group_type: GroupType,
+    /// The name of the group's state.
+    pub state: &'static str,
+}
+
+/// An error with an explanation for the user.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    /// The error code.
+    pub error: ErrorCode,
+    /// The explanation; `None` if the code says everything.
+    pub message: Option<String>,
+}
+
+impl Refusal {
+    /// Creates an error with an explanation.
+    #[must_use]
+    pub fn new(error: ErrorCode, message: &str) -> Self {
+        Self { error, message: Some(message.to_owned()) }
+    }
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(error: ErrorCode) -> Self {
+        Self { error, message: None }
+    }
+}
+
+/// The response to a heartbeat of the consumer protocol.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConsumerBeat {
+    /// The member id.
+    pub member_id: Arc<str>,
+    /// The member epoch.
+    pub epoch: i32,
+    /// The time until the member's next heartbeat.
+    pub interval: Duration,
+    /// The partitions that the member may consume, by topic; `None` if they have not changed.
+    pub assignment: Option<Vec<(TopicId, Vec<i32>)>>,
+}
+
+/// A group of the consumer protocol, as `ConsumerGroupDescribe` shows it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DescribedConsumerGroup {
     /// The group's state.
-    pub state: GroupState,
+    pub state: ConsumerState,
+    /// The group epoch.
+    pub epoch: i32,
+    /// The group epoch for which the target assignment was computed.
+    pub assignment_epoch: i32,
+    /// The assignor in use.
+    pub assignor: Assignor,
+    /// The group's members, ordered by member id.
+    pub members: Vec<DescribedConsumer>,
+}
+
+/// A member, as `ConsumerGroupDescribe` shows it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DescribedConsumer {
+    /// The member id.
+    pub member_id: Arc<str>,
+    /// `group.instance.id` of a static member.
+    pub instance_id: Option<Arc<str>>,
+    /// `client.rack` of the member.
+    pub rack: Option<Arc<str>>,
+    /// The member epoch.
+    pub epoch: i32,
+    /// `client.id` of the member.
+    pub client_id: Arc<str>,
+    /// Address of the member.
+    pub client_host: Arc<str>,
+    /// The topics to which the member subscribes by name.
+    pub topics: Vec<Arc<str>>,
+    /// The regular expression by which the member subscribes to further topics.
+    pub pattern: Option<Arc<str>>,
+    /// The partitions that the member may consume now.
+    pub assignment: Vec<AssignedTopic>,
+    /// The partitions that the member is meant to get.
+    pub target: Vec<AssignedTopic>,
+    /// Whether the member uses the classic protocol.
+    pub is_classic: bool,
+}
+
+/// Partitions of one topic in an assignment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AssignedTopic {
+    /// The topic id.
+    pub id: TopicId,
+    /// The topic's name.
+    pub name: Arc<str>,
+    /// The partitions.
+    pub partitions: Vec<i32>,
 }

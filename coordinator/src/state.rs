@@ -60,3 +60,49 @@ impl fmt::Display for GroupState {
         f.write_str(self.name())
     }
 }
+
+/// The state of a group that uses the consumer protocol (KIP-848). It is derived from the group's epochs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConsumerState {
+    /// The group has no members, but may have committed offsets.
+    Empty,
+    /// The members or their topics have changed, and the new target assignment is not computed yet.
+    Assigning,
+    /// Some members do not have their target assignment yet.
+    Reconciling,
+    /// All members have their target assignment.
+    Stable,
+}
+
+impl ConsumerState {
+    /// The name on the wire.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Empty => "Empty",
+            Self::Assigning => "Assigning",
+            Self::Reconciling => "Reconciling",
+            Self::Stable => "Stable",
+        }
+    }
+}
+
+/// The protocol by which a group rebalances.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupType {
+    /// `JoinGroup` and `SyncGroup`, with a member that computes the assignment.
+    Classic,
+    /// `ConsumerGroupHeartbeat`, with the coordinator computing the assignment (KIP-848).
+    Consumer,
+}
+
+impl GroupType {
+    /// The name on the wire.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+        }
+    }
+}

@@ -32,6 +32,11 @@ impl<K: Ord + Clone> Timers<K> {
         }
     }
 
+    /// Whether `key` has a deadline.
+    pub(crate) fn contains(&self, key: &K) -> bool {
+        self.by_key.contains_key(key)
+    }
+
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.by_key.len()

@@ -156,7 +156,12 @@ fn consumer_config(config: &BrokerConfig) -> ConsumerConfig {
             assignment_interval: millis("group.consumer.assignment.interval.ms"),
         },
         max_size: usize::try_from(config.number("group.consumer.max.size")).unwrap_or(0),
-        assignors: config.value("group.consumer.assignors").unwrap_or_default().split(',').filter_map(assignor).collect(),
+        assignors: config
+            .value("group.consumer.assignors")
+            .unwrap_or_default()
+            .split(',')
+            .filter_map(assignor)
+            .collect(),
         migration: match config.value("group.consumer.migration.policy").as_deref() {
             Some("upgrade") => Migration::Upgrade,
             Some("downgrade") => Migration::Downgrade,

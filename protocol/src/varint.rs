@@ -63,7 +63,7 @@ pub(crate) fn take_length(bytes: &mut &[u8], name: &'static str) -> Result<Optio
 }
 
 /// Takes an unsigned integer from the start of `bytes`. Returns `None` if it is incomplete or does not fit 32 bits.
-pub(crate) fn take_unsigned(bytes: &mut &[u8]) -> Option<u32> {
+pub fn take_unsigned(bytes: &mut &[u8]) -> Option<u32> {
     let mut value = 0;
     for shift in (0..35).step_by(7) {
         let (byte, rest) = bytes.split_first()?;

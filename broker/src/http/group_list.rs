@@ -77,12 +77,13 @@ fn coordinators(state: &State) -> BTreeMap<Option<BrokerId>, Vec<i32>> {
 
 /// Returns the groups of one coordinator.
 async fn listed(state: &State, broker: BrokerId) -> Result<Vec<GroupSummary>, ApiError> {
-    let response = state.ask(broker, &ListGroupsRequest::default(), 4).await?;
+    let response = state.ask(broker, &ListGroupsRequest::default(), 5).await?;
     ApiError::check(response.error_code, None)?;
     let summary = |group: ListedGroup| GroupSummary {
         id: group.group_id.to_string(),
         state: group.group_state.to_string(),
         protocol_type: group.protocol_type.to_string(),
+        group_type: group.group_type.to_string(),
     };
     Ok(response.groups.into_iter().map(summary).collect())
 }

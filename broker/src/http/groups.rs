@@ -25,6 +25,8 @@ pub(crate) struct GroupSummary {
     pub(super) state: String,
     /// The protocol type of its members, `consumer` for consumers.
     pub(super) protocol_type: String,
+    /// The protocol by which the group rebalances: `classic`, or `consumer` (KIP-848).
+    pub(super) group_type: String,
 }
 
 /// A group.
@@ -33,7 +35,7 @@ pub(crate) struct GroupDescription {
     /// The fields that also appear in the list of groups.
     #[serde(flatten)]
     summary: GroupSummary,
-    /// The assignor that its members have chosen.
+    /// The assignor in use.
     assignor: String,
     /// The group's members.
     members: Vec<Member>,
@@ -46,7 +48,7 @@ pub(crate) struct GroupDescription {
 /// A member of a group.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Member {
-    /// Its member id, assigned by the coordinator.
+    /// Its member id.
     id: String,
     /// The instance id of a static member.
     instance_id: Option<String>,
@@ -97,6 +99,9 @@ pub(crate) async fn describe(state: Data<State>, id: Path<String>) -> Result<Jso
     if group.group_state.as_str() == "Dead" && offsets.is_empty() {
         return Err(missing());
     }
+    // Version 5 describes every group in classic terms, while version 6 refuses a group with the consumer protocol.
+    let strict = state.ask(coordinator, &request, 6).await?.groups;
+    let is_classic = strict.iter().all(|group| group.error_code != ErrorCode::GroupIdNotFound.code());
     let member = |member: kafka_protocol::messages::describe_groups_response::DescribedGroupMember| Member {
         id: member.member_id.to_string(),
         instance_id: member.group_instance_id.map(|id| id.to_string()),
@@ -106,14 +111,24 @@ pub(crate) async fn describe(state: Data<State>, id: Path<String>) -> Result<Jso
     Ok(Json(GroupDescription {
         summary: GroupSummary {
             id: group.group_id.to_string(),
-            state: group.group_state.to_string(),
+            state: if is_classic { group.group_state.as_str() } else { consumer_state(&group.group_state) }.to_owned(),
             protocol_type: group.protocol_type.to_string(),
+            group_type: if is_classic { "classic" } else { "consumer" }.to_owned(),
         },
         assignor: group.protocol_data.to_string(),
         members: group.members.into_iter().map(member).collect(),
         total_lag: offsets.iter().map(|offset| offset.lag).sum(),
         offsets,
     }))
+}
+
+/// Translates the state that `DescribeGroups` reports for a group with the consumer protocol into that protocol's term.
+fn consumer_state(classic: &str) -> &str {
+    match classic {
+        "PreparingRebalance" => "Assigning",
+        "CompletingRebalance" => "Reconciling",
+        same => same,
+    }
 }
 
 /// Returns the coordinator of a group.

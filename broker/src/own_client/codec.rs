@@ -89,7 +89,8 @@ mod tests {
         assert!(is_decoded::<OffsetFetchRequest>(8));
         assert!(is_decoded::<FindCoordinatorRequest>(4));
         assert!(is_decoded::<DescribeGroupsRequest>(5));
-        assert!(is_decoded::<ListGroupsRequest>(4));
+        assert!(is_decoded::<DescribeGroupsRequest>(6));
+        assert!(is_decoded::<ListGroupsRequest>(5));
         assert!(is_decoded::<CreateTopicsRequest>(7));
         assert!(is_decoded::<DeleteTopicsRequest>(6));
         assert!(is_decoded::<DescribeConfigsRequest>(4));

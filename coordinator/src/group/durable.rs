@@ -54,6 +54,7 @@ impl Group {
                 work.append(offset_key(&self.id, &topic, partition), None);
             }
         }
+        self.end_consumer(work);
         if self.persisted.is_some() {
             self.set_persisted(None);
             work.append(group_key(&self.id), None);
@@ -72,6 +73,7 @@ impl Group {
         self.state = if value.members.is_empty() { GroupState::Empty } else { GroupState::Stable };
         self.state_since = Some(value.state_timestamp).filter(|at| *at >= 0);
         self.generation = value.generation;
+        self.is_unassigned = value.leader.is_none() && !value.members.is_empty();
         self.protocol_type = Some(value.protocol_type).filter(|name| !name.is_empty());
         self.protocol = value.protocol;
         for member in value.members {
@@ -98,6 +100,7 @@ impl Group {
         self.offsets = old.offsets;
         self.staged = old.staged;
         self.persisted = old.persisted;
+        self.consumer = old.consumer;
         self.usage = old.usage;
         self.usage.members = 0;
         self.usage.member_bytes = 0;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use millrace_types::Timestamp;
 
 use super::{Group, Work};
+use crate::consumer::ConsumerGroup;
 use crate::record::OffsetValue;
 use crate::state::GroupState;
 
@@ -20,6 +21,7 @@ impl Group {
     pub(crate) fn expire_offsets(&mut self, work: &mut Work<'_>) {
         let retention = Timestamp::try_from(work.config.offsets_retention.as_millis()).unwrap_or(Timestamp::MAX);
         let since = match (&self.protocol_type, self.state) {
+            _ if self.consumer.is_some() => self.consumer().and_then(ConsumerGroup::empty_since),
             (Some(_), GroupState::Empty) => self.state_since,
             (Some(_), GroupState::Stable) if self.is_consumer() => None,
             (None, _) => None,
@@ -33,7 +35,8 @@ impl Group {
         for (topic, partition) in self.expired_offsets(is_expired) {
             self.delete_offset(&topic, partition, work);
         }
-        if self.state == GroupState::Empty && self.offsets.is_empty() && self.pending.is_empty() && !self.has_staged() {
+        let is_empty = self.state == GroupState::Empty && !self.has_members();
+        if is_empty && self.offsets.is_empty() && self.pending.is_empty() && !self.has_staged() {
             self.delete(work);
         }
     }
@@ -46,7 +49,7 @@ impl Group {
                 partitions.iter().filter(|(partition, value)| is_expired(value) && self.may_delete(topic, **partition));
             found.extend(expired.map(|(partition, _)| (topic.clone(), *partition)));
         }
-        if found.is_empty() || self.state == GroupState::Empty {
+        if found.is_empty() || (self.state == GroupState::Empty && !self.has_members()) {
             return found;
         }
         match self.subscribed_among(found.iter().map(|(topic, _)| topic)) {

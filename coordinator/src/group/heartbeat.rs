@@ -11,6 +11,9 @@ use crate::state::GroupState;
 impl Group {
     /// Answers a `Heartbeat`.
     pub(crate) fn heartbeat(&mut self, request: &Heartbeat, work: &mut Work<'_>) -> ErrorCode {
+        if let Some(result) = self.with_consumer(work, |consumer, work| consumer.classic_heartbeat(request, work)) {
+            return result.err().unwrap_or(ErrorCode::None);
+        }
         if let Err(error) = self.validate_member(&request.member_id, request.instance_id.as_ref()) {
             return error;
         }

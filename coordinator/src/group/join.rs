@@ -6,6 +6,7 @@ use millrace_types::ErrorCode;
 
 use super::membership::refuse_join;
 use super::{Group, Work};
+use crate::consumer::ConsumerGroup;
 use crate::member_id::MemberIds;
 use crate::request::JoinGroup;
 use crate::response::GroupResponse;
@@ -14,6 +15,19 @@ use crate::state::GroupState;
 impl Group {
     /// Handles a `JoinGroup`. The caller has already checked the session timeout and the limits on members and memory.
     pub(crate) fn join(&mut self, ids: &mut MemberIds, token: u64, request: &JoinGroup, work: &mut Work<'_>) {
+        if self.consumer().is_some_and(ConsumerGroup::has_members) {
+            let protocols = super::member::own_protocols(&request.protocols);
+            match self.with_consumer(work, |consumer, work| consumer.classic_join(ids, request, protocols, work)) {
+                Some(Ok(joined)) => work.reply(token, GroupResponse::Join(joined)),
+                Some(Err((member_id, error))) => work.reply(token, refuse_join(member_id, error)),
+                None => work.reply(token, refuse_join(request.member_id.clone(), ErrorCode::UnknownMemberId)),
+            }
+            return;
+        }
+        if request.member_id.is_empty() && self.supports(&request.protocol_type, &request.protocols) {
+            // A group without members takes the protocol of the next member that joins.
+            self.end_consumer(work);
+        }
         let refusal = if !self.has_room_for(&request.member_id, work) {
             self.remove_surplus(&request.member_id, work);
             Some(("".into(), ErrorCode::GroupMaxSizeReached))

@@ -20,6 +20,11 @@ impl Group {
     /// Removes members, then rebalances once for all of them. Removing a pending id (handed out, but not yet used to
     /// join) starts no rebalance, but can complete a rebalance that was waiting for that id.
     pub(crate) fn leave(&mut self, members: Vec<LeavingMember>, work: &mut Work<'_>) -> Vec<LeftMember> {
+        if self.consumer.is_some() {
+            return self
+                .with_consumer(work, |consumer, work| consumer.classic_leave(members, work))
+                .unwrap_or_default();
+        }
         let mut left = Vec::with_capacity(members.len());
         let mut has_lost_member = false;
         for LeavingMember { member_id, instance_id } in members {

@@ -17,6 +17,22 @@ use crate::response::{GroupResponse, JoinedGroup, SyncedGroup};
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Group {
+    /// Checks that `member_id` is in the group and, if `instance_id` is given, is the current id of that static member.
+    pub(super) fn validate_member(&self, member_id: &str, instance_id: Option<&Arc<str>>) -> Result<(), ErrorCode> {
+        if let Some(instance_id) = instance_id {
+            match self.statics.get(instance_id) {
+                None => return Err(ErrorCode::UnknownMemberId),
+                Some(current) if **current != *member_id => return Err(ErrorCode::FencedInstanceId),
+                Some(_) => {}
+            }
+        }
+        if self.members.contains_key(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
+    }
+
+    pub(super) fn is_leader(&self, member_id: &str) -> bool {
+        self.leader.as_deref() == Some(member_id)
+    }
+
     /// Records a member id that the coordinator hands out to a client. The id expires unless the client joins with it
     /// within `session_timeout` (KIP-394).
     pub(super) fn add_pending(&mut self, member_id: Arc<str>, session_timeout: Duration, work: &mut Work<'_>) {
@@ -188,13 +204,13 @@ impl Group {
     }
 
     /// Starts the session timers of the members restored from the log. Starts a rebalance if the group exceeds
-    /// `max_group_size`.
+    /// `max_group_size`, or was stored without a complete assignment.
     pub(crate) fn begin_sessions(&mut self, max_group_size: usize, work: &mut Work<'_>) {
         let members: Vec<_> = self.members.keys().cloned().collect();
         for member_id in &members {
             self.restart_session(member_id, work);
         }
-        if members.len() > max_group_size {
+        if std::mem::take(&mut self.is_unassigned) || members.len() > max_group_size {
             self.rebalance(work);
         }
     }

@@ -3,8 +3,10 @@
 //! - `membership` adds and removes members, and `rebalance` changes the state of the group.
 //! - `join`, `sync`, `leave`, `heartbeat`, `commit` and `offsets` answer requests.
 //! - `durable` writes and reads the group's records.
+//! - `convert` switches between the classic protocol and the consumer protocol (KIP-848).
 
 mod commit;
+mod convert;
 mod durable;
 mod expiry;
 mod heartbeat;
@@ -17,25 +19,23 @@ mod rebalance;
 mod staged;
 mod sync;
 mod view;
-mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{ErrorCode, Timestamp};
+use millrace_types::Timestamp;
 
 pub(crate) use member::{Member, join_bytes};
 pub(crate) use membership::{refuse_join, refuse_sync};
 pub(crate) use staged::{StagedOffset, staged_bytes};
-pub(crate) use work::{Timer, Usage, Work};
 
+pub(crate) use crate::work::{Timer, Usage, Work};
+
+use crate::consumer::{CONSUMER, ConsumerGroup};
 use crate::record::OffsetValue;
 use crate::state::GroupState;
-
-/// The protocol type of Kafka's consumers. The coordinator parses member metadata only for this type.
-pub(crate) const CONSUMER: &str = "consumer";
 
 /// A consumer group.
 ///
@@ -70,6 +70,11 @@ pub(crate) struct Group {
     staged: staged::StagedOffsets,
     /// The value of the group's latest metadata record, if it has one.
     persisted: Option<Bytes>,
+    /// Set while the group uses the consumer protocol. The fields of the classic protocol are then those of an empty
+    /// group without a metadata record.
+    consumer: Option<Box<ConsumerGroup>>,
+    /// Whether the members were restored from a record that was written before their rebalance.
+    is_unassigned: bool,
     usage: Usage,
 }
 
@@ -104,6 +109,8 @@ impl Group {
             offsets: BTreeMap::new(),
             staged: BTreeMap::new(),
             persisted: None,
+            consumer: None,
+            is_unassigned: false,
             usage: Usage::default(),
         }
     }
@@ -113,7 +120,9 @@ impl Group {
     }
 
     pub(crate) fn usage(&self) -> Usage {
-        self.usage
+        let mut usage = self.usage;
+        usage.change(Usage::default(), self.consumer().map(ConsumerGroup::usage).unwrap_or_default());
+        usage
     }
 
     /// Whether the group holds no state, so that it can be removed without any client noticing.
@@ -123,32 +132,6 @@ impl Group {
             && self.offsets.is_empty()
             && self.staged.is_empty()
             && self.persisted.is_none()
-    }
-
-    fn enter_state(&mut self, next: GroupState, work: &Work<'_>) {
-        debug_assert!(self.state.may_become(next), "{} to {next}", self.state);
-        self.state = next;
-        self.state_since = Some(work.now.wall);
-    }
-
-    /// Checks that `member_id` is in the group and, if `instance_id` is given, is the current id of that static member.
-    fn validate_member(&self, member_id: &str, instance_id: Option<&Arc<str>>) -> Result<(), ErrorCode> {
-        if let Some(instance_id) = instance_id {
-            match self.statics.get(instance_id) {
-                None => return Err(ErrorCode::UnknownMemberId),
-                Some(current) if **current != *member_id => return Err(ErrorCode::FencedInstanceId),
-                Some(_) => {}
-            }
-        }
-        if self.members.contains_key(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
-    }
-
-    fn is_leader(&self, member_id: &str) -> bool {
-        self.leader.as_deref() == Some(member_id)
-    }
-
-    /// The longest rebalance timeout of the members.
-    fn rebalance_timeout(&self) -> Duration {
-        self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
+            && !self.consumer().is_some_and(ConsumerGroup::is_stored)
     }
 }

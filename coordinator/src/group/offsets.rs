@@ -104,6 +104,9 @@ impl Group {
         &self,
         topics: impl Iterator<Item = &'a Arc<str>>,
     ) -> Option<BTreeSet<Arc<str>>> {
+        if let Some(consumer) = self.consumer() {
+            return Some(consumer.subscribed_among(topics));
+        }
         if !self.is_consumer() {
             return None;
         }

@@ -20,6 +20,17 @@ use crate::state::GroupState;
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
 impl Group {
+    pub(super) fn enter_state(&mut self, next: GroupState, work: &Work<'_>) {
+        debug_assert!(self.state.may_become(next), "{} to {next}", self.state);
+        self.state = next;
+        self.state_since = Some(work.now.wall);
+    }
+
+    /// The longest rebalance timeout of the members.
+    pub(super) fn rebalance_timeout(&self) -> Duration {
+        self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
+    }
+
     /// Starts a rebalance after the members or their protocols have changed. If the group is already waiting for
     /// members to rejoin, only checks whether all have done so, and then completes the join phase.
     pub(super) fn rebalance(&mut self, work: &mut Work<'_>) {

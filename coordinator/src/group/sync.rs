@@ -15,6 +15,10 @@ use crate::state::GroupState;
 impl Group {
     /// Handles a `SyncGroup`. The response is deferred until the group leader has sent the assignments.
     pub(crate) fn sync(&mut self, token: u64, request: SyncGroup, work: &mut Work<'_>) {
+        if let Some(synced) = self.with_consumer(work, |consumer, work| consumer.classic_sync(&request, work)) {
+            work.reply(token, synced.map_or_else(refuse_sync, GroupResponse::Sync));
+            return;
+        }
         if let Err(error) = self.validate_sync(&request) {
             work.reply(token, refuse_sync(error));
             return;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::Group;
+use super::{CONSUMER, Group};
 use crate::response::{DescribedGroup, DescribedMember, ListedGroup};
-use crate::state::GroupState;
+use crate::state::{GroupState, GroupType};
 
 impl Group {
     /// The group's entry in a `DescribeGroups` response. Member metadata and assignments are included only while the
@@ -22,6 +22,7 @@ impl Group {
         };
         DescribedGroup {
             group: self.id.clone(),
+            group_type: GroupType::Classic,
             state: self.state,
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             protocol: protocol.unwrap_or_default().into(),
@@ -33,12 +34,22 @@ impl Group {
     pub(crate) fn describe_missing(id: Arc<str>) -> DescribedGroup {
         let none: Arc<str> = "".into();
         let state = GroupState::Dead;
-        DescribedGroup { group: id, state, protocol_type: none.clone(), protocol: none, members: Vec::new() }
+        DescribedGroup {
+            group: id,
+            group_type: GroupType::Classic,
+            state,
+            protocol_type: none.clone(),
+            protocol: none,
+            members: Vec::new(),
+        }
     }
 
     /// The group's entry in a `ListGroups` response.
     pub(crate) fn list(&self) -> ListedGroup {
-        let protocol_type = self.protocol_type.clone().unwrap_or_default();
-        ListedGroup { group: self.id.clone(), protocol_type, state: self.state }
+        let (group_type, protocol_type, state) = match self.consumer() {
+            Some(consumer) => (GroupType::Consumer, CONSUMER.into(), consumer.state().name()),
+            None => (GroupType::Classic, self.protocol_type.clone().unwrap_or_default(), self.state.name()),
+        };
+        ListedGroup { group: self.id.clone(), group_type, protocol_type, state }
     }
 }

@@ -25,7 +25,7 @@ pub enum Key {
     },
     /// The metadata of a group: its generation and members.
     Group(Arc<str>),
-    /// A record type that classic groups do not use. Holds the type number from the start of the key.
+    /// Any other type of record. Holds the type number from the start of the key.
     Other(i16),
 }
 

@@ -29,7 +29,9 @@ mod writer;
 pub(crate) use assignment::{CurrentValue, Held, Partitions, Progress, by_topic, decode_target, encode_target};
 pub(crate) use consumer_key::ConsumerKey;
 pub(crate) use consumer_value::{ClassicSettings, ConsumerMember, EpochValue, PatternValue, Subscription};
-pub(crate) use embedded::{ClassicSubscription, NamedPartitions, decode_assignment, encode_assignment, encode_subscription};
+pub(crate) use embedded::{
+    ClassicSubscription, NamedPartitions, decode_assignment, encode_assignment, encode_subscription,
+};
 pub use group::{GroupValue, MemberValue};
 pub use key::Key;
 pub(crate) use key::{group_key, offset_key};

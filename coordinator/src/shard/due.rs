@@ -4,7 +4,8 @@
 use millrace_types::Now;
 
 use super::GroupShard;
-use crate::group::Timer;
+use crate::consumer::ConsumerGroup;
+use crate::group::{Group, Timer};
 use crate::outcome::Outcome;
 
 /// The maximum number of groups that one call searches for expired offsets, so that other work is not delayed.
@@ -14,10 +15,9 @@ impl GroupShard {
     /// Starts the shard after its log has been replayed. Starts the members' session timers, and rebalances each group
     /// that is larger than `group.max.size`.
     pub fn loaded(&mut self, now: Now, out: &mut Outcome) {
-        let max = self.config.max_group_size;
         let groups: Vec<_> = self.groups.keys().cloned().collect();
         for id in groups {
-            self.with_group(now, &id, out, |group, work| group.begin_sessions(max, work));
+            self.with_group(now, &id, out, Group::loaded);
         }
         self.timers.set(Timer::Expiry, now.instant.after(self.config.offsets_retention_check_interval));
     }
@@ -34,6 +34,18 @@ impl GroupShard {
                 }
                 Timer::Sync(group) => {
                     self.with_group(now, &group, out, |group, work| group.on_sync_timer(work));
+                }
+                Timer::Members(group) => {
+                    self.with_group(now, &group, out, |group, work| {
+                        group.with_consumer(work, ConsumerGroup::expire_members)
+                    });
+                }
+                Timer::Patterns(group) => {
+                    self.with_group(now, &group, out, |group, work| {
+                        group.with_consumer(work, ConsumerGroup::continue_search)
+                    });
+                    // The search sets its timer to `now` until it is complete. Returning lets requests run in between.
+                    return;
                 }
                 Timer::Expiry => {
                     self.expire_offsets(now, out);

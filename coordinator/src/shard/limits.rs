@@ -26,6 +26,10 @@ impl GroupShard {
             return Err(ErrorCode::InvalidSessionTimeout);
         }
         let group = self.groups.get(&request.group);
+        if group.is_some_and(|group| group.consumer().is_some() && group.has_members()) {
+            // A group of the consumer protocol checks the limits itself, since it knows which member is replaced.
+            return Ok(());
+        }
         // The existing member that this request replaces: the sender itself if it rejoins, or the previous process of
         // the same static member.
         let earlier = group.and_then(|group| group.predecessor(request));
@@ -119,10 +123,15 @@ pub(super) fn fits_records(request: &GroupRequest) -> bool {
         GroupRequest::Commit(commit) | GroupRequest::CommitInTransaction(CommitInTransaction { commit, .. }) => {
             fits(&commit.group) && commit.topics.iter().all(|topic| fits(&topic.name))
         }
-        GroupRequest::WriteMarker(_) => true,
+        GroupRequest::WriteMarker(..) => true,
         GroupRequest::Fetch(request) => fits(&request.group),
         GroupRequest::DeleteOffsets(request) => fits(&request.group),
         // These requests only look up groups, so they need no length check: an overlong name simply matches no group.
-        GroupRequest::DeleteGroups(_) | GroupRequest::Describe(_) | GroupRequest::List { .. } => true,
+        GroupRequest::DeleteGroups(_)
+        | GroupRequest::Describe(_)
+        | GroupRequest::DescribeConsumerGroups(_)
+        | GroupRequest::List { .. } => true,
+        // `check_heartbeat` checks this request, because its response can carry an error message.
+        GroupRequest::ConsumerHeartbeat(_) => true,
     }
 }

@@ -1,6 +1,9 @@
 //! The groups of one partition of `__consumer_offsets`.
 
 mod checkpoint;
+mod consumer;
+#[cfg(test)]
+mod consumer_tests;
 mod due;
 mod limits;
 mod replay;
@@ -17,18 +20,21 @@ use millrace_types::{Instant, Now};
 pub use checkpoint::CheckpointCursor;
 pub use replay::ReplayError;
 
+use crate::catalog::{Catalog, NoTopics};
 use crate::config::GroupConfig;
 use crate::group::{Group, Timer, Usage, Work};
 use crate::member_id::MemberIds;
 use crate::outcome::Outcome;
 use crate::state::GroupState;
 use crate::timers::Timers;
+use crate::work::Room;
 
 /// The groups of one partition of `__consumer_offsets`. The crate documentation describes how a caller must drive the
 /// shard.
 #[derive(Debug)]
 pub struct GroupShard {
     config: GroupConfig,
+    catalog: Arc<dyn Catalog>,
     ids: MemberIds,
     groups: BTreeMap<Arc<str>, Group>,
     timers: Timers<Timer>,
@@ -46,6 +52,7 @@ impl GroupShard {
     pub fn new(config: GroupConfig, seed: u64) -> Self {
         Self {
             config,
+            catalog: Arc::new(NoTopics),
             ids: MemberIds::new(seed),
             groups: BTreeMap::new(),
             timers: Timers::new(),
@@ -101,8 +108,16 @@ impl GroupShard {
     ) -> Option<R> {
         let group = self.groups.get_mut(id)?;
         let before = group.usage();
-        let mut work = Work { now, config: &self.config, timers: &mut self.timers, out };
+        let (first, was_consumer) = (out.records.len(), group.consumer().is_some());
+        let room = Room {
+            members: self.config.max_members.saturating_sub(self.usage.members),
+            bytes: self.config.max_member_bytes.saturating_sub(self.usage.member_bytes),
+        };
+        let mut work = Work { now, config: &self.config, catalog: &*self.catalog, room, timers: &mut self.timers, out };
         let result = act(group, &mut work);
+        if (was_consumer || group.consumer().is_some()) && out.records.len() > first + 1 {
+            out.atomic.push(first..out.records.len());
+        }
         self.usage.change(before, group.usage());
         debug_assert_ne!(group.state(), GroupState::Dead, "dead groups are removed");
         if group.is_unused() {

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+use crate::consumer::Change;
 use crate::group::Group;
-use crate::record::{FormatError, GroupValue, Key, OffsetValue};
+use crate::record::{ConsumerKey, FormatError, GroupValue, Key, OffsetValue};
 
 use super::GroupShard;
 
@@ -26,15 +29,21 @@ pub enum ReplayError {
 }
 
 impl GroupShard {
-    /// Applies a record of the log. Records that classic groups do not use are skipped.
+    /// Applies a record of the log. Records of share groups and streams groups are skipped.
     ///
     /// # Errors
     /// When the record is not in Kafka's format. The shard does not change then.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
+        let consumer_key = ConsumerKey::decode(key).map_err(ReplayError::Key)?;
         let key = Key::decode(key).map_err(ReplayError::Key)?;
         let fail = |source| ReplayError::Value { key: key.clone(), source };
         match &key {
-            Key::Other(_) => {}
+            Key::Other(_) => {
+                let Some((group, part)) = consumer_key else { return Ok(()) };
+                let change = Change::decode(part, value).map_err(fail)?;
+                let value = value.map(Bytes::copy_from_slice);
+                self.apply(&group, value.is_some(), |group| group.apply_consumer(|group| group.apply(change, value)));
+            }
             Key::Offset { group, topic, partition } => {
                 let value = value.map(OffsetValue::decode).transpose().map_err(fail)?;
                 self.apply(group, value.is_some(), |group| group.apply_offset(topic, *partition, value));

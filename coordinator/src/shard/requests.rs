@@ -13,7 +13,7 @@ use crate::request::{
     CommitOffsets, CommitTopic, DeleteOffsets, FetchOffsets, GroupRequest, Heartbeat, JoinGroup, LeaveGroup,
     LeavingMember, SyncGroup,
 };
-use crate::response::{CommittedTopic, FetchedOffsets, GroupResponse, LeftGroup, LeftMember};
+use crate::response::{CommittedTopic, FetchedOffsets, GroupResponse, LeftGroup, LeftMember, ListedGroup};
 use crate::state::GroupState;
 
 impl GroupShard {
@@ -30,19 +30,27 @@ impl GroupShard {
             GroupRequest::Leave(request) => GroupResponse::Leave(self.leave(now, request, out)),
             GroupRequest::Commit(request) => GroupResponse::Commit(self.commit(now, request, out)),
             GroupRequest::CommitInTransaction(request) => return self.commit_in_transaction(now, token, request, out),
-            GroupRequest::WriteMarker(marker) => return self.write_marker(token, marker, out),
-            GroupRequest::Fetch(request) => GroupResponse::Fetch(self.fetch(request)),
+            GroupRequest::WriteMarker(marker, verified) => return self.write_marker(token, marker, verified, out),
+            GroupRequest::Fetch(request) => {
+                self.fetch(request).map_or_else(GroupResponse::Failed, GroupResponse::Fetch)
+            }
             GroupRequest::DeleteOffsets(request) => self.delete_offsets(now, request, out),
             GroupRequest::DeleteGroups(groups) => GroupResponse::DeleteGroups(self.delete_groups(now, groups, out)),
             GroupRequest::Describe(groups) => {
                 GroupResponse::Describe(groups.into_iter().map(|id| self.describe(id)).collect())
             }
             GroupRequest::List { states } => {
-                let asked = |group: &&Group| {
-                    states.is_empty() || states.iter().any(|state| state.eq_ignore_ascii_case(group.state().name()))
+                let asked = |group: &ListedGroup| {
+                    states.is_empty() || states.iter().any(|state| state.eq_ignore_ascii_case(group.state))
                 };
-                GroupResponse::List(self.groups.values().filter(asked).map(Group::list).collect())
+                GroupResponse::List(self.groups.values().map(Group::list).filter(asked).collect())
             }
+            GroupRequest::ConsumerHeartbeat(request) => {
+                GroupResponse::ConsumerHeartbeat(self.consumer_heartbeat(now, *request, out))
+            }
+            GroupRequest::DescribeConsumerGroups(groups) => GroupResponse::DescribeConsumerGroups(
+                groups.iter().map(|id| self.describe_consumer_group(id)).collect(),
+            ),
         };
         out.reply(token, response);
     }
@@ -129,7 +137,10 @@ impl GroupShard {
     /// management, may create the group.
     pub(super) fn validate_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         match self.groups.get(&request.group) {
-            Some(group) => group.validate_commit(request),
+            Some(group) => match group.consumer() {
+                Some(consumer) => consumer.validate_commit(request, &*self.catalog),
+                None => group.validate_commit(request),
+            },
             None if request.generation < 0 => self.check_new_group(),
             None if request.knows_missing_group => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
@@ -137,7 +148,7 @@ impl GroupShard {
     }
 
     /// Answers an `OffsetFetch`.
-    fn fetch(&self, request: FetchOffsets) -> FetchedOffsets {
+    fn fetch(&self, request: FetchOffsets) -> Result<FetchedOffsets, ErrorCode> {
         let nothing;
         let group = match self.groups.get(&request.group) {
             Some(group) => group,
@@ -146,11 +157,14 @@ impl GroupShard {
                 &nothing
             }
         };
+        if let Some((consumer, (member_id, epoch))) = group.consumer().zip(request.member.as_ref()) {
+            consumer.validate_fetch(member_id, *epoch)?;
+        }
         let mut topics = group.fetch(request.topics.as_deref());
         if request.require_stable {
             group.hide_unstable(&mut topics);
         }
-        FetchedOffsets { group: request.group, topics }
+        Ok(FetchedOffsets { group: request.group, topics })
     }
 
     fn delete_offsets(&mut self, now: Now, request: DeleteOffsets, out: &mut Outcome) -> GroupResponse {
@@ -169,7 +183,7 @@ impl GroupShard {
         let mut results = Vec::with_capacity(groups.len());
         for id in groups {
             let error = self.with_group(now, &id, out, |group, work| {
-                if group.state() != GroupState::Empty || group.has_staged() {
+                if group.state() != GroupState::Empty || group.has_members() || group.has_staged() {
                     return ErrorCode::NonEmptyGroup;
                 }
                 group.delete(work);
@@ -192,7 +206,10 @@ impl GroupShard {
 
     fn describe(&self, id: Arc<str>) -> crate::response::DescribedGroup {
         match self.groups.get(&id) {
-            Some(group) => group.describe(),
+            Some(group) => match group.consumer() {
+                Some(consumer) => consumer.describe_as_classic(&self.config.consumer, &*self.catalog),
+                None => group.describe(),
+            },
             None => Group::describe_missing(id),
         }
     }

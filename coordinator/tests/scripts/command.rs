@@ -87,7 +87,7 @@ pub(crate) fn request(line: &str, names: &Names) -> Option<GroupRequest> {
         "fetch" => {
             let topics: Vec<_> = words.plain().map(partitions).collect();
             let topics = Some(topics).filter(|topics| !topics.is_empty());
-            GroupRequest::Fetch(FetchOffsets { group, topics, require_stable: true })
+            GroupRequest::Fetch(FetchOffsets { member: None, group, topics, require_stable: true })
         }
         "delete-offsets" => {
             GroupRequest::DeleteOffsets(DeleteOffsets { group, topics: words.plain().map(partitions).collect() })

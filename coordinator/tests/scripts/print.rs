@@ -96,6 +96,7 @@ pub(crate) fn response(response: &GroupResponse, names: &mut Names) -> String {
             if words.is_empty() { "nothing".to_owned() } else { words.join(" ") }
         }
         GroupResponse::MarkerWritten => "marker written".to_owned(),
+        GroupResponse::ConsumerHeartbeat(_) | GroupResponse::DescribeConsumerGroups(_) => format!("{response:?}"),
         GroupResponse::Failed(error) => format!("failed {error:?}"),
     }
 }

@@ -1,11 +1,10 @@
-//! Plans changes to group configuration (KIP-848). The values are stored and can be described, but have no effect,
-//! because their group protocols are not supported.
+//! Plans changes to group configuration (KIP-848).
 
 use millrace_types::ErrorCode;
 
 use super::edit::{Configs, changed};
 use crate::command::ConfigOperation;
-use crate::config::group_key;
+use crate::config::{check_consumer_timing, group_key};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::ItemError;
@@ -44,6 +43,8 @@ pub(super) fn plan(
     if overrides == *current {
         return Ok(None);
     }
+    check_consumer_timing(&overrides, |name| image.layers().broker_number(name))
+        .map_err(|error| ItemError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     if current.is_empty() {
         if *groups >= MAX_GROUPS {
             return refused(ErrorCode::PolicyViolation, &format!("{MAX_GROUPS} groups have a configuration already"));

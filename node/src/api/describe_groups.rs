@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{ApiKey, DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
-use millrace_coordinator::{GroupRequest, GroupResponse, GroupState};
+use millrace_coordinator::{GroupRequest, GroupResponse, GroupState, GroupType};
 use millrace_types::ErrorCode;
 
 use super::groups::{self, Answered, string};
@@ -16,7 +16,9 @@ use crate::wire::{self, WireError};
 /// The API `DescribeGroups`.
 pub(super) const API: Api = Api { key: ApiKey::DescribeGroups, min: 0, advertised_min: 0, max: 6, handle };
 
-/// From this version on, a missing group is an error (KIP-1043).
+/// From this version on, a missing group is an error, and so is a group with the consumer protocol (KIP-1043).
+///
+/// Earlier versions describe such a group in classic terms. Kafka reports it as dead, which hides it from older tools.
 const MISSING_IS_ERROR_FROM: i16 = 6;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
@@ -25,16 +27,21 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let plan = Plan::new(cx, groups::distinct(request.groups));
     let calls = plan.calls(GroupRequest::Describe);
     groups::gather(cx, calls, move |version, answers| {
-        let mut described = plan.finish(answers, operations);
-        if version >= MISSING_IS_ERROR_FROM {
-            described.iter_mut().for_each(refuse_missing);
-        }
-        wire::encode_body(&DescribeGroupsResponse::default().with_groups(described), version)
+        let results = plan.finish(answers, |response| match response {
+            GroupResponse::Describe(found) => found,
+            _ => Vec::new(),
+        });
+        let described = results.map(|(id, result)| match result {
+            Ok(group) if version >= MISSING_IS_ERROR_FROM && !is_classic(&group) => missing(&group),
+            Ok(group) => describe(&group, operations),
+            Err(error) => DescribedGroup::default().with_error_code(error.code()).with_group_id(id),
+        });
+        wire::encode_body(&DescribeGroupsResponse::default().with_groups(described.collect()), version)
     })
 }
 
 /// The requested groups, split up by the coordinator that must be asked about them.
-struct Plan {
+pub(super) struct Plan {
     groups: Vec<GroupId>,
     /// For each partition of `__consumer_offsets`: the indexes in `groups` of the groups that it stores.
     asked: BTreeMap<i32, Vec<usize>>,
@@ -43,7 +50,7 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(cx: &Context<'_>, groups: Vec<GroupId>) -> Self {
+    pub(super) fn new(cx: &Context<'_>, groups: Vec<GroupId>) -> Self {
         let image = cx.directory.image();
         let mut plan = Self { groups: Vec::new(), asked: BTreeMap::new(), refused: Vec::new() };
         for (at, group) in groups.iter().enumerate() {
@@ -56,58 +63,44 @@ impl Plan {
         plan
     }
 
-    fn calls(&self, request: fn(Vec<Arc<str>>) -> GroupRequest) -> Vec<(i32, GroupRequest)> {
+    pub(super) fn calls(&self, request: fn(Vec<Arc<str>>) -> GroupRequest) -> Vec<(i32, GroupRequest)> {
         let ids = |positions: &Vec<usize>| {
             positions.iter().filter_map(|at| self.groups.get(*at)).map(|group| groups::text(group)).collect()
         };
         self.asked.iter().map(|(partition, positions)| (*partition, request(ids(positions)))).collect()
     }
 
-    /// Returns the descriptions in the order of the request.
-    fn finish(self, answers: Vec<Answered>, operations: i32) -> Vec<DescribedGroup> {
-        let failed = |group: &GroupId, error: ErrorCode| {
-            DescribedGroup::default()
-                .with_error_code(error.code())
-                .with_group_id(group.clone())
-                .with_authorized_operations(authorized::UNKNOWN)
-        };
-        let unasked = self.groups.iter().map(|group| failed(group, ErrorCode::UnknownServerError));
-        let mut described: Vec<_> = unasked.collect();
-        let mut put = |at: usize, group: DescribedGroup| {
-            if let Some(slot) = described.get_mut(at) {
-                *slot = group;
-            }
-        };
-        for (at, error) in self.refused {
-            self.groups.get(at).into_iter().for_each(|group| put(at, failed(group, error)));
-        }
+    /// Returns each group with its result, in the order of the request. `unpack` splits the response of one coordinator
+    /// into the results for its groups.
+    pub(super) fn finish<T>(
+        self,
+        answers: Vec<Answered>,
+        unpack: fn(GroupResponse) -> Vec<T>,
+    ) -> impl Iterator<Item = (GroupId, Result<T, ErrorCode>)> {
+        let mut results: BTreeMap<usize, _> = self.refused.into_iter().map(|(at, error)| (at, Err(error))).collect();
         for (positions, answer) in self.asked.into_values().zip(answers) {
             match answer {
-                Ok(GroupResponse::Describe(found)) => {
-                    for (at, group) in positions.into_iter().zip(found) {
-                        put(at, describe(&group, operations));
-                    }
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    for at in positions {
-                        self.groups.get(at).into_iter().for_each(|group| put(at, failed(group, error)));
-                    }
-                }
+                Ok(response) => results.extend(positions.into_iter().zip(unpack(response).into_iter().map(Ok))),
+                Err(error) => results.extend(positions.into_iter().map(|at| (at, Err(error)))),
             }
         }
-        described
+        let groups = self.groups.into_iter().enumerate();
+        groups.map(move |(at, id)| (id, results.remove(&at).unwrap_or(Err(ErrorCode::UnknownServerError))))
     }
 }
 
-/// Reports a group in state `Dead` as `GROUP_ID_NOT_FOUND`. `Dead` always means that the group does not exist, because
-/// a coordinator removes a group once it has neither members nor offsets.
-fn refuse_missing(group: &mut DescribedGroup) {
-    if group.error_code == ErrorCode::None.code() && &*group.group_state == GroupState::Dead.name() {
-        group.error_code = ErrorCode::GroupIdNotFound.code();
-        group.error_message = Some(string(&format!("Group {} not found.", group.group_id.as_str())));
-        group.authorized_operations = authorized::UNKNOWN;
-    }
+/// Whether the group exists and uses the classic protocol. The state `Dead` always means that it does not exist.
+fn is_classic(group: &millrace_coordinator::DescribedGroup) -> bool {
+    group.state != GroupState::Dead && group.group_type == GroupType::Classic
+}
+
+fn missing(group: &millrace_coordinator::DescribedGroup) -> DescribedGroup {
+    let reason = if group.state == GroupState::Dead { "not found" } else { "is not a classic group" };
+    DescribedGroup::default()
+        .with_error_code(ErrorCode::GroupIdNotFound.code())
+        .with_error_message(Some(string(&format!("Group {} {reason}.", group.group))))
+        .with_group_id(GroupId(string(&group.group)))
+        .with_group_state(string(GroupState::Dead.name()))
 }
 
 fn describe(group: &millrace_coordinator::DescribedGroup, operations: i32) -> DescribedGroup {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{ApiKey, GroupId, ListGroupsRequest, ListGroupsResponse};
-use millrace_coordinator::{GroupRequest, GroupResponse};
+use millrace_coordinator::{GroupRequest, GroupResponse, GroupType};
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_types::ErrorCode;
 
@@ -14,27 +14,28 @@ use crate::wire::{self, Frame, WireError};
 /// The API `ListGroups`.
 pub(super) const API: Api = Api { key: ApiKey::ListGroups, min: 0, advertised_min: 0, max: 5, handle };
 
-/// The group type (KIP-848) reported for every group; Millrace has only classic groups.
-const TYPE: &str = "classic";
-
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListGroupsRequest = wire::decode(body, cx.version)?;
     let states: Vec<String> = request.states_filter.iter().map(|state| state.to_string()).collect();
     let image = cx.directory.image();
+    let filter = request.types_filter;
     let is_asked =
-        request.types_filter.is_empty() || request.types_filter.iter().any(|asked| asked.eq_ignore_ascii_case(TYPE));
-    let topic = image.topic(CONSUMER_OFFSETS).filter(|_| is_asked);
+        |known: &GroupType| filter.is_empty() || filter.iter().any(|asked| asked.eq_ignore_ascii_case(known.name()));
+    let types: Vec<GroupType> = [GroupType::Classic, GroupType::Consumer].into_iter().filter(is_asked).collect();
+    let topic = image.topic(CONSUMER_OFFSETS).filter(|_| !types.is_empty());
     let here = topic.into_iter().flat_map(|topic| topic.partitions_on(cx.settings.broker_id));
     let calls = here.map(|partition| (partition.partition, GroupRequest::List { states: states.clone() })).collect();
-    groups::gather(cx, calls, finish)
+    groups::gather(cx, calls, move |version, answers| finish(version, answers, &types))
 }
 
-fn finish(version: i16, answers: Vec<Answered>) -> Result<Frame, WireError> {
+fn finish(version: i16, answers: Vec<Answered>, types: &[GroupType]) -> Result<Frame, WireError> {
     let mut groups = Vec::new();
     let mut error = ErrorCode::None;
     for answer in answers {
         match answer {
-            Ok(GroupResponse::List(listed)) => groups.extend(listed),
+            Ok(GroupResponse::List(listed)) => {
+                groups.extend(listed.into_iter().filter(|group| types.contains(&group.group_type)))
+            }
             Ok(_) => error = ErrorCode::UnknownServerError,
             // Not a failure: another broker coordinates these groups now, and clients send `ListGroups` to every
             // broker.
@@ -51,8 +52,8 @@ fn finish(version: i16, answers: Vec<Answered>) -> Result<Frame, WireError> {
         ListedGroup::default()
             .with_group_id(GroupId(string(&group.group)))
             .with_protocol_type(string(&group.protocol_type))
-            .with_group_state(if version >= 4 { string(group.state.name()) } else { string("") })
-            .with_group_type(if version >= 5 { string(TYPE) } else { string("") })
+            .with_group_state(if version >= 4 { string(group.state) } else { string("") })
+            .with_group_type(if version >= 5 { string(group.group_type.name()) } else { string("") })
     });
     wire::encode_body(&ListGroupsResponse::default().with_groups(listed.collect()), version)
 }

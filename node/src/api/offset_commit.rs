@@ -9,20 +9,21 @@ use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{ApiKey, OffsetCommitRequest, OffsetCommitResponse};
 use millrace_coordinator::{CommitOffset, CommitOffsets, CommitTopic, GroupRequest, GroupResponse};
-use millrace_metadata::Image;
+use millrace_metadata::{Image, Topic};
 use millrace_types::{ErrorCode, Timestamp};
 
 use super::groups::{self, Answered};
-use super::{Api, Context, Step};
+use super::{Api, Context, Step, lookup};
 use crate::wire::{self, Frame, WireError};
 
 /// The API `OffsetCommit`. Version 1 is decoded by hand, because Apache Kafka 4 removed it and the codec lacks it.
 pub(super) const API: Api =
-    Api { key: ApiKey::OffsetCommit, min: oldest::VERSION, advertised_min: oldest::VERSION, max: 9, handle };
+    Api { key: ApiKey::OffsetCommit, min: oldest::VERSION, advertised_min: oldest::VERSION, max: 10, handle };
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let (request, timestamps) = match cx.version {
         oldest::VERSION => oldest::decode(&body)?,
+        wire::OFFSET_TOPIC_IDS_FROM => (wire::decode_offset_commit(&body)?, Vec::new()),
         version => (wire::decode::<OffsetCommitRequest>(body, version)?, Vec::new()),
     };
     let mut timestamps = timestamps.into_iter();
@@ -30,7 +31,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let mut pending = Pending { response: OffsetCommitResponse::default(), slots: Vec::new() };
     let mut topics = Vec::new();
     for topic in request.topics {
-        topics.extend(pending.add(&image, topic, &mut timestamps));
+        topics.extend(pending.add(known_topic(&image, &topic, cx.version), topic, &mut timestamps));
     }
     if topics.is_empty() {
         return Ok(Step::Reply(oldest::encode(&pending.response, cx.version)?));
@@ -49,6 +50,14 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     })
 }
 
+fn known_topic<'a>(image: &'a Image, topic: &OffsetCommitRequestTopic, version: i16) -> Result<&'a Topic, ErrorCode> {
+    if version >= wire::OFFSET_TOPIC_IDS_FROM {
+        lookup::topic_by_id(image, topic.topic_id)
+    } else {
+        lookup::topic_by_name(image, &topic.name)
+    }
+}
+
 /// A response that is being built.
 struct Pending {
     response: OffsetCommitResponse,
@@ -64,19 +73,19 @@ impl Pending {
     /// `timestamps` yields one commit timestamp per partition in version 1, and is empty in later versions.
     fn add(
         &mut self,
-        image: &Image,
+        known: Result<&Topic, ErrorCode>,
         topic: OffsetCommitRequestTopic,
         timestamps: &mut impl Iterator<Item = Timestamp>,
     ) -> Option<CommitTopic> {
-        let known = image.topic(&topic.name);
         let mut results = Vec::with_capacity(topic.partitions.len());
         let mut positions = Vec::new();
         let mut partitions = Vec::new();
         for (at, offset) in topic.partitions.into_iter().enumerate() {
             let partition = offset.partition_index;
             let commit_timestamp = timestamps.next().filter(|at| *at >= 0);
-            let exists = known.is_some_and(|known| known.assignment(partition).is_some());
-            let error = if exists { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition };
+            let exists = known.is_ok_and(|known| known.assignment(partition).is_some());
+            let error =
+                if exists { ErrorCode::None } else { known.err().unwrap_or(ErrorCode::UnknownTopicOrPartition) };
             results.push(
                 OffsetCommitResponsePartition::default().with_partition_index(partition).with_error_code(error.code()),
             );
@@ -91,11 +100,12 @@ impl Pending {
                 });
             }
         }
-        let name = groups::text(&topic.name);
         if !partitions.is_empty() {
             self.slots.push((self.response.topics.len(), positions));
         }
-        self.response.topics.push(OffsetCommitResponseTopic::default().with_name(topic.name).with_partitions(results));
+        let response = OffsetCommitResponseTopic::default().with_name(topic.name).with_topic_id(topic.topic_id);
+        self.response.topics.push(response.with_partitions(results));
+        let name = known.ok()?.name.clone();
         (!partitions.is_empty()).then_some(CommitTopic { name, partitions })
     }
 

@@ -12,17 +12,21 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{ApiKey, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use millrace_coordinator::{FetchOffsets, FetchedOffset, FetchedTopic, GroupRequest, GroupResponse, TopicPartitions};
+use millrace_metadata::Image;
 use millrace_types::ErrorCode;
 
 use super::groups::{self, Answered, string};
-use super::{Api, Context, Step};
+use super::{Api, Context, Step, lookup};
 use crate::wire::{self, Frame, WireError};
 
 /// The API `OffsetFetch`.
-pub(super) const API: Api = Api { key: ApiKey::OffsetFetch, min: 1, advertised_min: 1, max: 9, handle };
+pub(super) const API: Api = Api { key: ApiKey::OffsetFetch, min: 1, advertised_min: 1, max: 10, handle };
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request: OffsetFetchRequest = wire::decode(body, cx.version)?;
+    let request = match cx.version {
+        wire::OFFSET_TOPIC_IDS_FROM => wire::decode_offset_fetch(&body)?,
+        version => wire::decode(body, version)?,
+    };
     if cx.version >= 8 { fetch_groups(cx, request) } else { fetch_one(cx, request) }
 }
 
@@ -30,7 +34,12 @@ fn fetch_one(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Step, 
     let of_topic = |topic: OffsetFetchRequestTopic| (topic.name, topic.partition_indexes);
     let topics = request.topics.map(|topics| wanted(topics.into_iter().map(of_topic)));
     let asked = topics.clone();
-    let fetch = FetchOffsets { group: groups::text(&request.group_id), topics, require_stable: request.require_stable };
+    let fetch = FetchOffsets {
+        group: groups::text(&request.group_id),
+        topics,
+        require_stable: request.require_stable,
+        member: None,
+    };
     groups::ask(cx, &fetch.group.clone(), GroupRequest::Fetch(fetch), move |version, answer| {
         finish_one(version, answer, asked.unwrap_or_default())
     })
@@ -45,8 +54,7 @@ fn finish_one(version: i16, answer: Answered, asked: Vec<TopicPartitions>) -> Re
         // Version 1 has no top-level error code, only one per partition.
         Err(error) => {
             let refused = asked.into_iter().map(|topic| {
-                let none =
-                    |partition| FetchedOffset { partition, offset: -1, leader_epoch: -1, metadata: "".into(), error };
+                let none = |partition| refused_offset(partition, error);
                 FetchedTopic { name: topic.name, partitions: topic.partitions.into_iter().map(none).collect() }
             });
             OffsetFetchResponse::default().with_topics(refused.map(|topic| old_topic(version, &topic)).collect())
@@ -62,16 +70,21 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
     let mut calls = Vec::new();
     let mut positions = Vec::new();
     let mut seen = BTreeSet::new();
-    for OffsetFetchRequestGroup { group_id, topics, .. } in request.groups {
+    for OffsetFetchRequestGroup { group_id, member_id, member_epoch, mut topics, .. } in request.groups {
         if !seen.insert(group_id.clone()) {
             continue;
         }
         let mut response = OffsetFetchResponseGroup::default().with_group_id(group_id.clone());
         match groups::partition_of(&image, &group_id) {
             Ok(partition) => {
+                if let Some(topics) = topics.as_mut().filter(|_| cx.version >= wire::OFFSET_TOPIC_IDS_FROM) {
+                    response.topics = name_topics(&image, topics);
+                }
                 let of_topic = |topic: OffsetFetchRequestTopics| (topic.name, topic.partition_indexes);
                 let topics = topics.map(|topics| wanted(topics.into_iter().map(of_topic)));
-                let fetch = FetchOffsets { group: groups::text(&group_id), topics, require_stable };
+                let member = member_id.filter(|id| !id.is_empty() || member_epoch >= 0);
+                let member = member.map(|id| (groups::text(&id), member_epoch));
+                let fetch = FetchOffsets { group: groups::text(&group_id), topics, require_stable, member };
                 calls.push((partition, GroupRequest::Fetch(fetch)));
                 positions.push(responses.len());
             }
@@ -83,12 +96,39 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
         for (at, answer) in positions.into_iter().zip(answers) {
             let Some(response) = responses.get_mut(at) else { continue };
             match fetched(answer) {
+                Ok(topics) if version >= wire::OFFSET_TOPIC_IDS_FROM => {
+                    let with_id =
+                        |topic: &FetchedTopic| Some(new_topic(topic).with_topic_id(image.topic(&topic.name)?.id.0));
+                    response.topics.extend(topics.iter().filter_map(with_id));
+                }
                 Ok(topics) => response.topics = topics.iter().map(new_topic).collect(),
-                Err(error) => response.error_code = error.code(),
+                Err(error) => (response.error_code, response.topics) = (error.code(), Vec::new()),
             }
         }
         wire::encode_body(&OffsetFetchResponse::default().with_groups(responses), version)
     })
+}
+
+/// Fills in the names of topics that are given by id. Removes the unknown topics, and returns the responses for them.
+fn name_topics(image: &Image, topics: &mut Vec<OffsetFetchRequestTopics>) -> Vec<OffsetFetchResponseTopics> {
+    let mut unknown = Vec::new();
+    topics.retain_mut(|topic| match lookup::topic_by_id(image, topic.topic_id) {
+        Ok(known) => {
+            topic.name = TopicName(string(&known.name));
+            true
+        }
+        Err(error) => {
+            let partitions =
+                topic.partition_indexes.iter().map(|partition| refused_offset(*partition, error)).collect();
+            unknown.push(new_topic(&FetchedTopic { name: "".into(), partitions }).with_topic_id(topic.topic_id));
+            false
+        }
+    });
+    unknown
+}
+
+fn refused_offset(partition: i32, error: ErrorCode) -> FetchedOffset {
+    FetchedOffset { partition, offset: -1, leader_epoch: -1, metadata: "".into(), error }
 }
 
 /// Returns the partitions to fetch, without duplicates. A duplicate takes only four bytes in the request, but could add

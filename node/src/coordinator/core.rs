@@ -92,6 +92,12 @@ impl<S: Shard> Coordinator<S> {
         }
     }
 
+    /// Returns the settings of the next load, and the state if it is being served, so that both can be changed.
+    pub(crate) fn config_and_shard(&mut self) -> (&mut S::Config, Option<&mut S>) {
+        let shard = if let Phase::Serving(_, serve) = &mut self.phase { Some(&mut serve.shard) } else { None };
+        (&mut self.config, shard)
+    }
+
     /// Returns the work that the coordinator has not finished.
     pub(crate) fn backlog(&self) -> Backlog {
         match &self.phase {
@@ -290,11 +296,19 @@ impl<S: Shard> Coordinator<S> {
     fn load(&mut self, now: Now, out: &mut Effects<S>) {
         let token = self.token();
         let Phase::Loading(_, load) = &mut self.phase else { return };
-        if load.step(now, &self.view, token, out) != Progress::Done {
+        let progress = load.step(now, &self.view, token, out);
+        if matches!(progress, Progress::Yield | Progress::Wait) {
             return;
         }
         let Phase::Loading(epoch, load) = std::mem::replace(&mut self.phase, Phase::Stopped) else { return };
-        self.phase = Phase::Serving(epoch, Box::new(load.into_serve(now, out)));
+        if progress == Progress::Done {
+            self.phase = Phase::Serving(epoch, Box::new(load.into_serve(now, out)));
+            return;
+        }
+        self.begin_load(now);
+        if let Phase::Loading(_, next) = &mut self.phase {
+            next.succeed(*load);
+        }
     }
 
     /// Makes the calls that the shard has queued.
@@ -314,7 +328,7 @@ impl<S: Shard> Coordinator<S> {
         let produce = |batches| PartitionOp::Produce { batches, acks: Acks::All, deadline };
         let op = match serve.next_transactional() {
             Some(write) => Some(transactional::operation(write, now, deadline)),
-            None => serve.next_batch(now).map(|batches| batches.map(produce)),
+            None => serve.next_batch(now, self.view.compacts()).map(|batches| batches.map(produce)),
         };
         match op {
             None => {}

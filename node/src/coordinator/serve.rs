@@ -10,6 +10,7 @@
 //! other records, and is not counted with them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use millrace_coordinator::{Outcome, Record, TransactionalWrite, Written};
@@ -25,7 +26,7 @@ use super::shard::Shard;
 use crate::call::{Answer, Call};
 
 /// Records are combined into one batch up to this size in bytes. The size is chosen so that Kafka's tools can read a
-/// batch with their default fetch size.
+/// batch with their default fetch size. A batch grows beyond it only to keep the records of one change together.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// An upper bound on the bytes that the batch header and record framing add to a record's key and value.
@@ -56,6 +57,8 @@ pub(super) struct Serve<S: Shard> {
     /// reply is sent.
     held: VecDeque<(u64, ReplyTo, S::Response)>,
     queue: VecDeque<Record>,
+    /// The serial numbers of queued records that must share a batch.
+    atomic: VecDeque<Range<u64>>,
     /// The queued writes of transactions. The `u64` is the value that `appended` must reach before the write is due.
     transactional: VecDeque<(u64, TransactionalWrite)>,
     /// Whether the append in progress is a write of a transaction.
@@ -84,6 +87,7 @@ impl<S: Shard> Serve<S> {
             next_token: 0,
             held: VecDeque::new(),
             queue: VecDeque::new(),
+            atomic: VecDeque::new(),
             transactional: VecDeque::new(),
             is_transactional: false,
             forgotten: VecDeque::new(),
@@ -173,6 +177,8 @@ impl<S: Shard> Serve<S> {
                  __consumer_offsets. Raise that setting"
             );
         }
+        let first = self.yielded;
+        self.atomic.extend(outcome.atomic.iter().map(|range| first + range.start as u64..first + range.end as u64));
         self.enqueue(outcome.records);
         for write in outcome.transactional {
             self.queued_bytes += write.size();
@@ -233,14 +239,15 @@ impl<S: Shard> Serve<S> {
     }
 
     /// Builds the next batch from the queued records, after queueing the next checkpoint piece if one is due. Returns
-    /// `None` if an append is already in flight or nothing is queued.
-    pub(super) fn next_batch(&mut self, now: Now) -> Option<Result<ValidBatches, AppendFault>> {
+    /// `None` if an append is already in flight or nothing is queued. A log that `is_compacted` needs no checkpoints.
+    pub(super) fn next_batch(&mut self, now: Now, is_compacted: bool) -> Option<Result<ValidBatches, AppendFault>> {
         if self.appending.is_some() {
             return None;
         }
         if self.queued_bytes < MAX_BATCH_BYTES {
             let mut records = Vec::new();
-            self.checkpoint.add_piece(&self.shard, self.yielded, &mut records);
+            let live_bytes = self.shard.checkpoint_bytes().filter(|_| !is_compacted);
+            self.checkpoint.add_piece(&self.shard, live_bytes, self.yielded, &mut records);
             self.enqueue(records);
         }
         if self.queue.is_empty() {
@@ -249,7 +256,9 @@ impl<S: Shard> Serve<S> {
         let mut batch = BatchBuilder::new(now.wall, Codec::None);
         while let Some(record) = self.queue.front().filter(|_| !self.is_transactional_due()) {
             let size = record.size() + FRAME_BYTES;
-            if batch.records() > 0 && batch.size() + size > MAX_BATCH_BYTES {
+            while self.atomic.pop_front_if(|range| range.end <= self.appended).is_some() {}
+            let is_inside = self.atomic.front().is_some_and(|range| range.start < self.appended);
+            if batch.records() > 0 && batch.size() + size > if is_inside { MAX_BATCH } else { MAX_BATCH_BYTES } {
                 break;
             }
             batch = batch.push(Some(&record.key), record.value.as_deref());

@@ -1,5 +1,6 @@
 //! The coordinator of the groups whose state is in one partition of `__consumer_offsets`.
 
+pub(crate) mod catalog;
 mod shard;
 mod stats;
 #[cfg(test)]

@@ -4,13 +4,16 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use millrace_coordinator::{CheckpointCursor, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome, Written};
-use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_coordinator::{
+    Catalog, CheckpointCursor, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome, Written,
+};
+use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_protocol::Record;
 use millrace_replica::PartitionView;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, ProducerId, TransactionOutcome};
 
 use super::GroupCoordinator;
+use super::catalog::ImageCatalog;
 use crate::coordinator::Shard;
 use crate::settings::Settings;
 
@@ -27,21 +30,38 @@ impl GroupCoordinator {
             offset_metadata_max_bytes: settings.offsets.metadata_max_bytes,
             offsets_retention: settings.offsets.retention,
             offsets_retention_check_interval: settings.offsets.retention_check_interval,
+            consumer: settings.consumer_group.clone(),
             ..GroupConfig::default()
         };
-        Self::with_config(view, config, settings.offsets.commit_timeout, seed)
+        Self::with_config(view, (config, None), settings.offsets.commit_timeout, seed)
+    }
+
+    /// Gives the groups the current metadata, from which they learn of new, grown and deleted topics. The host calls
+    /// this before each event.
+    pub fn set_image(&mut self, image: Arc<Image>) {
+        let version = image.epoch().cast_signed();
+        let ((_, catalog), shard) = self.config_and_shard();
+        catalog.take_if(|catalog| catalog.version() != version);
+        let catalog = catalog.get_or_insert_with(|| Arc::new(ImageCatalog::new(image)));
+        if let Some(shard) = shard.filter(|shard| shard.catalog_version() != version) {
+            shard.set_catalog(Arc::clone(catalog));
+        }
     }
 }
 
 impl Shard for GroupShard {
-    type Config = GroupConfig;
+    type Config = (GroupConfig, Option<Arc<dyn Catalog>>);
     type Request = GroupRequest;
     type Response = GroupResponse;
 
     const TOPIC: &'static str = CONSUMER_OFFSETS;
 
-    fn create(config: &GroupConfig, _epoch: LeaderEpoch, seed: u64) -> Self {
-        Self::new(config.clone(), seed)
+    fn create((config, catalog): &Self::Config, _epoch: LeaderEpoch, seed: u64) -> Self {
+        let mut shard = Self::new(config.clone(), seed);
+        if let Some(catalog) = catalog {
+            shard.set_catalog(Arc::clone(catalog));
+        }
+        shard
     }
 
     fn failed(error: ErrorCode) -> GroupResponse {
@@ -89,7 +109,7 @@ impl Shard for GroupShard {
     }
 
     fn checkpoint_bytes(&self) -> Option<usize> {
-        Some(self.live_bytes())
+        self.allows_checkpoint().then(|| self.live_bytes())
     }
 
     fn checkpoint(

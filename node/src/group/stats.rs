@@ -8,6 +8,8 @@ use crate::coordinator::Backlog;
 pub struct GroupCoordinatorStats {
     /// The number of groups.
     pub groups: usize,
+    /// The number of groups that use the consumer protocol (KIP-848).
+    pub consumer_groups: usize,
     /// Members of all groups.
     pub members: usize,
     /// Committed offsets of all groups.
@@ -27,6 +29,7 @@ impl GroupCoordinator {
         let Backlog { waiting_requests, queued_bytes, loading } = self.backlog();
         let (groups, members, offsets) =
             self.shard().map_or((0, 0, 0), |shard| (shard.len(), shard.members(), shard.offsets()));
-        GroupCoordinatorStats { groups, members, offsets, waiting_requests, queued_bytes, loading }
+        let consumer_groups = self.shard().map_or(0, |shard| shard.consumer_groups());
+        GroupCoordinatorStats { groups, consumer_groups, members, offsets, waiting_requests, queued_bytes, loading }
     }
 }

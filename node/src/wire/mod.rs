@@ -8,6 +8,7 @@ mod fetch_response;
 mod header;
 mod reader;
 mod text;
+mod topic_ids;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Encodable, Request};
@@ -18,6 +19,7 @@ pub use fetch_response::encode_fetch;
 pub use header::{RequestHeader, respond};
 pub use millrace_cluster::Frame;
 pub(crate) use reader::Reader;
+pub(crate) use topic_ids::{OFFSET_TOPIC_IDS_FROM, decode_offset_commit, decode_offset_fetch};
 
 /// The reason why a request could not be decoded, or a response not encoded.
 #[derive(Debug, Error, PartialEq, Eq)]

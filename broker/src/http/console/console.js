@@ -99,12 +99,12 @@ const overview = {
     });
     const create = el("button", { id: "create", type: "button", on: { click: createTopic } }, "New topic");
     const topic = (topic) => [topicLink(topic.name), count(topic.partitions), count(topic.replication_factor), topic.internal ? "internal" : ""];
-    const group = (group) => [groupLink(group.id), group.state, group.protocol_type];
+    const group = (group) => [groupLink(group.id), group.state, group.protocol_type, group.group_type];
     const unknown = groups.unknown.length > 0 ? el("p", { class: "bad" }, `Some groups are unknown: ${groups.unknown[0].reason}`) : null;
     return [
       section("Brokers", null, table([["Broker"], ["Address"], ["Rack"], ["State"]], brokers, "There is none."), disk),
       filtered("topics", "Topics", create, [["Name"], ["Partitions", "number"], ["Replicas", "number"], [""]], topics, (topic) => topic.name, topic, "There is no topic yet."),
-      filtered("groups", "Consumer groups", null, [["Group"], ["State"], ["Kind"]], groups.groups, (group) => group.id, group, "No consumer has joined a group yet."),
+      filtered("groups", "Consumer groups", null, [["Group"], ["State"], ["Kind"], ["Protocol"]], groups.groups, (group) => group.id, group, "No consumer has joined a group yet."),
       unknown,
     ];
   },

@@ -172,7 +172,8 @@ fn compaction_is_accepted_once_an_upgrade_is_finalized() {
     let mut cluster = with_topic();
     let compact = [("cleanup.policy", Append, Some("compact")), ("min.cleanable.dirty.ratio", Set, Some("0.01"))];
     assert!(step(&mut cluster, on_topic("t"), &compact).unwrap_err().1.contains("millrace cluster finalize"));
-    let finalize = crate::Change::Membership(crate::membership::MembershipChange::SetFeature(crate::membership::FEATURE_LEVEL));
+    let finalize =
+        crate::Change::Membership(crate::membership::MembershipChange::SetFeature(crate::membership::FEATURE_LEVEL));
     crate::apply(&mut cluster.image, &crate::Entry::new(vec![finalize])).unwrap();
     assert_eq!(step(&mut cluster, on_topic("t"), &compact), Ok(()));
     let settings = &cluster.image.topic("t").unwrap().settings;
@@ -257,6 +258,7 @@ fn groups_have_a_configuration() {
     assert_eq!(set("g", "share.auto.offset.reset", "by_duration:P1DT2H3M4.5S"), Ok(()));
     for (name, key, value, code) in [
         ("g", "consumer.session.timeout.ms", "5", ErrorCode::InvalidConfig),
+        ("g", "consumer.heartbeat.interval.ms", "15001", ErrorCode::InvalidConfig),
         ("g", "share.auto.offset.reset", "by_duration:5M", ErrorCode::InvalidConfig),
         ("g", "retention.ms", "5", ErrorCode::InvalidConfig),
         ("", "consumer.session.timeout.ms", "50000", ErrorCode::InvalidRequest),

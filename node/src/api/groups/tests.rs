@@ -1,6 +1,7 @@
 //! Tests of the group APIs at every version, from the bytes of the request to those of the response, with the real
 //! group coordinator logic (`GroupShard`).
 
+mod consumer;
 mod errors;
 mod find_coordinator;
 mod offsets;
@@ -27,6 +28,7 @@ use millrace_replica::ConnectionId;
 use super::*;
 use crate::api::{Outbox, Resume, Waiting, api};
 use crate::connection_state::{ConnectionState, Origin};
+use crate::group::catalog::ImageCatalog;
 use crate::testing::{LISTENER, World};
 
 /// A test harness for the group handlers: one connection, and one `GroupShard` per `__consumer_offsets` partition,
@@ -126,6 +128,7 @@ impl GroupApis {
         }
         let config = GroupConfig { initial_rebalance_delay: std::time::Duration::ZERO, ..GroupConfig::default() };
         let shard = self.shards.entry(partition).or_insert_with(|| GroupShard::new(config, 1));
+        shard.set_catalog(Arc::new(ImageCatalog::new(self.world.shared.directory.image())));
         let mut out = Outcome::default();
         shard.handle(self.world.now, token, request, &mut out);
         shard.on_timer(self.world.now, &mut out);

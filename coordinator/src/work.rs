@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_types::Now;
 
+use crate::catalog::Catalog;
 use crate::config::GroupConfig;
 use crate::outcome::{Outcome, Record};
 use crate::response::GroupResponse;
@@ -21,6 +22,10 @@ pub(crate) enum Timer {
     Join(Arc<str>),
     /// The deadline for a group's members to send `SyncGroup` has passed.
     Sync(Arc<str>),
+    /// In this group of the consumer protocol, the session or the rebalance timeout of a member has expired.
+    Members(Arc<str>),
+    /// The next slice of this group's search for the topics that match a pattern is due.
+    Patterns(Arc<str>),
     /// The periodic check for expired offsets is due.
     Expiry,
 }
@@ -32,6 +37,8 @@ pub(crate) struct Usage {
     pub(crate) members: usize,
     /// Bytes of the members' names, metadata and assignments, including the group's name for each member.
     pub(crate) member_bytes: usize,
+    /// The number of groups that use the consumer protocol.
+    pub(crate) consumer_groups: usize,
     /// Committed offsets.
     pub(crate) offsets: usize,
     /// Bytes of the group's live records in the log.
@@ -49,10 +56,18 @@ impl Usage {
         );
         self.members = self.members - before.members + after.members;
         self.member_bytes = self.member_bytes - before.member_bytes + after.member_bytes;
+        self.consumer_groups = self.consumer_groups - before.consumer_groups + after.consumer_groups;
         self.offsets = self.offsets - before.offsets + after.offsets;
         self.record_bytes = self.record_bytes - before.record_bytes + after.record_bytes;
         self.staged_bytes = self.staged_bytes - before.staged_bytes + after.staged_bytes;
     }
+}
+
+/// How much more the members of a shard may use before the shard reaches its limits.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Room {
+    pub(crate) members: usize,
+    pub(crate) bytes: usize,
 }
 
 /// The context that a shard passes to a group for one call: the current time, the settings, the timers and the outcome
@@ -61,6 +76,9 @@ impl Usage {
 pub(crate) struct Work<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a GroupConfig,
+    pub(crate) catalog: &'a dyn Catalog,
+    /// The shard's room at the start of the call.
+    pub(crate) room: Room,
     pub(crate) timers: &'a mut Timers<Timer>,
     pub(crate) out: &'a mut Outcome,
 }

@@ -1,0 +1,52 @@
+//! The cluster metadata that the coordinator needs to assign partitions itself (KIP-848).
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use millrace_types::TopicId;
+
+use crate::config::ConsumerTiming;
+
+/// An immutable snapshot of the cluster's topics and of the configuration of single groups.
+pub trait Catalog: Debug + Send + Sync {
+    /// A number that grows with every change of the metadata, and is the same on all brokers.
+    fn version(&self) -> i64;
+
+    /// The id and the number of partitions of the topic `name`.
+    fn topic(&self, name: &str) -> Option<(TopicId, i32)>;
+
+    /// The name of the topic `id`.
+    fn topic_name(&self, id: TopicId) -> Option<Arc<str>>;
+
+    /// The names of all topics, sorted.
+    fn topic_names(&self) -> Arc<[Arc<str>]>;
+
+    /// The timing of `group`: `defaults`, changed by the group's own configuration.
+    fn timing(&self, group: &str, defaults: ConsumerTiming) -> ConsumerTiming;
+}
+
+/// The catalog of a cluster without topics. A shard uses it until it is given another one.
+#[derive(Debug)]
+pub(crate) struct NoTopics;
+
+impl Catalog for NoTopics {
+    fn version(&self) -> i64 {
+        0
+    }
+
+    fn topic(&self, _name: &str) -> Option<(TopicId, i32)> {
+        None
+    }
+
+    fn topic_name(&self, _id: TopicId) -> Option<Arc<str>> {
+        None
+    }
+
+    fn topic_names(&self) -> Arc<[Arc<str>]> {
+        Arc::default()
+    }
+
+    fn timing(&self, _group: &str, defaults: ConsumerTiming) -> ConsumerTiming {
+        defaults
+    }
+}

@@ -1,0 +1,65 @@
+//! The properties of both assignors, for random members and topics.
+
+use millrace_types::TopicPartition;
+use proptest::prelude::*;
+use uuid::Uuid;
+
+use super::*;
+
+/// Assigns topics with these partition counts. Bit `t` of a member's mask subscribes it to the topic `t`.
+fn solve(assignor: Assignor, counts: &[i32], masks: &[u8], previous: &[Partitions]) -> Vec<Partitions> {
+    let mut problem = Problem { subscriptions: 16, ..Problem::default() };
+    for (topic, partitions) in counts.iter().copied().enumerate() {
+        let subscriptions = (0..16).filter(|mask| mask >> topic & 1 == 1).collect();
+        problem.topics.insert(TopicId(Uuid::from_u128(topic as u128)), Subscribed { partitions, subscriptions });
+    }
+    let candidate =
+        |(at, mask): (usize, &u8)| Candidate { subscription: usize::from(*mask), previous: previous.get(at) };
+    problem.members = masks.iter().enumerate().map(candidate).collect();
+    let targets = problem.solve(assignor);
+    let wanted = counts.iter().enumerate().filter(|(topic, _)| masks.iter().any(|mask| mask >> topic & 1 == 1));
+    let total = wanted.map(|(_, count)| *count as usize).sum::<usize>();
+    assert_eq!(targets.iter().map(Partitions::len).sum::<usize>(), total);
+    assert_eq!(targets.iter().flatten().collect::<std::collections::BTreeSet<_>>().len(), total);
+    assert!(targets.iter().zip(masks).all(|(target, mask)| target.iter().all(|at| subscribes(*mask, at))));
+    targets
+}
+
+fn subscribes(mask: u8, partition: &TopicPartition) -> bool {
+    mask >> partition.topic.0.as_u128() & 1 == 1
+}
+
+proptest! {
+    #[test]
+    fn uniform_is_balanced_and_stable_with_any_subscriptions(
+        counts in prop::collection::vec(1..20, 4),
+        before in prop::collection::vec(0..16_u8, 0..8),
+        masks in prop::collection::vec(0..16_u8, 1..8),
+    ) {
+        let targets = solve(Assignor::Uniform, &counts, &masks, &solve(Assignor::Uniform, &counts, &before, &[]));
+        for (giver, (taker, mask)) in targets.iter().flat_map(|giver| targets.iter().zip(&masks).map(move |to| (giver, to))) {
+            prop_assert!(giver.len() <= taker.len() + 1 || !giver.iter().any(|at| subscribes(*mask, at)));
+        }
+        prop_assert_eq!(solve(Assignor::Uniform, &counts, &masks, &targets), targets);
+    }
+
+    #[test]
+    fn uniform_moves_only_the_share_of_a_member_that_joins_or_leaves(
+        counts in prop::collection::vec(1..40, 4),
+        members in 1..12_usize,
+    ) {
+        let few = solve(Assignor::Uniform, &counts, &vec![15; members], &[]);
+        let more = solve(Assignor::Uniform, &counts, &vec![15; members + 1], &few);
+        prop_assert!(more.iter().zip(&few).all(|(after, before)| after.is_subset(before)));
+        prop_assert_eq!(more[members].len(), counts.iter().sum::<i32>() as usize / (members + 1));
+        let fewer = solve(Assignor::Uniform, &counts, &vec![15; members], &more[1..]);
+        prop_assert!(fewer.iter().zip(&more[1..]).all(|(after, before)| after.is_superset(before)));
+    }
+}
+
+#[test]
+fn range_splits_topics_of_equal_size_in_the_same_way() {
+    let targets = solve(Assignor::Range, &[5, 5, 2], &[7, 7, 3], &[]);
+    let numbers = |target: &Partitions| target.iter().map(|at| at.partition).collect::<Vec<_>>();
+    assert_eq!(targets.iter().map(numbers).collect::<Vec<_>>(), [vec![0, 1, 0, 1, 0], vec![2, 3, 2, 3, 1], vec![4, 4]]);
+}

@@ -1,0 +1,186 @@
+//! `ConsumerGroupHeartbeat`: a member joins, reports its subscription and its partitions, or leaves.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::ErrorCode;
+
+use super::{AWAY, Change, ConsumerGroup};
+use crate::config::ConsumerConfig;
+use crate::pattern::Pattern;
+use crate::record::{ConsumerMember, CurrentValue, MAX_STRING_BYTES, Partitions, Progress, by_topic};
+use crate::request::ConsumerHeartbeat;
+use crate::response::{ConsumerBeat, Refusal};
+use crate::work::Work;
+
+/// The heartbeat interval of a member that waits for an assignment or for partitions. Members learn of progress only
+/// from heartbeats, so the normal interval would add seconds to each step of a rebalance.
+const WAITING_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long after the end of a silent member's session the other members are asked to send their next heartbeat.
+const EXPIRY_MARGIN: Duration = Duration::from_millis(50);
+
+/// Checks the parts of a request that do not depend on the state of the group.
+pub(crate) fn check_heartbeat(request: &ConsumerHeartbeat, config: &ConsumerConfig) -> Result<(), Refusal> {
+    let is_empty = |text: &Option<Arc<str>>| text.as_deref() == Some("");
+    let is_joining = request.epoch == 0;
+    let required = [&request.group, &request.member_id, &request.client_id, &request.client_host];
+    let optional = [&request.instance_id, &request.rack, &request.pattern].into_iter().flatten();
+    let mut texts = required.into_iter().chain(optional).chain(request.topics.iter().flatten());
+    let faults = [
+        (request.group.is_empty(), "The group id is empty."),
+        (request.member_id.is_empty() && (request.names_itself || !is_joining), "The member id is empty."),
+        (is_empty(&request.instance_id), "The instance id is empty."),
+        (is_empty(&request.rack), "The rack id is empty."),
+        (texts.any(|text| text.len() > MAX_STRING_BYTES), "A string is longer than 32767 bytes."),
+        (request.epoch < AWAY, "The member epoch is below -2."),
+        (request.epoch == AWAY && request.instance_id.is_none(), "Only a static member can leave with epoch -2."),
+        (is_joining && request.rebalance_timeout.is_none(), "A joining member must send its rebalance timeout."),
+        (is_joining && request.topics.is_none() && request.pattern.is_none(), "A joining member must subscribe."),
+        (
+            is_joining && request.owned.as_ref().is_none_or(|owned| !owned.is_empty()),
+            "A joining member must send an empty list of partitions.",
+        ),
+    ];
+    if let Some((_, text)) = faults.into_iter().find(|(is_faulty, _)| *is_faulty) {
+        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+    }
+    let offered = || config.assignors.iter().map(|assignor| assignor.name());
+    if request.assignor.as_deref().is_some_and(|asked| !offered().any(|name| name == asked)) {
+        let text = format!("The assignor is not one of: {}.", offered().collect::<Vec<_>>().join(", "));
+        return Err(Refusal::new(ErrorCode::UnsupportedAssignor, &text));
+    }
+    match request.pattern.as_deref() {
+        Some(pattern) if !pattern.is_empty() => Pattern::new(pattern).map(drop).map_err(|reason| {
+            Refusal::new(
+                ErrorCode::InvalidRegularExpression,
+                &format!("The regular expression is not valid: {reason}."),
+            )
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Returns `member` with the changes of `request`. A field that the request leaves out is unchanged (groups G4).
+pub(crate) fn member_of(request: &ConsumerHeartbeat, mut member: ConsumerMember) -> ConsumerMember {
+    member.instance_id = request.instance_id.clone().or(member.instance_id);
+    member.rack = request.rack.clone().or(member.rack);
+    member.assignor = request.assignor.clone().or(member.assignor);
+    member.rebalance_timeout_ms = request.rebalance_timeout.map_or(member.rebalance_timeout_ms, super::millis);
+    (member.client_id, member.client_host) = (request.client_id.clone(), request.client_host.clone());
+    member.classic = None;
+    if let Some(topics) = &request.topics {
+        member.subscription.names = Arc::new(topics.iter().cloned().collect());
+    }
+    if let Some(pattern) = &request.pattern {
+        member.subscription.pattern = Some(pattern.clone()).filter(|pattern| !pattern.is_empty());
+    }
+    member
+}
+
+impl ConsumerGroup {
+    /// Answers a request that has passed [`check_heartbeat`] and has a member id. A refused request changes nothing.
+    pub(crate) fn heartbeat(
+        &mut self,
+        request: &ConsumerHeartbeat,
+        work: &mut Work<'_>,
+    ) -> Result<ConsumerBeat, Refusal> {
+        let id = &request.member_id;
+        if request.epoch < 0 {
+            self.leave(request, work)?;
+            let interval = Duration::ZERO;
+            return Ok(ConsumerBeat { member_id: id.clone(), epoch: request.epoch, interval, assignment: None });
+        }
+        let predecessor = if request.epoch == 0 { self.predecessor(request)? } else { Some(self.sender(request)?) };
+        let old = predecessor.as_ref().and_then(|id| self.members.get(id));
+        // A joining member sends all its settings. Those that it leaves out must not survive from an earlier process.
+        let member = member_of(request, old.filter(|_| request.epoch > 0).cloned().unwrap_or_default());
+        let has_changed = old != Some(&member);
+        if has_changed {
+            self.check_room(id, &member, predecessor.as_ref(), work)?;
+        }
+        if let Some(old_id) = predecessor.filter(|old_id| old_id != id) {
+            self.replace_static(&old_id, id, work);
+        }
+        if has_changed {
+            self.put_member(id, member, work);
+        }
+        self.update_target(work);
+        let has_new_partitions = self.reconcile(id, request.epoch, request.owned.as_ref(), work);
+        self.restart_session(id, work);
+        let current = self.current.get(id).ok_or(ErrorCode::UnknownMemberId)?;
+        // Clients send all fields after an error or a timeout, when they may have missed an assignment.
+        let is_full = request.rebalance_timeout.is_some() && request.owned.is_some();
+        let tells = is_full || has_new_partitions || request.epoch != current.epoch;
+        Ok(ConsumerBeat {
+            member_id: id.clone(),
+            epoch: current.epoch,
+            interval: self.interval(current, work),
+            assignment: tells.then(|| by_topic(current.assigned.keys())),
+        })
+    }
+
+    /// Returns the member whose place a joining member takes: itself, or the previous process of a static member.
+    fn predecessor(&self, request: &ConsumerHeartbeat) -> Result<Option<Arc<str>>, Refusal> {
+        match request.instance_id.as_ref().and_then(|instance_id| self.statics.get(instance_id)) {
+            Some(holder) if *holder != request.member_id && !self.has_released_instance(holder) => Err(Refusal::new(
+                ErrorCode::UnreleasedInstanceId,
+                &format!("The member {holder} has the same instance id, and has not left the group."),
+            )),
+            Some(holder) => Ok(Some(holder.clone())),
+            None => Ok(self.members.contains_key(&request.member_id).then(|| request.member_id.clone())),
+        }
+    }
+
+    /// Whether another process may take over the instance id of the member `id` (groups G7). A static member of the
+    /// classic protocol never announces that it leaves, so it can always be replaced.
+    #[mutation(ReplaceLiveStaticMember => true)]
+    fn has_released_instance(&self, id: &str) -> bool {
+        self.find(id, None).is_ok_and(|(member, current)| current.epoch == AWAY || member.classic.is_some())
+    }
+
+    /// Checks the member id and the epoch of a member that has already joined, and returns the id.
+    fn sender(&self, request: &ConsumerHeartbeat) -> Result<Arc<str>, Refusal> {
+        let (_, current) = self.find(&request.member_id, request.instance_id.as_ref())?;
+        if request.epoch == current.epoch || has_missed_response(current, request.epoch, request.owned.as_ref()) {
+            return Ok(request.member_id.clone());
+        }
+        let text = format!("The member epoch is {}, not {}. The member must join again.", current.epoch, request.epoch);
+        Err(Refusal::new(ErrorCode::FencedMemberEpoch, &text))
+    }
+
+    fn leave(&mut self, request: &ConsumerHeartbeat, work: &mut Work<'_>) -> Result<(), ErrorCode> {
+        let id = &request.member_id;
+        let (_, current) = self.find(id, request.instance_id.as_ref())?;
+        if request.epoch == AWAY {
+            // The member keeps its assigned partitions until its session ends, in case its next process comes in time.
+            let assigned = current.assigned.keys().map(|partition| (*partition, 0)).collect();
+            let away = CurrentValue { epoch: AWAY, assigned, ..CurrentValue::default() };
+            self.write(Change::Current(id.clone(), Some(away)), work);
+            self.rebalances.cancel(id);
+        } else {
+            self.remove_members(std::slice::from_ref(id), work);
+        }
+        Ok(())
+    }
+
+    /// When the member should send its next heartbeat.
+    fn interval(&self, current: &CurrentValue, work: &Work<'_>) -> Duration {
+        let is_waiting = current.progress == Progress::Waiting
+            || (self.epoch.epoch > self.target_epoch.epoch && self.refused_epoch != Some(self.epoch.epoch))
+            || self.searches.is_running();
+        // If another member has fallen silent, its partitions are reassigned by the first heartbeat after its session.
+        let until_expiry = self.sessions.next().since(work.now.instant).saturating_add(EXPIRY_MARGIN);
+        let wanted = if is_waiting { WAITING_INTERVAL } else { until_expiry.max(WAITING_INTERVAL) };
+        wanted.min(self.timing(work).heartbeat_interval)
+    }
+}
+
+/// Whether a request with an outdated epoch is explained by a lost response (groups G4). The member must use its
+/// previous epoch, and must not claim a partition that it has lost.
+#[mutation(FenceAfterLostResponse => false)]
+fn has_missed_response(current: &CurrentValue, epoch: i32, owned: Option<&Partitions>) -> bool {
+    let is_its_own = |owned: &Partitions| owned.iter().all(|partition| current.owned_since(partition).is_some());
+    epoch == current.previous_epoch && owned.is_some_and(is_its_own)
+}

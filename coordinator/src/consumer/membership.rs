@@ -1,0 +1,148 @@
+//! Adds, replaces and removes members, and runs their timeouts.
+
+use std::sync::Arc;
+
+use millrace_types::{ErrorCode, Instant};
+
+use super::{Change, ConsumerGroup, duration};
+use crate::config::ConsumerTiming;
+use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, Progress};
+use crate::response::Refusal;
+use crate::work::{Timer, Work};
+
+impl ConsumerGroup {
+    /// Checks that the group and the shard have room for `member` under the id `id`. `replaced` is the existing member
+    /// whose place it takes, which may be the member itself.
+    pub(crate) fn check_room(
+        &self,
+        id: &Arc<str>,
+        member: &ConsumerMember,
+        replaced: Option<&Arc<str>>,
+        work: &Work<'_>,
+    ) -> Result<(), Refusal> {
+        let full = |text: &str| Err(Refusal::new(ErrorCode::GroupMaxSizeReached, text));
+        let max = work.config.consumer.max_size;
+        if replaced.is_none() && self.members.len() >= max {
+            return full(&format!("The group has reached group.consumer.max.size, which is {max} members."));
+        }
+        let bytes = ConsumerKey::Member(id.clone()).encoded_len(&self.id) + member.encode().len();
+        if bytes > work.config.max_record_bytes {
+            return full("The member's subscription exceeds max.message.bytes of __consumer_offsets.");
+        }
+        let freed = replaced.map_or(0, |id| self.stored_bytes(&ConsumerKey::Member(id.clone())));
+        if (replaced.is_none() && work.room.members == 0) || bytes.saturating_sub(freed) > work.room.bytes {
+            return full("The coordinator of this group has no room for more members or subscriptions.");
+        }
+        Ok(())
+    }
+
+    /// Stores a new or changed member. Raises the group epoch if the change affects the assignment.
+    pub(super) fn put_member(&mut self, id: &Arc<str>, member: ConsumerMember, work: &mut Work<'_>) {
+        let old = self.members.get(id);
+        let is_new = old.is_none();
+        let is_relevant =
+            old.is_none_or(|old| old.subscription != member.subscription || old.assignor != member.assignor);
+        self.write(Change::Member(id.clone(), Some(member)), work);
+        if is_new {
+            self.write(Change::Current(id.clone(), Some(CurrentValue::default())), work);
+        }
+        if is_relevant {
+            self.follow_patterns(work);
+            self.raise_epoch(work);
+        }
+        if is_relevant && !is_new {
+            // The member must not go on receiving topics that it has unsubscribed from, so the usual delay is skipped.
+            self.assign(work);
+        }
+    }
+
+    /// Gives the place and the partitions of the static member `old` to its next process, `new` (groups G7).
+    pub(super) fn replace_static(&mut self, old: &Arc<str>, new: &Arc<str>, work: &mut Work<'_>) {
+        if self.members.contains_key(new) {
+            self.remove_members(std::slice::from_ref(new), work);
+        }
+        let (member, target) = (self.members.get(old).cloned(), self.targets.get(old).cloned());
+        let mut current = self.current.get(old).cloned().unwrap_or_default();
+        // The new process has no epoch yet, and has never consumed the partitions that the old one had to give up.
+        (current.epoch, current.previous_epoch, current.progress) = (0, 0, Progress::Stable);
+        current.revoking.clear();
+        self.erase(old, work);
+        self.write(Change::Member(new.clone(), member), work);
+        self.write(Change::Target(new.clone(), target), work);
+        self.write(Change::Current(new.clone(), Some(current)), work);
+    }
+
+    /// Removes members, which frees their partitions, and raises the group epoch once.
+    pub(super) fn remove_members(&mut self, ids: &[Arc<str>], work: &mut Work<'_>) {
+        ids.iter().for_each(|id| self.erase(id, work));
+        self.follow_patterns(work);
+        self.raise_epoch(work);
+        if !self.has_members() {
+            // No heartbeat will come to compute the assignment of an empty group (groups G2).
+            self.assign(work);
+        }
+    }
+
+    fn erase(&mut self, id: &Arc<str>, work: &mut Work<'_>) {
+        self.write(Change::Current(id.clone(), None), work);
+        self.write(Change::Target(id.clone(), None), work);
+        self.write(Change::Member(id.clone(), None), work);
+        self.sessions.cancel(id);
+        self.rebalances.cancel(id);
+    }
+
+    /// Checks that `id` is a member and, if `instance_id` is given, the current process of that static member.
+    pub(super) fn find(
+        &self,
+        id: &str,
+        instance_id: Option<&Arc<str>>,
+    ) -> Result<(&ConsumerMember, &CurrentValue), ErrorCode> {
+        match instance_id.map(|instance_id| self.statics.get(instance_id)) {
+            Some(None) => Err(ErrorCode::UnknownMemberId),
+            Some(Some(holder)) if **holder != *id => Err(ErrorCode::FencedInstanceId),
+            _ => self.members.get(id).zip(self.current.get(id)).ok_or(ErrorCode::UnknownMemberId),
+        }
+    }
+
+    pub(super) fn timing(&self, work: &Work<'_>) -> ConsumerTiming {
+        work.catalog.timing(&self.id, work.config.consumer.timing)
+    }
+
+    pub(super) fn restart_session(&mut self, id: &Arc<str>, work: &Work<'_>) {
+        let Some(member) = self.members.get(id) else { return };
+        let timeout = match &member.classic {
+            Some(classic) => duration(classic.session_timeout_ms),
+            None => self.timing(work).session_timeout,
+        };
+        self.sessions.set(id.clone(), work.now.instant.after(timeout));
+    }
+
+    /// Gives a member its rebalance timeout to act. The member is removed unless the timeout is cancelled before.
+    pub(super) fn start_rebalance_timeout(&mut self, id: &Arc<str>, work: &Work<'_>) {
+        if let Some(member) = self.members.get(id) {
+            self.rebalances.set(id.clone(), work.now.instant.after(duration(member.rebalance_timeout_ms)));
+        }
+    }
+
+    /// Removes the members whose session or rebalance timeout has expired.
+    pub(crate) fn expire_members(&mut self, work: &mut Work<'_>) {
+        let now = work.now.instant;
+        let expired: Vec<_> =
+            std::iter::from_fn(|| self.sessions.pop(now).or_else(|| self.rebalances.pop(now))).collect();
+        if !expired.is_empty() {
+            tracing::info!(group = &*self.id, members = ?expired, "removing group members that have timed out");
+            self.remove_members(&expired, work);
+        }
+    }
+
+    /// Sets the shard's timers to this group's next deadlines. Must be called after every change of the group.
+    pub(crate) fn set_timers(&self, work: &mut Work<'_>) {
+        match self.sessions.next().min(self.rebalances.next()) {
+            Instant::NEVER => work.cancel(&Timer::Members(self.id.clone())),
+            at => work.timers.set(Timer::Members(self.id.clone()), at),
+        }
+        if self.searches.is_running() {
+            work.timers.set(Timer::Patterns(self.id.clone()), work.now.instant);
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Groups that use the consumer protocol (KIP-848), in which the coordinator assigns the partitions.
+//!
+//! - `store` writes and replays the records, and keeps the indexes over them.
+//! - `heartbeat` answers `ConsumerGroupHeartbeat`, and `classic` the requests of members with the classic protocol.
+//! - `membership` adds and removes members, and `patterns` resolves their regular expressions.
+//! - `target` decides who is meant to own each partition, and `reconcile` moves one member towards that target.
+//! - `offsets` checks who may commit, and `view` describes the group.
+
+mod assignor;
+mod classic;
+mod heartbeat;
+mod membership;
+mod migration;
+mod offsets;
+mod patterns;
+mod reconcile;
+mod store;
+mod target;
+mod view;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_types::TopicPartition;
+
+pub(crate) use heartbeat::{check_heartbeat, member_of};
+pub(crate) use store::Change;
+
+use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, EpochValue, Partitions, PatternValue, Subscription};
+use crate::timers::Timers;
+
+/// The protocol type of Kafka's consumers. The coordinator parses member metadata only for this type.
+pub(crate) const CONSUMER: &str = "consumer";
+
+/// The member epoch with which a static member leaves while it keeps its partitions.
+const AWAY: i32 = -2;
+
+/// The members and assignments of a group that uses the consumer protocol. Its offsets are stored outside.
+///
+/// Each kind of record has a field of its own, and replaying a record changes no other kind. The records may therefore
+/// be replayed in any order that compaction leaves.
+///
+/// Invariants: `epoch >= target_epoch >= current[m].epoch` for each member `m`; `epoch = target_epoch` without members;
+/// `members` and `current` have the same keys, which include those of `targets`.
+#[derive(Debug)]
+pub(crate) struct ConsumerGroup {
+    id: Arc<str>,
+    /// The group epoch, with the hash of the subscribed topics. It rises whenever a new assignment is needed.
+    epoch: EpochValue,
+    /// The group epoch for which `targets` was computed, with the time of that computation.
+    target_epoch: EpochValue,
+    members: BTreeMap<Arc<str>, ConsumerMember>,
+    targets: BTreeMap<Arc<str>, Partitions>,
+    current: BTreeMap<Arc<str>, CurrentValue>,
+    patterns: BTreeMap<Arc<str>, PatternValue>,
+
+    /// The latest value of each of the group's records in the log.
+    records: BTreeMap<ConsumerKey, Bytes>,
+    /// The size of `records` in the log.
+    record_bytes: usize,
+    /// The member that owns each partition, or still has to give it up.
+    owners: BTreeMap<TopicPartition, Arc<str>>,
+    /// The member ids of static members by instance id.
+    statics: BTreeMap<Arc<str>, Arc<str>>,
+    /// The number of members with each subscription.
+    subscriptions: BTreeMap<Subscription, usize>,
+    /// The number of members that use the classic protocol.
+    classic_members: usize,
+
+    /// The version of the cluster metadata with which the subscribed topics were last compared.
+    compared_version: Option<i64>,
+    /// The group epoch whose assignment was too large for the shard's memory limit, and has been logged as such.
+    refused_epoch: Option<i32>,
+    searches: patterns::Searches,
+    /// When the session of each member ends.
+    sessions: Timers<Arc<str>>,
+    /// When a member is removed because it has not done its part of a rebalance.
+    rebalances: Timers<Arc<str>>,
+}
+
+impl ConsumerGroup {
+    pub(crate) fn new(id: Arc<str>) -> Self {
+        // The epochs begin at 1, because a member epoch of 0 means that the member is joining.
+        let first = EpochValue { epoch: 1, detail: 0 };
+        Self {
+            id,
+            epoch: first,
+            target_epoch: first,
+            members: BTreeMap::new(),
+            targets: BTreeMap::new(),
+            current: BTreeMap::new(),
+            patterns: BTreeMap::new(),
+            records: BTreeMap::new(),
+            record_bytes: 0,
+            owners: BTreeMap::new(),
+            statics: BTreeMap::new(),
+            subscriptions: BTreeMap::new(),
+            classic_members: 0,
+            compared_version: None,
+            refused_epoch: None,
+            searches: patterns::Searches::default(),
+            sessions: Timers::new(),
+            rebalances: Timers::new(),
+        }
+    }
+
+    pub(crate) fn has_members(&self) -> bool {
+        !self.members.is_empty()
+    }
+}
+
+fn duration(millis: i32) -> Duration {
+    Duration::from_millis(u64::try_from(millis).unwrap_or(0))
+}
+
+fn millis(duration: Duration) -> i32 {
+    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
+}

@@ -1,0 +1,69 @@
+//! Decides who may commit and fetch the offsets of a group, and which offsets are still in use.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+use millrace_types::{ErrorCode, Timestamp, TopicPartition};
+
+use super::ConsumerGroup;
+use crate::catalog::Catalog;
+use crate::record::CurrentValue;
+use crate::request::CommitOffsets;
+
+impl ConsumerGroup {
+    /// Checks that the request may commit its offsets. A request without an epoch comes from an administrator or from a
+    /// consumer with manual assignment, and is allowed only while the group has no members.
+    pub(crate) fn validate_commit(&self, request: &CommitOffsets, catalog: &dyn Catalog) -> Result<(), ErrorCode> {
+        if request.generation < 0 && !self.has_members() {
+            return Ok(());
+        }
+        let (member, current) = self.find(&request.member_id, request.instance_id.as_ref())?;
+        // `OffsetCommit` 9 introduced both member epochs and the error for a missing group.
+        if member.classic.is_none() && !request.knows_missing_group {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let epoch = request.generation;
+        let is_owner = || {
+            request.topics.iter().all(|topic| {
+                let Some((id, _)) = catalog.topic(&topic.name) else { return false };
+                topic.partitions.iter().all(|at| has_owned_since(current, TopicPartition::new(id, at.partition), epoch))
+            })
+        };
+        if epoch == current.epoch || (epoch < current.epoch && is_owner()) {
+            Ok(())
+        } else if member.classic.is_some() {
+            Err(ErrorCode::IllegalGeneration)
+        } else {
+            Err(ErrorCode::StaleMemberEpoch)
+        }
+    }
+
+    /// Checks the member id and epoch with which a member fetches offsets (`OffsetFetch` 9).
+    pub(crate) fn validate_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
+        match self.find(member_id, None)? {
+            (_, current) if current.epoch == epoch => Ok(()),
+            (member, _) if member.classic.is_some() => Err(ErrorCode::IllegalGeneration),
+            _ => Err(ErrorCode::StaleMemberEpoch),
+        }
+    }
+
+    /// Returns those of `topics` to which a member subscribes.
+    pub(crate) fn subscribed_among<'a>(&self, topics: impl Iterator<Item = &'a Arc<str>>) -> BTreeSet<Arc<str>> {
+        let all: BTreeSet<_> =
+            self.subscriptions.keys().flat_map(|subscription| self.topics_of(subscription)).collect();
+        topics.filter(|topic| all.contains(topic)).cloned().collect()
+    }
+
+    /// When the last member left; `None` if the group has members, or if the time was not recorded.
+    pub(crate) fn empty_since(&self) -> Option<Timestamp> {
+        Some(self.target_epoch.detail).filter(|at| !self.has_members() && *at > 0)
+    }
+}
+
+/// Whether the member has owned `partition` without a break since `epoch` (groups G5, KIP-1251). A commit with that
+/// epoch cannot overwrite the progress of another owner, even if the member's epoch has risen since.
+#[mutation(CommitByFormerOwner => true)]
+fn has_owned_since(current: &CurrentValue, partition: TopicPartition, epoch: i32) -> bool {
+    current.owned_since(&partition).is_some_and(|since| since <= epoch)
+}

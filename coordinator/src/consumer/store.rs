@@ -1,0 +1,188 @@
+//! Writes and replays the records of a group, and keeps the indexes over them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::ConsumerGroup;
+use crate::record::{
+    ConsumerKey, ConsumerMember, CurrentValue, EpochValue, FormatError, Partitions, PatternValue, decode_target,
+    encode_target,
+};
+use crate::work::{Timer, Usage, Work};
+
+/// An estimate of the bytes that a record needs besides its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 16;
+
+/// The decoded content of one record. `None` stands for a tombstone.
+#[derive(Debug)]
+pub(crate) enum Change {
+    Epoch(Option<EpochValue>),
+    TargetEpoch(Option<EpochValue>),
+    Member(Arc<str>, Option<ConsumerMember>),
+    Target(Arc<str>, Option<Partitions>),
+    Current(Arc<str>, Option<CurrentValue>),
+    Pattern(Arc<str>, Option<PatternValue>),
+    /// A record that only Kafka 4.0 writes. Its value is not needed.
+    Topics,
+}
+
+impl Change {
+    pub(crate) fn decode(key: ConsumerKey, value: Option<&[u8]>) -> Result<Self, FormatError> {
+        Ok(match key {
+            ConsumerKey::Epoch => Self::Epoch(value.map(EpochValue::decode).transpose()?),
+            ConsumerKey::TargetEpoch => Self::TargetEpoch(value.map(EpochValue::decode).transpose()?),
+            ConsumerKey::Member(id) => Self::Member(id, value.map(ConsumerMember::decode).transpose()?),
+            ConsumerKey::Target(id) => Self::Target(id, value.map(decode_target).transpose()?),
+            ConsumerKey::Current(id) => Self::Current(id, value.map(CurrentValue::decode).transpose()?),
+            ConsumerKey::Pattern(pattern) => Self::Pattern(pattern, value.map(PatternValue::decode).transpose()?),
+            ConsumerKey::Topics => Self::Topics,
+        })
+    }
+
+    fn key(&self) -> ConsumerKey {
+        match self {
+            Self::Epoch(_) => ConsumerKey::Epoch,
+            Self::TargetEpoch(_) => ConsumerKey::TargetEpoch,
+            Self::Member(id, _) => ConsumerKey::Member(id.clone()),
+            Self::Target(id, _) => ConsumerKey::Target(id.clone()),
+            Self::Current(id, _) => ConsumerKey::Current(id.clone()),
+            Self::Pattern(pattern, _) => ConsumerKey::Pattern(pattern.clone()),
+            Self::Topics => ConsumerKey::Topics,
+        }
+    }
+
+    fn value(&self) -> Option<Bytes> {
+        match self {
+            Self::Epoch(value) | Self::TargetEpoch(value) => value.map(EpochValue::encode),
+            Self::Member(_, value) => value.as_ref().map(ConsumerMember::encode),
+            Self::Target(_, value) => value.as_ref().map(encode_target),
+            Self::Current(_, value) => value.as_ref().map(CurrentValue::encode),
+            Self::Pattern(_, value) => value.as_ref().map(PatternValue::encode),
+            Self::Topics => None,
+        }
+    }
+}
+
+impl ConsumerGroup {
+    /// Appends the record of `change` and applies it. Does nothing if the log already has that value.
+    pub(super) fn write(&mut self, change: Change, work: &mut Work<'_>) {
+        let (key, value) = (change.key(), change.value());
+        if self.records.get(&key) != value.as_ref() {
+            work.append(key.encode(&self.id), value.clone());
+            self.apply(change, value);
+        }
+    }
+
+    /// Applies a record. `value` is the encoded form of `change`.
+    pub(crate) fn apply(&mut self, change: Change, value: Option<Bytes>) {
+        let key = change.key();
+        self.record_bytes -= self.stored_bytes(&key);
+        set(&mut self.records, key.clone(), value);
+        self.record_bytes += self.stored_bytes(&key);
+        let first = EpochValue { epoch: 1, detail: 0 };
+        match change {
+            Change::Epoch(value) => self.epoch = value.unwrap_or(first),
+            Change::TargetEpoch(value) => self.target_epoch = value.unwrap_or(first),
+            Change::Member(id, member) => self.apply_member(id, member),
+            Change::Target(id, target) => set(&mut self.targets, id, target),
+            Change::Current(id, current) => self.apply_current(id, current),
+            Change::Pattern(pattern, value) => set(&mut self.patterns, pattern, value),
+            Change::Topics => {}
+        }
+    }
+
+    fn apply_member(&mut self, id: Arc<str>, member: Option<ConsumerMember>) {
+        if let Some(old) = self.members.remove(&id) {
+            self.classic_members -= usize::from(old.classic.is_some());
+            if let Some(instance_id) = old.instance_id.filter(|instance_id| self.statics.get(instance_id) == Some(&id))
+            {
+                self.statics.remove(&instance_id);
+            }
+            let others = self.subscriptions.get(&old.subscription).map(|count| count - 1);
+            set(&mut self.subscriptions, old.subscription, others.filter(|count| *count > 0));
+        }
+        let Some(mut member) = member else { return };
+        self.classic_members += usize::from(member.classic.is_some());
+        self.statics.extend(member.instance_id.clone().map(|instance_id| (instance_id, id.clone())));
+        let entry = self.subscriptions.entry(member.subscription);
+        // Members with equal subscriptions share one copy of the topic names.
+        member.subscription = entry.key().clone();
+        *entry.or_default() += 1;
+        self.members.insert(id, member);
+    }
+
+    fn apply_current(&mut self, id: Arc<str>, current: Option<CurrentValue>) {
+        for partition in self.current.get(&id).into_iter().flat_map(CurrentValue::owned) {
+            // In a compacted log, a partition's next owner can appear before the record in which this member gave it up.
+            if self.owners.get(partition) == Some(&id) {
+                self.owners.remove(partition);
+            }
+        }
+        self.owners.extend(current.iter().flat_map(CurrentValue::owned).map(|partition| (*partition, id.clone())));
+        set(&mut self.current, id, current);
+    }
+
+    /// Prepares a replayed group for requests. No epoch changes, so a new coordinator causes no rebalance (groups G6).
+    ///
+    /// If the log has lost single records, the members that are incomplete are removed. They then join again.
+    pub(crate) fn loaded(&mut self, work: &mut Work<'_>) {
+        self.statics.clear();
+        self.owners.clear();
+        let mut incomplete: Vec<Arc<str>> = Vec::new();
+        for (id, member) in &self.members {
+            let Some(current) = self.current.get(id) else {
+                incomplete.push(id.clone());
+                continue;
+            };
+            self.statics.extend(member.instance_id.clone().map(|instance_id| (instance_id, id.clone())));
+            self.owners.extend(current.owned().map(|partition| (*partition, id.clone())));
+        }
+        let named = self.targets.keys().chain(self.current.keys());
+        incomplete.extend(named.filter(|id| !self.members.contains_key(*id)).cloned());
+        let newest = self.current.values().map(|current| current.epoch).fold(self.target_epoch.epoch, i32::max);
+        if !incomplete.is_empty() || newest > self.epoch.epoch.min(self.target_epoch.epoch) {
+            (self.epoch.epoch, self.target_epoch.epoch) = (self.epoch.epoch.max(newest), newest);
+            self.remove_members(&incomplete, work);
+        }
+        for id in self.members.keys().cloned().collect::<Vec<_>>() {
+            self.restart_session(&id, work);
+            if self.current.get(&id).is_some_and(|current| !current.revoking.is_empty()) {
+                self.start_rebalance_timeout(&id, work);
+            }
+        }
+    }
+
+    /// Appends a tombstone for each of the group's records, and cancels its timers.
+    pub(crate) fn delete(self, work: &mut Work<'_>) {
+        for key in self.records.keys() {
+            work.append(key.encode(&self.id), None);
+        }
+        work.cancel(&Timer::Members(self.id.clone()));
+        work.cancel(&Timer::Patterns(self.id));
+    }
+
+    /// Whether the log has any record of this group.
+    pub(crate) fn is_stored(&self) -> bool {
+        !self.records.is_empty()
+    }
+
+    /// The resources that the members and their assignments use.
+    pub(crate) fn usage(&self) -> Usage {
+        let member_bytes = if self.has_members() { self.record_bytes } else { 0 };
+        let (members, consumer_groups) = (self.members.len(), usize::from(self.is_stored()));
+        Usage { members, member_bytes, record_bytes: self.record_bytes, consumer_groups, ..Usage::default() }
+    }
+
+    /// The size of the record `key` in the log; 0 if there is none.
+    pub(super) fn stored_bytes(&self, key: &ConsumerKey) -> usize {
+        self.records.get(key).map_or(0, |value| RECORD_OVERHEAD_BYTES + key.encoded_len(&self.id) + value.len())
+    }
+}
+
+fn set<K: Ord, V>(map: &mut std::collections::BTreeMap<K, V>, key: K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    };
+}

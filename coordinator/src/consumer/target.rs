@@ -1,0 +1,138 @@
+//! The group epoch and the target assignment: when they change, and what the assignor gets to see.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
+use std::sync::Arc;
+
+use siphasher::sip::SipHasher13;
+
+use super::assignor::{Candidate, Problem};
+use super::{Change, ConsumerGroup, millis};
+use crate::catalog::Catalog;
+use crate::config::{Assignor, ConsumerConfig};
+use crate::record::{ConsumerKey, EpochValue, Subscription};
+use crate::work::Work;
+
+/// The bytes that one partition adds to the records of a target assignment and of a current assignment.
+const PARTITION_BYTES: usize = 12;
+
+/// The bytes that one topic of one member adds to these two records.
+const TOPIC_BYTES: usize = 40;
+
+impl ConsumerGroup {
+    /// Follows changes of the topics, and computes a new target assignment if one is due. Every heartbeat calls this
+    /// function. Members learn of changes only from heartbeats, so nothing is gained by acting sooner.
+    pub(super) fn update_target(&mut self, work: &mut Work<'_>) {
+        let version = work.catalog.version();
+        if self.compared_version.replace(version) != Some(version) {
+            let has_new_matches = self.follow_patterns(work);
+            if has_new_matches || self.topics_hash(work.catalog) != self.epoch.detail {
+                self.raise_epoch(work);
+            }
+        }
+        if self.epoch.epoch > self.target_epoch.epoch && self.is_assignment_due(work) {
+            self.assign(work);
+        }
+    }
+
+    /// Whether the assignment interval has passed. The interval lets many members that start together share one run of
+    /// the assignor (KIP-1263). The first member of a group does not wait.
+    fn is_assignment_due(&self, work: &Work<'_>) -> bool {
+        let interval = i64::from(millis(self.timing(work).assignment_interval));
+        self.targets.is_empty() || !(0..interval).contains(&work.now.wall.saturating_sub(self.target_epoch.detail))
+    }
+
+    /// Marks the target assignment as outdated.
+    pub(super) fn raise_epoch(&mut self, work: &mut Work<'_>) {
+        let epoch = EpochValue { epoch: self.epoch.epoch.saturating_add(1), detail: self.topics_hash(work.catalog) };
+        self.write(Change::Epoch(Some(epoch)), work);
+    }
+
+    /// Hashes the ids and partition counts of the subscribed topics. The hash is stored, so that the next coordinator
+    /// can tell whether the topics have changed (KIP-1101).
+    pub(super) fn topics_hash(&self, catalog: &dyn Catalog) -> i64 {
+        let names: BTreeSet<_> =
+            self.subscriptions.keys().flat_map(|subscription| self.topics_of(subscription)).collect();
+        let mut hasher = SipHasher13::new();
+        for (id, partitions) in names.into_iter().filter_map(|name| catalog.topic(name)) {
+            hasher.write(id.0.as_bytes());
+            hasher.write(&partitions.to_be_bytes());
+        }
+        hasher.finish().cast_signed()
+    }
+
+    /// The topic names of a subscription. A name appears twice if it is listed and also matches the pattern.
+    pub(super) fn topics_of<'a>(&'a self, subscription: &'a Subscription) -> impl Iterator<Item = &'a Arc<str>> {
+        let matches = subscription.pattern.as_ref().and_then(|pattern| self.patterns.get(pattern));
+        subscription.names.iter().chain(matches.into_iter().flat_map(|matches| &matches.topics))
+    }
+
+    /// Computes and stores the target assignment for the current group epoch.
+    pub(super) fn assign(&mut self, work: &mut Work<'_>) {
+        // While a new pattern is being resolved, its member would seem to subscribe to nothing and lose its partitions.
+        let mut patterns = self.subscriptions.keys().filter_map(|subscription| subscription.pattern.as_ref());
+        if patterns.any(|pattern| !self.patterns.contains_key(pattern)) {
+            return;
+        }
+        // Static members are ordered by instance id, so that the range assignor gives them the same range after a restart.
+        let mut order: Vec<_> = self.members.iter().collect();
+        order.sort_by_key(|(_, member)| (member.instance_id.is_none(), member.instance_id.as_ref()));
+        let mut problem = self.subscribed_topics(work.catalog);
+        if !self.has_room_for(&problem, work) {
+            if self.refused_epoch.replace(self.epoch.epoch) != Some(self.epoch.epoch) {
+                tracing::warn!(group = &*self.id, "a group keeps its old assignment: its coordinator is out of room");
+            }
+            return;
+        }
+        let positions: BTreeMap<&Subscription, usize> = self.subscriptions.keys().zip(0..).collect();
+        for (id, member) in &order {
+            let subscription = positions.get(&member.subscription).copied().unwrap_or_default();
+            problem.members.push(Candidate { subscription, previous: self.targets.get(*id) });
+        }
+        let targets = problem.solve(self.assignor(&work.config.consumer));
+        let ids: Vec<Arc<str>> = order.into_iter().map(|(id, _)| id.clone()).collect();
+        for (id, target) in ids.into_iter().zip(targets) {
+            if self.targets.get(&id) != Some(&target) {
+                self.write(Change::Target(id, Some(target)), work);
+            }
+        }
+        self.write(Change::TargetEpoch(Some(EpochValue { epoch: self.epoch.epoch, detail: work.now.wall })), work);
+    }
+
+    /// Returns the assignor's input without the members.
+    fn subscribed_topics(&self, catalog: &dyn Catalog) -> Problem<'_> {
+        let mut problem = Problem { subscriptions: self.subscriptions.len(), ..Problem::default() };
+        for (at, subscription) in self.subscriptions.keys().enumerate() {
+            for (id, partitions) in self.topics_of(subscription).filter_map(|name| catalog.topic(name)) {
+                let topic = problem.topics.entry(id).or_default();
+                topic.partitions = partitions;
+                if topic.subscriptions.last() != Some(&at) {
+                    topic.subscriptions.push(at);
+                }
+            }
+        }
+        problem
+    }
+
+    /// Whether the shard has room for an assignment of these topics. An assignment that does not grow always fits.
+    fn has_room_for(&self, problem: &Problem<'_>, work: &Work<'_>) -> bool {
+        let counts = problem.topics.values().map(|topic| usize::try_from(topic.partitions).unwrap_or(0));
+        let assigned: usize = self.targets.values().map(BTreeSet::len).sum();
+        if counts.clone().sum::<usize>() <= assigned {
+            return true;
+        }
+        let needed: usize =
+            counts.map(|count| count * PARTITION_BYTES + count.min(self.members.len()) * TOPIC_BYTES).sum();
+        let keys =
+            self.members.keys().flat_map(|id| [ConsumerKey::Target(id.clone()), ConsumerKey::Current(id.clone())]);
+        needed <= work.room.bytes.saturating_add(keys.map(|key| self.stored_bytes(&key)).sum())
+    }
+
+    /// The assignor that most members ask for. The order of `group.consumer.assignors` breaks a tie.
+    pub(super) fn assignor(&self, config: &ConsumerConfig) -> Assignor {
+        let votes = |assignor: &&Assignor| {
+            self.members.values().filter(|member| member.assignor.as_deref() == Some(assignor.name())).count()
+        };
+        config.assignors.iter().rev().max_by_key(votes).copied().unwrap_or(Assignor::Uniform)
+    }
+}

@@ -1,0 +1,142 @@
+//! The values that store the assignments of a group that uses the consumer protocol (KIP-848).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use millrace_types::{TopicId, TopicPartition};
+
+use super::FormatError;
+use super::consumer_value::{begin, open};
+use super::reader::Reader;
+
+/// A set of partitions.
+pub(crate) type Partitions = BTreeSet<TopicPartition>;
+
+/// Partitions, each with the member epoch in which its member received it (KIP-1251).
+pub(crate) type Held = BTreeMap<TopicPartition, i32>;
+
+/// How far a member has come on the way to its target assignment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Progress {
+    /// The member owns exactly the target assignment of its epoch.
+    #[default]
+    Stable = 0,
+    /// The member must give up partitions before it enters the next epoch.
+    Revoking = 1,
+    /// The member waits for partitions that other members still own.
+    Waiting = 2,
+}
+
+/// The epoch and the partitions of a member, Kafka's `ConsumerGroupCurrentMemberAssignmentValue`.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct CurrentValue {
+    pub(crate) epoch: i32,
+    /// The epoch that the member still uses if it has missed the response with `epoch`.
+    pub(crate) previous_epoch: i32,
+    pub(crate) progress: Progress,
+    pub(crate) assigned: Held,
+    /// The partitions that the member was told to give up, and has not yet reported as given up.
+    pub(crate) revoking: Held,
+}
+
+impl CurrentValue {
+    /// The partitions that the member may be consuming.
+    pub(crate) fn owned(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.assigned.keys().chain(self.revoking.keys())
+    }
+
+    /// The epoch in which the member received `partition`; `None` if it does not own the partition.
+    pub(crate) fn owned_since(&self, partition: &TopicPartition) -> Option<i32> {
+        self.assigned.get(partition).or_else(|| self.revoking.get(partition)).copied()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        const SCHEMA: &str = "ConsumerGroupCurrentMemberAssignmentValue";
+        let mut reader = open(bytes, SCHEMA)?;
+        let epoch = reader.int32("memberEpoch")?;
+        let value = Self {
+            epoch,
+            previous_epoch: reader.int32("previousMemberEpoch")?,
+            progress: match reader.int8("state")? {
+                0 => Progress::Stable,
+                1 => Progress::Revoking,
+                // An unknown state counts as waiting, because the next heartbeat then computes the state again.
+                _ => Progress::Waiting,
+            },
+            assigned: read_held(&mut reader, epoch.max(0))?,
+            revoking: read_held(&mut reader, epoch.max(0))?,
+        };
+        reader.skip_tagged("tagged fields")?;
+        reader.finish(SCHEMA)?;
+        Ok(value)
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut writer = begin();
+        writer.int32(self.epoch);
+        writer.int32(self.previous_epoch);
+        writer.int8(self.progress as i8);
+        for held in [&self.assigned, &self.revoking] {
+            let topics = by_topic(held.keys());
+            let mut epochs = held.values().copied();
+            writer.count(topics.len());
+            for (topic, partitions) in topics {
+                writer.uuid(topic.0);
+                writer.int32s(&partitions);
+                let epochs: Vec<i32> = epochs.by_ref().take(partitions.len()).collect();
+                writer.first_tag(|field| field.int32s(&epochs));
+            }
+        }
+        writer.no_tags();
+        writer.finish()
+    }
+}
+
+/// Decodes a member's target assignment, Kafka's `ConsumerGroupTargetAssignmentMemberValue`.
+pub(crate) fn decode_target(bytes: &[u8]) -> Result<Partitions, FormatError> {
+    const SCHEMA: &str = "ConsumerGroupTargetAssignmentMemberValue";
+    let mut reader = open(bytes, SCHEMA)?;
+    let target = read_held(&mut reader, 0)?.into_keys().collect();
+    reader.skip_tagged("tagged fields")?;
+    reader.finish(SCHEMA)?;
+    Ok(target)
+}
+
+/// Encodes a member's target assignment.
+pub(crate) fn encode_target(target: &Partitions) -> Bytes {
+    let mut writer = begin();
+    let topics = by_topic(target);
+    writer.count(topics.len());
+    for (topic, partitions) in topics {
+        writer.uuid(topic.0);
+        writer.int32s(&partitions);
+        writer.no_tags();
+    }
+    writer.no_tags();
+    writer.finish()
+}
+
+/// Groups sorted partitions by their topic.
+pub(crate) fn by_topic<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Vec<(TopicId, Vec<i32>)> {
+    let mut topics: Vec<(TopicId, Vec<i32>)> = Vec::new();
+    for TopicPartition { topic, partition } in partitions {
+        match topics.last_mut() {
+            Some((last, numbers)) if last == topic => numbers.push(*partition),
+            _ => topics.push((*topic, vec![*partition])),
+        }
+    }
+    topics
+}
+
+/// Reads a list of topics with partitions. A partition without a stored epoch gets `default_epoch`.
+fn read_held(reader: &mut Reader<'_>, default_epoch: i32) -> Result<Held, FormatError> {
+    let mut held = Held::new();
+    for _ in 0..reader.count(18, "topics")? {
+        let topic = TopicId(reader.uuid("topicId")?);
+        let partitions = reader.int32s("partitions")?;
+        let epochs = reader.first_tag()?.and_then(|mut field| field.int32s("assignmentEpochs").ok());
+        let epochs = epochs.into_iter().flatten().chain(std::iter::repeat(default_epoch));
+        held.extend(partitions.into_iter().map(|partition| TopicPartition::new(topic, partition)).zip(epochs));
+    }
+    Ok(held)
+}

@@ -1,0 +1,103 @@
+//! The APIs of groups with the consumer protocol (KIP-848), and the versions of the offset APIs that have topic ids.
+
+use kafka_protocol::protocol::Encodable;
+use uuid::Uuid;
+
+use super::*;
+
+fn apis() -> (GroupApis, Uuid) {
+    let mut apis = GroupApis::with_offsets_topic();
+    apis.world.finalize();
+    let id = apis.world.shared.directory.image().topic("t").expect("it exists").id.0;
+    (apis, id)
+}
+
+fn join() -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(GroupId(string("g")))
+        .with_member_id(string("m"))
+        .with_rebalance_timeout_ms(1_000)
+        .with_subscribed_topic_names(Some(vec![TopicName(string("t"))]))
+        .with_topic_partitions(Some(Vec::new()))
+}
+
+/// Sends version 10 of a request. The codec cannot encode it, so each topic is named `#` and `ids` replace the names.
+fn ask_by_id<R: Request + Encodable>(apis: &mut GroupApis, request: &R, ids: &[Uuid]) -> R::Response {
+    let mut body = BytesMut::new();
+    request.encode(&mut body, 9).expect("the request is encoded");
+    let mut body = body.to_vec();
+    let places: Vec<usize> = (0..body.len()).filter(|at| body[*at..].starts_with(b"\x02#")).collect();
+    for (at, id) in places.into_iter().zip(ids).rev() {
+        body.splice(at..at + 2, id.into_bytes());
+    }
+    R::Response::decode(&mut apis.send(R::KEY, 10, body.into()), 10).expect("the response is decoded")
+}
+
+#[test]
+fn the_consumer_protocol_waits_for_the_end_of_an_upgrade() {
+    let response = GroupApis::with_offsets_topic().ask(1, &join());
+    assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
+    assert!(response.error_message.expect("a reason").contains("millrace cluster finalize"));
+}
+
+#[test]
+fn a_member_joins_and_is_shown_by_every_api() {
+    for version in 0..=1 {
+        let (mut apis, topic) = apis();
+        let joined = apis.ask(version, &join());
+        let assigned = &joined.assignment.expect("an assignment").topic_partitions[0];
+        assert_eq!((joined.member_epoch, assigned.topic_id, &assigned.partitions[..]), (2, topic, &[0, 1][..]));
+
+        let ids = vec![GroupId(string("g")), GroupId(string("none"))];
+        let groups = apis.ask(version, &ConsumerGroupDescribeRequest::default().with_group_ids(ids.clone())).groups;
+        assert_eq!(
+            (&*groups[0].group_state, &*groups[0].assignor_name, groups[0].group_epoch),
+            ("Stable", "uniform", 2)
+        );
+        assert_eq!(groups[0].members[0].target_assignment.topic_partitions[0].topic_name.as_str(), "t");
+        assert_eq!(groups[0].members[0].member_type, if version == 0 { -1 } else { 1 });
+        assert_eq!(groups[1].error_code, ErrorCode::GroupIdNotFound.code());
+
+        let describe = DescribeGroupsRequest::default().with_groups(ids);
+        assert_eq!(apis.ask(5, &describe).groups[0].members.len(), 1);
+        assert_eq!(apis.ask(6, &describe).groups[0].error_code, ErrorCode::GroupIdNotFound.code());
+
+        for (kind, state, count) in [("Consumer", "stable", 1), ("classic", "stable", 0), ("consumer", "Empty", 0)] {
+            let list = ListGroupsRequest::default().with_types_filter(vec![string(kind)]);
+            let listed = apis.ask(5, &list.with_states_filter(vec![string(state)])).groups;
+            assert_eq!(listed.iter().filter(|group| &*group.group_type == "consumer").count(), count);
+        }
+    }
+}
+
+#[test]
+fn offsets_are_committed_and_fetched_by_topic_id() {
+    let (mut apis, topic) = apis();
+    apis.ask(1, &join());
+    let (ids, unknown) = ([Uuid::from_u128(5), topic], ErrorCode::UnknownTopicId.code());
+    let offset =
+        OffsetCommitRequestPartition::default().with_committed_offset(7).with_committed_metadata(Some(string("x")));
+    let offsets = OffsetCommitRequestTopic::default().with_name(TopicName(string("#"))).with_partitions(vec![offset]);
+    let commit = OffsetCommitRequest::default()
+        .with_group_id(GroupId(string("g")))
+        .with_member_id(string("m"))
+        .with_generation_id_or_member_epoch(2)
+        .with_topics(vec![offsets; 2]);
+    let committed = ask_by_id(&mut apis, &commit, &ids).topics;
+    let committed: Vec<_> = committed.iter().map(|topic| (topic.topic_id, topic.partitions[0].error_code)).collect();
+    assert_eq!(committed, [(ids[0], unknown), (topic, 0)]);
+
+    let wanted = OffsetFetchRequestTopics::default().with_name(TopicName(string("#"))).with_partition_indexes(vec![0]);
+    let mut fetch = |epoch, topics| {
+        let group = OffsetFetchRequestGroup::default().with_group_id(GroupId(string("g"))).with_topics(topics);
+        let group = group.with_member_id(Some(string("m"))).with_member_epoch(epoch);
+        let group =
+            ask_by_id(&mut apis, &OffsetFetchRequest::default().with_groups(vec![group]), &ids).groups.remove(0);
+        let topics =
+            group.topics.iter().map(|at| (at.topic_id, at.partitions[0].committed_offset, at.partitions[0].error_code));
+        (group.error_code, topics.collect::<Vec<_>>())
+    };
+    assert_eq!(fetch(2, Some(vec![wanted; 2])), (0, vec![(ids[0], -1, unknown), (topic, 7, 0)]));
+    assert_eq!(fetch(2, None), (0, vec![(topic, 7, 0)]));
+    assert_eq!(fetch(1, None), (ErrorCode::StaleMemberEpoch.code(), vec![]));
+}

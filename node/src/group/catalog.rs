@@ -1,0 +1,50 @@
+//! Shows the metadata image to the groups whose partitions the coordinator assigns (KIP-848).
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use millrace_coordinator::{Catalog, ConsumerTiming};
+use millrace_metadata::Image;
+use millrace_types::TopicId;
+
+/// The topics and group configurations of one metadata image.
+#[derive(Debug)]
+pub(crate) struct ImageCatalog {
+    image: Arc<Image>,
+    /// The sorted topic names. Only subscriptions by pattern need them, so they are collected on first use.
+    names: OnceLock<Arc<[Arc<str>]>>,
+}
+
+impl ImageCatalog {
+    pub(crate) const fn new(image: Arc<Image>) -> Self {
+        Self { image, names: OnceLock::new() }
+    }
+}
+
+impl Catalog for ImageCatalog {
+    fn version(&self) -> i64 {
+        self.image.epoch().cast_signed()
+    }
+
+    fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
+        self.image.topic(name).map(|topic| (topic.id, topic.partition_count()))
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<Arc<str>> {
+        self.image.topic_by_id(id).map(|topic| Arc::clone(&topic.name))
+    }
+
+    fn topic_names(&self) -> Arc<[Arc<str>]> {
+        Arc::clone(self.names.get_or_init(|| self.image.topics().map(|topic| Arc::clone(&topic.name)).collect()))
+    }
+
+    fn timing(&self, group: &str, defaults: ConsumerTiming) -> ConsumerTiming {
+        let Some(overrides) = self.image.group_configs().get(group) else { return defaults };
+        let millis = |key: &str| overrides.get(key).and_then(|value| value.parse().ok()).map(Duration::from_millis);
+        ConsumerTiming {
+            session_timeout: millis("consumer.session.timeout.ms").unwrap_or(defaults.session_timeout),
+            heartbeat_interval: millis("consumer.heartbeat.interval.ms").unwrap_or(defaults.heartbeat_interval),
+            assignment_interval: millis("consumer.assignment.interval.ms").unwrap_or(defaults.assignment_interval),
+        }
+    }
+}
