@@ -2,6 +2,7 @@
 
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
+use crate::compacted::Compacted;
 use crate::configuration::{Configuration, Voter, VoterRole};
 use crate::counters::Counters;
 use crate::identity::{ReplicaInstance, ReplicaKey};
@@ -232,6 +233,18 @@ impl Raft {
     #[must_use]
     pub fn held_by_all(&self) -> Option<Offset> {
         self.role.as_leader()?.held_by_others(&self.state)
+    }
+
+    /// How far the log is compacted, as the host has last reported it.
+    #[must_use]
+    pub const fn compacted(&self) -> Compacted {
+        self.state.copying.own()
+    }
+
+    /// Whether the host has reported that records of the log are corrupt.
+    #[must_use]
+    pub const fn is_corrupt(&self) -> bool {
+        self.state.copying.is_corrupt()
     }
 
     /// Returns the offset below which compaction may remove tombstones and transaction markers. A leader keeps those

@@ -16,7 +16,7 @@ use crate::state::State;
 pub(crate) struct Fetching {
     /// The records of the response.
     records: Option<Bytes>,
-    /// Whether to fetch again as soon as the pending epoch writes are durable.
+    /// Whether to fetch again as soon as the WAL writes are durable that the records wait for.
     refetch_after_write: bool,
     /// When the follower retries its fetch after a failed append.
     refetch_at: Instant,
@@ -38,14 +38,25 @@ impl Fetching {
     /// Without this order, a crash could leave a replica with the later records but without such an epoch. If that
     /// replica became the leader, it would make its followers drop the epoch too. Their logs would then look older than
     /// they are, and they could vote for a candidate that lacks committed records (rule R1).
-    pub(crate) fn take_records(&mut self, response: &mut FetchResponse, records: Bytes, state: &State) -> bool {
+    pub(crate) fn take_records(
+        &mut self,
+        response: &mut FetchResponse,
+        records: Bytes,
+        state: &mut State,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> bool {
         let FetchBody::Records { markers, spans, .. } = &mut response.body else { return true };
         if !records.is_empty() && state.lifecycle.phase() != Phase::Running {
             // A stopping replica drops fetched records. It stops only once its log is fully flushed, which would never
             // happen if new records kept arriving.
             return false;
         }
-        if !records.is_empty() && state.log.is_writing_epochs() {
+        let end = state.log.stored().log_end();
+        let is_current = (response.epoch, response.position.offset) == (state.raft.epoch(), end);
+        if !records.is_empty() && is_current && !state.log.is_truncating() {
+            state.log.inherit(end, response.compacted, out);
+        }
+        if !records.is_empty() && state.log.is_writing_before_append() {
             self.refetch_after_write = true;
             return false;
         }
@@ -87,7 +98,7 @@ impl Fetching {
 
     /// Called when a Raft write is durable. Returns true if the follower was waiting for it and should now fetch again.
     pub(crate) fn write_done(&mut self, log: &LogWriter) -> bool {
-        let is_over = self.refetch_after_write && !log.is_writing_epochs();
+        let is_over = self.refetch_after_write && !log.is_writing_before_append();
         self.refetch_after_write &= !is_over;
         is_over
     }

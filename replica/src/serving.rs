@@ -13,7 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_raft::{Envelope, FetchBody, FetchResponse, Message, ReplicaKey};
+use millrace_mutation::mutation;
+use millrace_protocol::BatchHeader;
+use millrace_raft::{Compacted, Envelope, FetchBody, FetchResponse, Message, ReplicaKey};
 use millrace_storage::ReadError;
 use millrace_types::{Instant, Now, Offset};
 
@@ -120,6 +122,8 @@ impl Serving {
         };
         let from = response.response.position.offset;
         let (records, end) = match state.view.log.read(from, upto, self.max_bytes, true) {
+            // Send an empty response. Raft decides about the follower's next fetch with the new count of removals.
+            _ if is_outdated(&response.response, state.log.compacted()) => (Bytes::new(), from),
             Ok(slice) => match slice.cold {
                 None => (slice.bytes, slice.next),
                 Some(job) if response.rounds < MAX_WARM_ROUNDS => {
@@ -141,11 +145,31 @@ impl Serving {
             // leads.
             return;
         }
+        let (records, end) = rest_of_filler(&records, from).unwrap_or((records, end));
         let Response { to, mut response, .. } = response;
         response.limit(end);
         let catch_up = end < upto && !state.raft.in_sync_full().contains(&to);
         out.push(ReplicaEffect::Send { to, message: Message::FetchResponse(response), records, catch_up });
     }
+}
+
+/// Whether tombstones or markers that the follower may need were removed after Raft had built `response`. `now` is how
+/// far the log is compacted at present.
+#[mutation(ServeAfterRemoval => false)]
+fn is_outdated(response: &FetchResponse, now: Compacted) -> bool {
+    let built = response.compacted;
+    response.position.offset < now.removed && (built.removed, built.removals) != (now.removed, now.removals)
+}
+
+/// If `records` begin with a filler that starts below `from`, returns a filler for its remaining offsets, and its end.
+///
+/// The follower has fetched the first of these offsets before they were compacted here. It would refuse a batch that
+/// begins below its log end offset (compaction K4).
+#[mutation(ServeWholeFiller => None)]
+fn rest_of_filler(records: &[u8], from: Offset) -> Option<(Bytes, Offset)> {
+    let first = BatchHeader::parse(records).ok().filter(|first| first.is_filler() && first.base_offset < from)?;
+    let rest = from..first.last_offset() + 1;
+    Some((Bytes::copy_from_slice(&BatchHeader::filler(&rest, first.leader_epoch)), rest.end))
 }
 
 /// Handles a failed read: the follower gets no records and fetches again. Schedules a check if the read has found new

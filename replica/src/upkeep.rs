@@ -8,13 +8,14 @@
 
 mod checks;
 mod lending;
+mod rebuilding;
 mod repair;
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_storage::{Log, ScrubTurn, UpkeepResult, intact_prefix};
+use millrace_storage::{Log, Rebuild, ScrubTurn, StorageJob, UpkeepResult, intact_prefix};
 use millrace_types::{Instant, Now, Offset};
 
 use self::checks::{Check, Checking};
@@ -46,6 +47,8 @@ pub(crate) struct Upkeep {
     /// The token of the latest repair request.
     last_request: u64,
     lending: Lending,
+    /// The unfinished segments of abandoned repairs, until a job removes their files.
+    abandoned: Vec<Rebuild>,
 }
 
 impl Default for Upkeep {
@@ -59,6 +62,7 @@ impl Default for Upkeep {
             repairs: VecDeque::new(),
             last_request: 0,
             lending: Lending::default(),
+            abandoned: Vec::new(),
         }
     }
 }
@@ -102,6 +106,8 @@ impl Upkeep {
     pub(crate) fn settle(&mut self, now: Now, state: &mut State, out: &mut Vec<ReplicaEffect>) {
         self.check_suspicious(now, state, out);
         self.repair(now, state, out);
+        let discard = |files: Rebuild| StorageJob::background("discard a repair", move || files.discard());
+        out.extend(self.abandoned.drain(..).map(discard).map(ReplicaEffect::DetachedJob));
         if self.scrub_due == Instant::NEVER && !self.is_busy {
             self.plan_scrub(now, state.log.stored());
         }
@@ -139,6 +145,8 @@ impl Upkeep {
                 if let Some(offset) = corrupt_at.filter(|_| self.lending.is_under_way(id)) {
                     self.check_if_from_disk(offset, state.log.stored());
                 }
+                // A read during an exchange may have seen the old segments or the new ones.
+                let records = if self.is_exchanging() { Bytes::new() } else { records };
                 self.lending.read(id, records, state, out);
                 Ok(())
             }

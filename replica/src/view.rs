@@ -62,6 +62,10 @@ pub struct PartitionView {
     hung: AtomicBool,
     /// Whether appends are refused for lack of space.
     full: AtomicBool,
+    /// Whether compaction runs on this log.
+    compacts: AtomicBool,
+    /// See [`Self::removals`].
+    removals: AtomicU64,
 }
 
 impl PartitionView {
@@ -83,6 +87,8 @@ impl PartitionView {
             corrupt: AtomicBool::new(false),
             hung: AtomicBool::new(false),
             full: AtomicBool::new(false),
+            compacts: AtomicBool::new(false),
+            removals: AtomicU64::new(0),
         }
     }
 
@@ -178,6 +184,26 @@ impl PartitionView {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
+    }
+
+    /// Whether compaction runs on this log. The topic's `cleanup.policy` alone does not tell, because nothing is
+    /// compacted until an upgrade of the cluster is finalized.
+    #[must_use]
+    pub fn compacts(&self) -> bool {
+        self.compacts.load(Ordering::Acquire)
+    }
+
+    /// A count that changes before and after tombstones or transaction markers are removed from the log. A reader that
+    /// sees a change may have read a value, and then missed the tombstone that deletes it.
+    #[must_use]
+    pub fn removals(&self) -> u64 {
+        self.removals.load(Ordering::Acquire)
+    }
+
+    /// Publishes the results of [`Self::compacts`] and [`Self::removals`].
+    pub(crate) fn set_compaction(&self, compacts: bool, removals: u64) {
+        self.compacts.store(compacts, Ordering::Release);
+        self.removals.store(removals, Ordering::Release);
     }
 
     /// The last epoch that this replica led; 0 for none.

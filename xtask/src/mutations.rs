@@ -22,6 +22,7 @@ const RULES: &[(&str, &str)] = &[
 /// and the arguments for the test runner.
 const FINDERS: &[(&str, &[&str], &[&str])] = &[
     ("millrace-raft", &["--test", "cluster"], &["mutations::", "--include-ignored", "--skip", "print_trace"]),
+    ("millrace-raft", &["--lib"], &[]),
     ("millrace-metadata", &["--test", "cluster"], &["mutations::", "--include-ignored"]),
     ("millrace-metadata", &["--lib"], &[]),
     ("millrace-storage", &["--features", "mutations", "--test", "crash"], &["is_caught"]),

@@ -33,10 +33,8 @@ impl GroupShard {
         self.usage.record_bytes
     }
 
-    /// Whether a checkpoint would restore the whole state. It writes only classic groups and committed offsets.
-    ///
-    /// It must not run beside transactions either. An offset that it writes again would come later in the log than the
-    /// offset of an open transaction, and so win over it.
+    /// Whether a checkpoint may be written. It must not run beside transactions: an offset that it writes again would
+    /// come later in the log than the offset of an open transaction, and so win over it.
     #[must_use]
     pub fn allows_checkpoint(&self) -> bool {
         self.transactions.is_unused() && self.consumer_groups() == 0

@@ -1,4 +1,5 @@
-//! Checkpoints keep the coordinator's log short: the live state is appended again, and older records are then deleted.
+//! Checkpoints keep the coordinator's log short where compaction cannot: until an upgrade of the cluster is finalized,
+//! no log is compacted. The live state is appended again, and older records are then deleted.
 //!
 //! A checkpoint is due when the log exceeds both `MIN_LOG_BYTES` and twice the size of the live state. The checkpoint
 //! is appended in pieces, one per batch, between the records that client requests cause. Once it is complete, a replay
@@ -61,9 +62,19 @@ impl Checkpoint {
     /// If a checkpoint is due or in progress, appends its next piece to `records`.
     ///
     /// `yielded` is the number of records queued since the coordinator loaded the log. It becomes the serial number of
-    /// the piece's first record.
-    pub(super) fn add_piece(&mut self, shard: &impl Shard, yielded: u64, records: &mut Vec<Record>) {
-        let Some(live_bytes) = shard.checkpoint_bytes() else { return };
+    /// the piece's first record. `live_bytes` is the size of the live state, or `None` if no checkpoint may be written.
+    pub(super) fn add_piece(
+        &mut self,
+        shard: &impl Shard,
+        live_bytes: Option<usize>,
+        yielded: u64,
+        records: &mut Vec<Record>,
+    ) {
+        let Some(live_bytes) = live_bytes else {
+            // Give up an unfinished checkpoint. Its pieces repeat current values, so they do no harm.
+            self.run.take_if(|run| run.deletion.is_none());
+            return;
+        };
         if self.run.is_none() && self.log_bytes > MIN_LOG_BYTES.max(2 * live_bytes as u64) {
             self.run = Some(Run {
                 first: yielded,

@@ -3,6 +3,9 @@
 //!
 //! That offset may be above the high watermark. The coordinator serves no requests until all records below that offset
 //! are committed. Otherwise a response could reflect a record that a later leader lacks (consensus rules, section 9).
+//!
+//! Compaction may replace segments during a load. That does no harm as long as it only drops older values, since every
+//! key keeps its last record. If it removes tombstones or transaction markers, the load begins again (compaction K18).
 
 use std::cmp::min;
 use std::collections::BTreeSet;
@@ -11,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_coordinator::Outcome;
+use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord, Record, RecordError, RecordIter};
 use millrace_replica::{PartitionOp, PartitionView};
 use millrace_storage::ReadError;
@@ -39,6 +43,8 @@ pub(super) struct Load<S> {
     next: Offset,
     /// The log end offset when loading began.
     end: Offset,
+    /// The log's count of tombstone removals when loading began.
+    removals: u64,
     /// Bytes of batches read.
     bytes: u64,
     /// Token of the pending page-cache read or high watermark watch.
@@ -59,6 +65,8 @@ pub(super) enum Progress {
     Yield,
     /// Continue when the awaited event arrives or the retry is due.
     Wait,
+    /// Drop the replayed state, and begin a new load.
+    Restart,
 }
 
 impl<S: Shard> Load<S> {
@@ -67,6 +75,7 @@ impl<S: Shard> Load<S> {
             shard,
             next: view.log.log_start(),
             end: view.log.log_end(),
+            removals: view.removals(),
             bytes: 0,
             awaited: None,
             retry_at: None,
@@ -119,6 +128,9 @@ impl<S: Shard> Load<S> {
             return Progress::Wait;
         }
         self.retry_at = None;
+        if self.may_have_missed_tombstones(view) {
+            return Progress::Restart;
+        }
         if view.hides(self.end) {
             return self.fail_step(now, view, "acknowledged records are corrupt");
         }
@@ -161,6 +173,19 @@ impl<S: Shard> Load<S> {
             }
             Err(error) => self.fail_step(now, view, &error.to_string()),
         }
+    }
+
+    /// Whether tombstones or markers were removed from the log since the load began. The replayed state may then have
+    /// keys that are deleted, or transactions that never end.
+    #[mutation(LoadAcrossRemovals => false)]
+    fn may_have_missed_tombstones(&self, view: &PartitionView) -> bool {
+        view.removals() != self.removals
+    }
+
+    /// Takes over what the log does not store from a load that is given up.
+    pub(super) fn succeed(&mut self, mut previous: Self) {
+        self.forgotten = previous.forgotten;
+        self.shard.inherit(&mut previous.shard);
     }
 
     fn fail_step(&mut self, now: Now, view: &PartitionView, why: &str) -> Progress {

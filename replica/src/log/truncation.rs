@@ -80,14 +80,19 @@ impl LogWriter {
                 self.log.truncate_to_epoch(*to, *epoch)
             }
             Record::Reset { start, below } => {
-                tracing::warn!(%partition, start, end, "the log is behind the leader's log start and is reset");
+                if end > self.log.log_start() || end != *start {
+                    tracing::warn!(%partition, start, end, "the leader has deleted or compacted records that this replica needs; the log is reset and fetched again");
+                }
                 self.log.reset_to(*start, below.map(|EpochStart { epoch, start }| (epoch, start)))
             }
             _ => return Ok(Vec::new()),
         };
         match planned {
             Ok(truncation) => {
-                let records = truncation.records.clone();
+                let mut records = truncation.records.clone();
+                if matches!(record, Record::Reset { .. }) {
+                    records.extend(self.forget_compaction());
+                }
                 self.truncating.begin(truncation);
                 Ok(records)
             }

@@ -41,7 +41,9 @@ impl State {
         // if that voter then lost them with its page cache.
         let members = raft.configuration();
         let follows_sole_voter = !members.is_data_voter(raft.me().key) && members.data_voters().count() == 1;
-        let may_fall = members.id.generation > 0 || follows_sole_voter;
+        // It also falls when a follower empties its log to copy a compacted one.
+        let is_emptied = is_truncating && raft.status().position.offset == raft.status().log_start;
+        let may_fall = members.id.generation > 0 || follows_sole_voter || is_emptied;
         let before = before.high_watermark;
         debug_assert!(before <= high_watermark || may_fall, "the high watermark falls: {before} <= {high_watermark}");
         debug_assert!(flushed <= end, "flushed <= log end: {flushed} <= {end}");

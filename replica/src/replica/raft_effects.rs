@@ -119,9 +119,9 @@ impl Replica {
             }
             Message::RepairResponse(response) => {
                 let response = *response;
-                return self.upkeep.borrowed(now, &envelope, response, records, &self.state);
+                return self.upkeep.borrowed(now, &envelope, response, records, &mut self.state);
             }
-            Message::FetchResponse(response) => !self.fetching.take_records(response, records, &self.state),
+            Message::FetchResponse(response) => !self.fetching.take_records(response, records, &mut self.state, out),
             _ => false,
         };
         if is_lost {
@@ -129,6 +129,21 @@ impl Replica {
         }
         self.deliver(now, Event::Receive(envelope), out);
         self.fetching.received();
+    }
+
+    /// Publishes how far the log is compacted. Also tells Raft that, and whether the log is corrupt.
+    pub(super) fn report_compaction(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+        if self.state.is_elected() && self.state.lifecycle.is_running() {
+            self.state.log.limit_compaction_to_end(out);
+        }
+        let (compacted, is_corrupt) = (self.state.log.compacted(), self.upkeep.is_corrupt());
+        self.state.view.set_compaction(self.state.log.stored().config().compaction.is_some(), compacted.removals);
+        if compacted != self.state.raft.compacted() {
+            self.deliver_session(now, Event::Compacted(compacted), out);
+        }
+        if is_corrupt != self.state.raft.is_corrupt() {
+            self.deliver_session(now, Event::Corrupt(is_corrupt), out);
+        }
     }
 
     /// Writes the log start offset learned from another replica to the WAL.

@@ -43,6 +43,7 @@ impl Replica {
     }
 
     fn take_part(&mut self, now: Now, flush: Option<FlushWork>, out: &mut Vec<ReplicaEffect>) {
+        self.report_compaction(now, out);
         self.deliver(now, Event::Start, out);
         self.state.lifecycle.run();
         self.state.log.started(flush, out);

@@ -179,7 +179,8 @@ impl Upkeep {
     /// Abandons the current repair because its segment was truncated or deleted. Queues a new check for any part of the
     /// corrupt range that is still in the log.
     pub(super) fn repair_is_late(&mut self, log: &Log) {
-        let Some(repair) = self.repairs.pop_front() else { return };
+        let Some(mut repair) = self.repairs.pop_front() else { return };
+        self.abandoned.extend(repair.abandon_rebuild());
         let corrupt = repair.corrupt();
         match left_of(corrupt, log) {
             Some(rest) => {

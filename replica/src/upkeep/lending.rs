@@ -26,11 +26,15 @@ impl Lending {
         self.reading.contains_key(&id)
     }
 
-    /// Sends the repair response once a storage thread has read its records.
+    /// Sends the repair response once a storage thread has read its records. The records are left out if tombstones or
+    /// markers were removed during the read, since the response could not say which of them it lacks.
     pub(super) fn read(&mut self, id: u64, records: Bytes, state: &State, out: &mut Vec<ReplicaEffect>) {
         let Some((to, response)) = self.reading.remove(&id) else { return };
+        let compacted = state.log.compacted();
+        let is_steady = compacted.removals == response.compacted.removals && compacted.removals.is_multiple_of(2);
+        let records = if is_steady && !state.log.is_truncating() { records } else { Bytes::new() };
         if state.lifecycle.is_running() {
-            respond(to, response, records, out);
+            respond(to, RepairResponse { compacted, ..response }, records, out);
         }
     }
 }
@@ -50,23 +54,19 @@ impl Upkeep {
         }
         let RepairRequest { token, from, upto } = request;
         let (to, upto) = (envelope.from.key, upto.min(state.high_watermark()));
-        let is_held = (state.view.log.first_kept()..upto).contains(&from) && !state.log.is_truncating();
+        let response = RepairResponse { token, from, compacted: state.log.compacted() };
+        // Compaction may drop deleted records without recording that, so a compacted log does not lend them.
+        let first =
+            if response.compacted.cleaned > 0 { state.view.log.log_start() } else { state.view.log.first_kept() };
+        let is_held = (first..upto).contains(&from) && !state.log.is_truncating();
         let lending = &mut self.lending;
         if is_held && lending.reading.len() < MAX_LENDING {
             lending.last_id += 1;
-            lending.reading.insert(
-                lending.last_id,
-                (to, RepairResponse { token, from, compacted: millrace_raft::Compacted::default() }),
-            );
+            lending.reading.insert(lending.last_id, (to, response));
             let job = UpkeepJob::lend(lending.last_id, state.view.log.clone(), from, upto);
             out.push(ReplicaEffect::Job(DiskJob::upkeep(job)));
         } else {
-            respond(
-                to,
-                RepairResponse { token, from, compacted: millrace_raft::Compacted::default() },
-                Bytes::new(),
-                out,
-            );
+            respond(to, response, Bytes::new(), out);
         }
     }
 }

@@ -2,16 +2,18 @@
 //!
 //! A replica requests only committed records, and only if it still knows their offsets and epochs. Replicas that hold a
 //! record of the same offset and epoch hold the same bytes. So any replica may be asked, leader or not, and a late
-//! response does no harm.
+//! response does no harm. That does not hold for compacted records: `rebuilding.rs` has the rules for them.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_raft::{Envelope, Message, Raft, RepairRequest, RepairResponse, ReplicaKey};
-use millrace_storage::{CorruptRange, DetectedBy, Log, SegmentRepair, UpkeepJob, UpkeepResult};
+use millrace_storage::{CorruptRange, DetectedBy, Log, Rebuild, RebuildStep, SegmentRepair, UpkeepJob, UpkeepResult};
 use millrace_types::{Instant, Now, Offset};
 
 use super::Upkeep;
+use super::rebuilding::{Lender, Rebuilding, Stage};
 use crate::event::ReplicaEffect;
 use crate::job::DiskJob;
 use crate::lifecycle::Phase;
@@ -42,17 +44,41 @@ pub(super) struct Repair {
     is_reported: bool,
     /// How many replicas in a row have been asked and have failed to supply the records.
     refusals: usize,
+    /// The place of the replica that is asked first, among the other replicas. A rebuild stays with one that has helped.
+    first_asked: usize,
     /// The earliest time for the next repair request.
     again_at: Instant,
     /// When the corruption was found.
     since: Instant,
+    /// Set once it is known that the corrupt records are compacted, here or on the replica that was asked.
+    rebuilding: Option<Rebuilding>,
+    /// The offset that a rebuild must reach, because a borrowed transaction ends there.
+    rebuild_upto: Offset,
+    /// Whether the replica that was asked last has sent records that only it can continue. It is then asked a second
+    /// time after a failure, since turning to another replica would lose the progress.
+    asks_again: bool,
 }
 
 impl Repair {
     pub(super) fn new(segment: SegmentRepair, cause: DetectedBy, since: Instant) -> Self {
         let at = segment.begins();
         let (asked, received, again_at) = (None, None, Instant::ZERO);
-        Self { segment, cause, at, asked, received, is_reported: false, refusals: 0, again_at, since }
+        let (rebuilding, rebuild_upto, asks_again) = (None, 0, false);
+        Self {
+            segment,
+            cause,
+            at,
+            asked,
+            received,
+            is_reported: false,
+            refusals: 0,
+            first_asked: 0,
+            again_at,
+            since,
+            rebuilding,
+            rebuild_upto,
+            asks_again,
+        }
     }
 
     pub(super) fn corrupt(&self) -> &CorruptRange {
@@ -72,7 +98,25 @@ impl Repair {
     }
 
     pub(super) fn due(&self) -> Instant {
-        self.asked.map_or(self.again_at, |(_, until)| until)
+        if self.is_borrowing() { self.asked.map_or(self.again_at, |(_, until)| until) } else { Instant::NEVER }
+    }
+
+    /// Whether the repair needs records from another replica to go on.
+    fn is_borrowing(&self) -> bool {
+        self.rebuilding.as_ref().is_none_or(|rebuilding| matches!(rebuilding.stage, Stage::Borrow))
+    }
+
+    /// The offsets to request. A rebuild sets no end, because a filler of the other replica may reach beyond any end.
+    fn wanted(&self) -> Range<Offset> {
+        match self.rebuilding.as_ref().and_then(|rebuilding| rebuilding.files.as_ref()) {
+            Some(files) => files.next()..Offset::MAX,
+            None => self.at.1..self.corrupt().to,
+        }
+    }
+
+    /// Ends the rebuild, if there is one, and returns its unfinished segments.
+    pub(super) fn abandon_rebuild(&mut self) -> Option<Rebuild> {
+        self.rebuilding.take()?.files.map(|files| *files)
     }
 
     /// Whether part of the corrupt range is still uncommitted after the timeout `PATIENCE`. The timeout starts when the
@@ -90,6 +134,9 @@ impl Repair {
     /// backoff and returns `true`. `others` is the number of those replicas.
     fn refused(&mut self, now: Instant, others: usize) -> bool {
         self.asked = None;
+        if std::mem::take(&mut self.asks_again) {
+            return false;
+        }
         self.refusals += 1;
         let all = self.refusals >= others.max(1);
         if all {
@@ -98,16 +145,51 @@ impl Repair {
         all
     }
 
+    /// Takes the new segments back from a job that has ended with `step`. Returns the failure to handle, if it failed.
+    fn rebuild_advanced(
+        &mut self,
+        files: Box<Rebuild>,
+        step: RebuildStep,
+        abandoned: &mut Vec<Rebuild>,
+    ) -> Option<UpkeepResult> {
+        let rebuilding = self.rebuilding.as_mut()?;
+        if matches!(step, RebuildStep::Continue) && std::mem::take(&mut rebuilding.has_borrowed_alone) {
+            // The replicas that have failed at this corrupt range may still have the next one.
+            self.first_asked += std::mem::take(&mut self.refusals);
+        }
+        (rebuilding.files, rebuilding.stage) = (Some(files), Stage::Borrow);
+        match step {
+            RebuildStep::Borrow => {}
+            RebuildStep::Continue => rebuilding.stage = Stage::Write(None),
+            RebuildStep::Staged => rebuilding.stage = Stage::Staged,
+            RebuildStep::Widen(upto) => {
+                self.rebuild_upto = upto;
+                abandoned.extend(self.abandon_rebuild());
+            }
+            RebuildStep::Refused(reason) => {
+                self.asks_again = false;
+                return Some(UpkeepResult::Refused { reason });
+            }
+            RebuildStep::Failed(error) => return Some(UpkeepResult::Failed { error, fatal: false }),
+        }
+        None
+    }
+
     /// Restarts the repair after a backoff.
     fn begin_again(&mut self, now: Instant, segment: SegmentRepair) {
         let again_at = now.after(PAUSE);
-        *self = Self { again_at, is_reported: self.is_reported, ..Self::new(segment, self.cause, self.since) };
+        *self = Self {
+            again_at,
+            is_reported: self.is_reported,
+            rebuild_upto: self.rebuild_upto,
+            ..Self::new(segment, self.cause, self.since)
+        };
     }
 }
 
 impl Upkeep {
     /// Advances the current repair: writes the records received from another replica, or requests more records.
-    pub(super) fn repair(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
+    pub(super) fn repair(&mut self, now: Now, state: &mut State, out: &mut Vec<ReplicaEffect>) {
         if self.is_busy {
             return;
         }
@@ -116,26 +198,37 @@ impl Upkeep {
         }
         let others = others(&state.raft);
         let Some(repair) = self.repairs.front_mut() else { return };
-        if let Some(records) = repair.received.take() {
+        let job = match &mut repair.rebuilding {
+            Some(rebuilding) => rebuilding.next_job(state, out),
+            None => repair.received.take().map(|records| UpkeepJob::fill(&repair.segment, repair.at, records)),
+        };
+        if let Some(job) = job {
             self.is_busy = true;
-            return out.push(ReplicaEffect::Job(DiskJob::upkeep(UpkeepJob::fill(&repair.segment, repair.at, records))));
+            return out.push(ReplicaEffect::Job(DiskJob::upkeep(job)));
         }
         if repair.asked.is_some_and(|(_, until)| until <= now.instant) && repair.refused(now.instant, others.len()) {
             return self.all_refused(now, state.log.stored());
         }
-        if repair.asked.is_some() || repair.again_at > now.instant {
+        if !repair.is_borrowing() || repair.asked.is_some() || repair.again_at > now.instant {
             return;
         }
-        let upto = repair.corrupt().to;
-        let Some(to) = others.get(repair.refusals).filter(|_| upto <= state.high_watermark()) else {
+        let is_committed = repair.corrupt().to <= state.high_watermark();
+        let Some(to) = others.iter().cycle().nth(repair.first_asked + repair.refusals).filter(|_| is_committed) else {
             repair.again_at = now.instant.after(if others.is_empty() { PAUSE } else { UNTIL_COMMITTED });
             return;
         };
         self.last_request += 1;
         let token = self.last_request;
         repair.asked = Some((token, now.instant.after(PATIENCE)));
-        let message = Message::Repair(RepairRequest { token, from: repair.at.1, upto });
+        let Range { start: from, end: upto } = repair.wanted();
+        let message = Message::Repair(RepairRequest { token, from, upto });
         out.push(ReplicaEffect::Send { to: *to, message, records: Bytes::new(), catch_up: false });
+    }
+
+    /// Whether a repair may be exchanging segments right now.
+    pub(super) fn is_exchanging(&self) -> bool {
+        let rebuilding = self.repairs.front().and_then(|repair| repair.rebuilding.as_ref());
+        rebuilding.is_some_and(|rebuilding| matches!(rebuilding.stage, Stage::Commit))
     }
 
     /// Handles a repair response. `records` is empty if the other replica could not supply the requested range.
@@ -145,16 +238,38 @@ impl Upkeep {
         envelope: &Envelope,
         response: RepairResponse,
         records: Bytes,
-        state: &State,
+        state: &mut State,
     ) {
         let is_mine = envelope.to == state.raft.me().key && state.lifecycle.phase() == Phase::Running;
         let Some(repair) = self.repairs.front_mut().filter(|_| is_mine) else { return };
-        if repair.asked.is_none_or(|(token, _)| token != response.token) || response.from != repair.at.1 {
+        if repair.asked.is_none_or(|(token, _)| token != response.token) || response.from != repair.wanted().start {
             return;
         }
-        if !records.is_empty() {
-            (repair.asked, repair.received) = (None, Some(records));
-        } else if repair.refused(now.instant, others(&state.raft).len()) {
+        let (offset, own) = (response.from, state.log.compacted());
+        let lender = Lender { replica: envelope.from, compacted: response.compacted };
+        let is_compacted = repair.corrupt().from < own.cleaned.max(lender.compacted.cleaned);
+        repair.asked = None;
+        match &mut repair.rebuilding {
+            None if !is_compacted && !records.is_empty() => return repair.received = Some(records),
+            Some(rebuilding) if !records.is_empty() && rebuilding.accepts(offset, lender, own) => {
+                repair.asks_again = rebuilding.needs_one_lender(offset);
+                return rebuilding.borrow(offset, lender, records);
+            }
+            Some(_) if records.is_empty() => {}
+            None if !is_compacted => {}
+            _ if state.log.is_truncating() => {}
+            // A rebuild begins, or begins again because this replica's records do not fit to those borrowed so far.
+            _ => {
+                self.abandoned.extend(repair.abandon_rebuild());
+                // The new plan must also cover the offset at which the previous rebuild was stuck.
+                let offsets = repair.corrupt().from.min(offset)..repair.corrupt().to.max(repair.rebuild_upto);
+                repair.rebuilding = Rebuilding::begin(now, offsets, lender, state);
+                if repair.rebuilding.is_some() {
+                    return;
+                }
+            }
+        }
+        if repair.refused(now.instant, others(&state.raft).len()) {
             self.all_refused(now, state.log.stored());
         }
     }
@@ -163,6 +278,7 @@ impl Upkeep {
     fn all_refused(&mut self, now: Now, log: &Log) {
         let Some(mut repair) = self.repairs.pop_front() else { return };
         let CorruptRange { from, to, .. } = *repair.corrupt();
+        self.abandoned.extend(repair.abandon_rebuild());
         if !std::mem::replace(&mut repair.is_reported, true) {
             tracing::error!(
                 partition = %log.partition(),
@@ -187,14 +303,23 @@ impl Upkeep {
         state: &mut State,
     ) -> Result<(), LogFailed> {
         let others = others(&state.raft).len();
+        if matches!(step, UpkeepResult::Rebuilt(_)) {
+            state.log.count_replacement();
+        }
         let Some(repair) = self.repairs.front_mut() else { return Ok(()) };
         let (partition, log) = (state.partition(), state.log.stored());
         let CorruptRange { from, to, len: bytes, .. } = *repair.corrupt();
         match step {
             UpkeepResult::Checked { .. } | UpkeepResult::Lent { .. } => {}
             UpkeepResult::Filled { next } => (repair.at, repair.refusals) = (next, 0),
+            UpkeepResult::Rebuilding { rebuild, step } => {
+                if let Some(failure) = repair.rebuild_advanced(rebuild, step, &mut self.abandoned) {
+                    return self.repair_step_done(now, failure, state);
+                }
+            }
+            UpkeepResult::Rebuilt(offsets) => self.rebuilt(&offsets, log),
             UpkeepResult::Refused { reason } => {
-                tracing::warn!(%partition, offset = repair.at.1, reason, "the records sent by another replica cannot repair the log");
+                tracing::warn!(%partition, offset = repair.wanted().start, reason, "the records sent by another replica cannot repair the log");
                 if repair.refused(now.instant, others) {
                     self.all_refused(now, log);
                 }
@@ -208,6 +333,7 @@ impl Upkeep {
             UpkeepResult::Failed { error, fatal: true } => return Err(state.log.fail(&error)),
             UpkeepResult::Failed { error, fatal: false } => {
                 tracing::warn!(%partition, %error, "cannot write repaired records; the repair will be retried");
+                self.abandoned.extend(repair.abandon_rebuild());
                 match log.begin_repair(repair.corrupt()) {
                     Some(segment) => repair.begin_again(now.instant, segment),
                     None => self.repair_is_late(log),
@@ -215,6 +341,20 @@ impl Upkeep {
             }
         }
         Ok(())
+    }
+
+    /// Ends all repairs within `offsets`, whose segments were written anew from intact batches.
+    fn rebuilt(&mut self, offsets: &Range<Offset>, log: &Log) {
+        self.repairs.retain(|repair| {
+            let CorruptRange { from, to, len: bytes, .. } = *repair.corrupt();
+            let is_repaired = offsets.contains(&(to - 1));
+            if is_repaired {
+                tracing::info!(partition = %log.partition(), from, to, bytes, rewritten = ?offsets, "corrupt records of a compacted log have been repaired");
+                log.release(from..to);
+                log.upkeep().repaired(repair.cause, bytes);
+            }
+            !is_repaired
+        });
     }
 }
 

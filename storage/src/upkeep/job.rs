@@ -8,7 +8,7 @@ use millrace_protocol::BatchHeader;
 use millrace_types::Offset;
 
 use super::check::{check, intact_prefix};
-use super::{CorruptRange, SegmentRepair, Upkeep};
+use super::{CorruptRange, Rebuild, RebuildStep, SegmentRepair, Upkeep};
 use crate::disk::DiskError;
 use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
@@ -25,6 +25,8 @@ const MAX_WARM_ROUNDS: usize = 2;
 pub(crate) struct Cursor {
     /// Base offset of the segment.
     pub(crate) segment: Offset,
+    /// The revision of the segment. `position` means nothing in another one.
+    pub(crate) revision: u64,
     /// Position of the batch.
     pub(crate) position: u64,
     /// The batch's base offset.
@@ -39,6 +41,8 @@ pub struct UpkeepJob(Task);
 enum Task {
     Check { segment: Arc<Segment>, at: Option<(u64, Offset)>, range: Range<Offset>, epochs: EpochCache, upkeep: Upkeep },
     Fill { repair: SegmentRepair, at: (u64, Offset), records: Bytes },
+    Rebuild { rebuild: Box<Rebuild>, borrowed: Option<Bytes> },
+    Commit(Box<Rebuild>),
     Lend { id: u64, view: LogView, from: Offset, upto: Offset },
 }
 
@@ -70,6 +74,15 @@ pub enum UpkeepResult {
         /// The offset of the batch that follows `records`, if that batch is corrupt.
         corrupt_at: Option<Offset>,
     },
+    /// A job has worked on the repair of a compacted log.
+    Rebuilding {
+        /// The new segments, which the job hands back.
+        rebuild: Box<Rebuild>,
+        /// How the repair goes on.
+        step: RebuildStep,
+    },
+    /// The segments that hold these offsets were replaced by intact ones.
+    Rebuilt(Range<Offset>),
     /// The segment is repaired.
     Repaired,
     /// The repair was abandoned, because the segment was truncated or deleted while it ran.
@@ -122,6 +135,18 @@ impl UpkeepJob {
         Self(Task::Fill { repair: repair.clone(), at, records })
     }
 
+    /// Creates a job that adds the `borrowed` records to `rebuild`, or else some of the log's own records.
+    #[must_use]
+    pub const fn rebuild(rebuild: Box<Rebuild>, borrowed: Option<Bytes>) -> Self {
+        Self(Task::Rebuild { rebuild, borrowed })
+    }
+
+    /// Creates a job that puts the complete segments of `rebuild` in the place of the old ones.
+    #[must_use]
+    pub const fn commit(rebuild: Box<Rebuild>) -> Self {
+        Self(Task::Commit(rebuild))
+    }
+
     /// Creates a job that reads complete batches between the offsets `from` and `upto`, so that another replica can
     /// repair its copy. `id` is returned in the result, to identify the request.
     #[must_use]
@@ -134,8 +159,18 @@ impl UpkeepJob {
     pub fn run(self) -> UpkeepResult {
         match self.0 {
             Task::Fill { repair, at, records } => repair.fill(at, &records),
+            Task::Rebuild { mut rebuild, borrowed } => {
+                let step = rebuild.advance(borrowed.as_ref());
+                UpkeepResult::Rebuilding { rebuild, step }
+            }
+            Task::Commit(rebuild) => match (rebuild.offsets(), rebuild.commit()) {
+                (offsets, Ok(true)) => UpkeepResult::Rebuilt(offsets),
+                (_, Ok(false)) => UpkeepResult::Late,
+                // The exchange poisons the log itself if a failure leaves the files in doubt.
+                (_, Err(error)) => UpkeepResult::Failed { error, fatal: false },
+            },
             Task::Lend { id, view, from, upto } => {
-                let (records, corrupt_at) = lend(&view, from, upto);
+                let (records, corrupt_at) = read_intact(&view, from, upto);
                 UpkeepResult::Lent { id, records, corrupt_at }
             }
             Task::Check { segment, at, range, epochs, upkeep } => check_range(&segment, at, range, &epochs, &upkeep),
@@ -143,15 +178,18 @@ impl UpkeepJob {
     }
 }
 
-fn lend(view: &LogView, from: Offset, upto: Offset) -> (Bytes, Option<Offset>) {
+/// Reads about 1 MiB of batches with valid checksums. Also returns the offset of the next batch if that is corrupt.
+pub(super) fn read_intact(view: &LogView, from: Offset, upto: Offset) -> (Bytes, Option<Offset>) {
     for _ in 0..=MAX_WARM_ROUNDS {
         match view.read_kept((from, upto), LEND, true) {
             Ok(Slice { cold: Some(job), .. }) => job.run(),
             // The first batch may begin below `from`, if the requesting replica's log start offset lies inside that
-            // batch. If the first batch has no records, send nothing. Such a batch is a placeholder that an earlier
-            // repair wrote in place of deleted records.
+            // batch. Below this log's own start offset, a batch without records is not sent. It may be a placeholder
+            // that an earlier repair wrote in place of deleted records.
             Ok(slice)
-                if slice.first <= from && BatchHeader::parse(&slice.bytes).is_ok_and(|first| first.records > 0) =>
+                if slice.first <= from
+                    && BatchHeader::parse(&slice.bytes)
+                        .is_ok_and(|first| first.records > 0 || from >= view.log_start()) =>
             {
                 let (len, next) = intact_prefix(&slice.bytes, slice.first);
                 let corrupt_at = (len < slice.bytes.len()).then_some(next);
@@ -179,7 +217,7 @@ fn check_range(
         let at = at.unwrap_or_else(|| segment.floor_of(range.start));
         check(segment, at, range.end, epochs)
     });
-    let end = Cursor { segment: segment.base(), position: u64::MAX, due: range.end };
+    let end = Cursor { segment: segment.base(), revision: segment.revision(), position: u64::MAX, due: range.end };
     match checked {
         Ok(checked) => {
             upkeep.scrubbed(checked.bytes);

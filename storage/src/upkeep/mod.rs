@@ -8,13 +8,15 @@
 mod check;
 mod handle;
 mod job;
+mod rebuild;
 mod repair;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use check::STEP;
+pub(crate) use check::{STEP, verify};
 pub use check::{CorruptRange, intact_prefix};
 pub use handle::{DetectedBy, ScrubTurn, Upkeep, UpkeepSnapshot};
 pub(crate) use job::Cursor;
 pub use job::{ScrubPosition, UpkeepJob, UpkeepResult};
+pub use rebuild::{Rebuild, RebuildStep};
 pub use repair::SegmentRepair;

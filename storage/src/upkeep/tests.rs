@@ -18,6 +18,7 @@ use crate::recovery::Known;
 use crate::view::ReadError;
 
 mod deleted;
+mod rebuilt;
 mod truncated;
 
 const DIR: &str = "topics/t-0";

@@ -1,0 +1,134 @@
+//! Decides which records the repair of a compacted log borrows, and from which replica (compaction K14).
+//!
+//! A tombstone and the values that it deletes must come from the same log, and so must a transaction's marker and its
+//! records. That is certain above the offsets below which the two replicas have removed tombstones or markers, so a
+//! corrupt range up there is borrowed alone. Otherwise the whole log below the higher of these offsets is borrowed from
+//! one replica, and replaces the old segments in one step.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use millrace_mutation::mutation;
+use millrace_raft::{Compacted, ReplicaInstance};
+use millrace_storage::{Rebuild, UpkeepJob};
+use millrace_types::{Now, Offset};
+
+use crate::event::ReplicaEffect;
+use crate::state::State;
+
+/// A replica that has answered a repair request, and how far its log was compacted then.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Lender {
+    pub(super) replica: ReplicaInstance,
+    pub(super) compacted: Compacted,
+}
+
+/// The next thing that a rebuild does.
+#[derive(Debug)]
+pub(super) enum Stage {
+    /// A job writes these borrowed records, or else the log's own.
+    Write(Option<Bytes>),
+    /// Another replica is asked for records.
+    Borrow,
+    /// The log's new compaction state is written to the write-ahead log.
+    Staged,
+    /// A job exchanges the segments, once the compaction state is durable.
+    Commit,
+}
+
+/// The repair of a compacted log.
+#[derive(Debug)]
+pub(super) struct Rebuilding {
+    /// The new segments; `None` while a job has them.
+    pub(super) files: Option<Box<Rebuild>>,
+    pub(super) stage: Stage,
+    /// Whether the records of the latest job were borrowed, and another replica could have sent them as well.
+    pub(super) has_borrowed_alone: bool,
+    /// The lender of all records below `whole_below`.
+    lender: Lender,
+    /// The end of the part of the log that is borrowed as a whole, or 0 if only corrupt ranges are borrowed.
+    whole_below: Offset,
+    /// The first borrowed offset, and the highest compaction offsets of all lenders.
+    borrowed: Option<(Offset, Compacted)>,
+}
+
+impl Rebuilding {
+    /// Plans the repair of the offsets `corrupt` from `lender`. Returns `None` if this log is not committed or not
+    /// flushed far enough yet.
+    pub(super) fn begin(now: Now, corrupt: Range<Offset>, lender: Lender, state: &mut State) -> Option<Self> {
+        let (own, start) = (state.log.compacted(), state.log.stored().log_start());
+        let from = corrupt.start.max(start);
+        let whole_below =
+            if fits_alone(from, own, lender.compacted) { 0 } else { own.removed.max(lender.compacted.removed) };
+        let offsets = (if whole_below > 0 { start } else { from })..corrupt.end.max(whole_below);
+        // A log that has not caught up with its source may still lack the markers of transactions that it borrows.
+        if offsets.end.max(own.cleaned) > state.high_watermark() {
+            return None;
+        }
+        // A pass of compaction that ended after the repair would count the borrowed records as compacted.
+        if state.log.is_compacting() {
+            return None;
+        }
+        let files = Some(Box::new(state.log.begin_rebuild(offsets, whole_below, now)?));
+        Some(Self { files, stage: Stage::Write(None), has_borrowed_alone: false, lender, whole_below, borrowed: None })
+    }
+
+    /// Whether the records from `offset` on must all come from the same replica.
+    pub(super) const fn needs_one_lender(&self, offset: Offset) -> bool {
+        offset < self.whole_below
+    }
+
+    /// Whether the records that `lender` has from `offset` on fit to the other records of the new segments. `own` is
+    /// how far this log is compacted.
+    pub(super) fn accepts(&self, offset: Offset, lender: Lender, own: Compacted) -> bool {
+        if self.needs_one_lender(offset) {
+            is_unchanged(self.lender, lender)
+        } else {
+            fits_alone(offset, own, lender.compacted)
+        }
+    }
+
+    /// Keeps the `records` that `lender` has sent for `offset`, until a job writes them.
+    pub(super) fn borrow(&mut self, offset: Offset, lender: Lender, records: Bytes) {
+        let (_, highest) = self.borrowed.get_or_insert((offset, lender.compacted));
+        highest.cleaned = highest.cleaned.max(lender.compacted.cleaned);
+        highest.removed = highest.removed.max(lender.compacted.removed);
+        self.has_borrowed_alone = !self.needs_one_lender(offset);
+        self.stage = Stage::Write(Some(records));
+    }
+
+    /// Returns the next job, unless the rebuild waits for another replica or for the write-ahead log.
+    pub(super) fn next_job(&mut self, state: &mut State, out: &mut Vec<ReplicaEffect>) -> Option<UpkeepJob> {
+        match &mut self.stage {
+            Stage::Write(records) => Some(UpkeepJob::rebuild(self.files.take()?, records.take())),
+            Stage::Borrow => None,
+            Stage::Staged => {
+                self.stage = Stage::Commit;
+                match self.borrowed {
+                    Some((offset, source)) => state.log.inherit_for_repair(offset, source, out),
+                    None => return self.next_job(state, out),
+                }
+                None
+            }
+            Stage::Commit if state.log.is_writing_before_append() => None,
+            Stage::Commit => Some(UpkeepJob::commit(self.files.take()?)),
+        }
+    }
+}
+
+/// Whether a range that begins at `offset` may be borrowed without the records before it: neither log has removed a
+/// tombstone or marker at or above that offset.
+///
+/// If this log had, the range could bring back a value whose tombstone is gone here. If the lender had, the range could
+/// take a tombstone away from a value that this log still holds.
+#[mutation(BorrowAnyRange => true)]
+fn fits_alone(offset: Offset, own: Compacted, lender: Compacted) -> bool {
+    offset >= own.removed.max(lender.removed)
+}
+
+/// Whether both responses come from the same process, and it has removed no tombstone or marker in between.
+#[mutation(BorrowFromAnyLender => true)]
+fn is_unchanged(first: Lender, later: Lender) -> bool {
+    let removals = |lender: Lender| (lender.compacted.removed, lender.compacted.removals);
+    first.replica == later.replica && removals(first) == removals(later)
+}
