@@ -124,10 +124,10 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
-    /// The cluster has accepted a newer process on a copy of the data directory.
+    /// The cluster has accepted another process on a copy of the data directory.
     #[error(
-        "data directory {}: a newer broker process runs on a copy of it, and the cluster has accepted that one. Only one \
-         of the two may run; start the other on an empty directory", path.display()
+        "data directory {}: the cluster has accepted another broker process on a copy of it. Only one of the two may \
+         run; start the other on an empty directory", path.display()
     )]
     Superseded {
         /// The directory.

@@ -142,28 +142,36 @@ fn a_copy_of_a_directory_does_not_displace_its_original() {
     create(joined.broker(2), "undisturbed", 2);
 }
 
-#[test]
-fn a_copy_of_the_only_acceptor_serves_no_client() {
-    let mut joined = Joined::start(2, &[]);
-    joined.add_place();
+/// Starts two brokers, of which the first is the only acceptor, and copies its data directory to the third place.
+fn with_copy_of_the_acceptor(ids: [&str; 2]) -> Joined {
+    let mut joined = Joined::places(3, &[]);
+    joined.run(1, &[], &["--broker-id", ids[0]]);
+    joined.run(2, &[1], &["--broker-id", ids[1]]);
     joined.take(1).kill();
     copy(&joined.directory(1), &joined.directory(3));
     joined.run(1, &[], &[]);
     joined.await_sessions();
-    let copy = joined.begin(3, &[], &[]);
-    copy.logged("not serving clients");
-    create(joined.broker(1), "served", 1);
-    copy.stop();
+    joined
+}
 
-    // After two more starts of the original, the copy is also older than the process that the other broker knows.
-    joined.take(1).kill();
-    joined.run(1, &[], &[]);
-    joined.await_sessions();
-    joined.take(1).kill();
-    joined.run(1, &[], &[]);
-    joined.await_sessions();
-    refused(joined.command(3, &[], &[]), "a newer broker process runs on a copy of it");
-    create(joined.broker(2), "undisturbed", 2);
+#[test]
+fn a_copy_of_the_only_acceptor_serves_no_client() {
+    // The broker with the lower id dials. So the copy is refused in a hello with the first ids, and in a knock with the
+    // second ones.
+    for ids in [["1", "2"], ["5", "2"]] {
+        let joined = with_copy_of_the_acceptor(ids);
+        joined.begin(3, &[], &[]).logged("not serving clients");
+        create(joined.broker(1), "served", 1);
+    }
+}
+
+#[test]
+fn a_copy_of_the_only_acceptor_stops_when_the_other_broker_returns() {
+    let mut joined = with_copy_of_the_acceptor(["1", "2"]);
+    joined.broker(2).pause();
+    joined.run(3, &[], &[]);
+    joined.broker(2).resume();
+    assert_eq!(joined.take(3).end().code(), Some(1));
 }
 
 #[test]

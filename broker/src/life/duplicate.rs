@@ -3,10 +3,14 @@
 //! A copy of any other directory serves nothing, since it cannot register without the brokers that refuse it. The only
 //! acceptor needs no other broker to register, so its copy would acknowledge writes that the cluster never has.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_metadata::Image;
+use millrace_raft::ReplicaKey;
+
 use super::reminder::Reminder;
-use crate::server_state::ServerState;
+use crate::server_state::{Expulsion, ServerState};
 
 /// How long the only acceptor waits at startup for another broker to accept or refuse it. The others may be down.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -14,19 +18,23 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// How often that wait checks the sessions.
 const INTERVAL: Duration = Duration::from_millis(5);
 
-/// Delays the start of the only acceptor until another broker has a session with it. Without a session it starts after
-/// [`PATIENCE`], unless it was refused as a duplicate.
-pub(super) async fn until_accepted(shared: &ServerState) {
-    let (directory, start) = (&shared.node.directory, shared.clock.instant());
+/// How often a broker checks the sessions if it has begun to serve without one.
+const SERVING_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Whether the broker `me` is the only acceptor of a cluster with other brokers, according to its stored metadata.
+pub(super) fn needs_acceptance(stored: &Image, me: ReplicaKey) -> bool {
+    stored.brokers().len() > 1 && matches!(stored.acceptors(), [only] if only.directory == me.directory)
+}
+
+/// Delays the start until another broker has a session with this one. Without a session the start continues after
+/// [`PATIENCE`], unless this broker was refused as a duplicate. A refusal that comes later stops the broker.
+pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
+    let start = shared.clock.instant();
     let mut reminder = Reminder::new(start);
-    while shared.is_only_acceptor() {
-        let mut others = directory.contacts().brokers();
-        others.remove(&shared.node.settings.broker_id);
-        if others.is_empty() || others.iter().any(|other| directory.is_reachable(*other)) {
-            return;
-        }
+    while !is_accepted(shared) {
         let now = shared.clock.instant();
         if !shared.was_refused_as_duplicate() && now >= start.after(PATIENCE) {
+            actix_rt::spawn(stop_if_refused(Arc::clone(shared)));
             return;
         }
         if reminder.is_due(now) {
@@ -37,4 +45,18 @@ pub(super) async fn until_accepted(shared: &ServerState) {
         }
         tokio::time::sleep(INTERVAL).await;
     }
+}
+
+async fn stop_if_refused(shared: Arc<ServerState>) {
+    while !is_accepted(&shared) {
+        if shared.was_refused_as_duplicate() {
+            return shared.expel(Expulsion::Superseded);
+        }
+        tokio::time::sleep(SERVING_INTERVAL).await;
+    }
+}
+
+/// Whether this process has ever had a session with another broker.
+fn is_accepted(shared: &ServerState) -> bool {
+    shared.peer_report().sessions.iter().any(|(_, status)| status.sessions > 0)
 }

@@ -132,6 +132,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let found = orphans::find(&*disk, store.image(), &wal, me)?;
     orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
     let store = store.with_left_behind(found.left_behind());
+    let needs_acceptance = duplicate::needs_acceptance(store.image(), me);
     let node = front(&config, wal.starts().current.incarnation, store.image(), contacts);
     filter.serve(&node.loggers);
 
@@ -173,7 +174,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
         }
     };
     tokio::select! {
-        () = led(&shared, data_dir.identity().joined.is_some()) => {}
+        () = led(&shared, data_dir.identity().joined.is_some(), needs_acceptance) => {}
         () = shared.until_expelled() => {}
     }
     let may_serve = shared.expulsion().is_none();
@@ -200,12 +201,15 @@ fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: 
 /// Waits, for a limited time, until the partitions of this broker have leaders.
 ///
 /// If the broker entered its cluster through seeds (`has_joined`), it first waits, without a time limit, until it has
-/// registered and the cluster is open to clients.
-async fn led(shared: &ServerState, has_joined: bool) {
+/// registered and the cluster is open to clients. With `needs_acceptance` it also waits for a session with another
+/// broker, in case its data directory is a copy.
+async fn led(shared: &Arc<ServerState>, has_joined: bool, needs_acceptance: bool) {
     if has_joined {
         majority::until_open(shared).await;
     }
-    duplicate::until_accepted(shared).await;
+    if needs_acceptance {
+        duplicate::until_accepted(shared).await;
+    }
     let patience = if shared.has_other_brokers() { CLUSTER_LEADERS } else { LEADERS };
     if tokio::time::timeout(patience, shared.starting.wait()).await.is_err() {
         let missing = shared.starting.missing();
