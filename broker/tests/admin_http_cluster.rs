@@ -240,6 +240,7 @@ fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker()
     // yet.
     cluster.kill(3);
     run(cluster.broker(1), "cluster decommission 4 44", 4, &["broker 44 is not registered, so no broker"]);
+    run(cluster.broker(1), "cluster decommission 3 4", 5, &["2 broker(s) would remain for the 3 replicas of t"]);
     run(cluster.broker(1), "cluster decommission 1 2 3 4 --reduce-replicas", 5, &["no broker would hold data"]);
     let mut first = Background::start(cluster.broker(1), "cluster decommission 4 --rate 50MB/s");
     first.says("operation 2 (decommission broker 4) has begun");

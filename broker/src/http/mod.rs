@@ -28,7 +28,7 @@ mod routes;
 pub(crate) mod status;
 #[cfg(test)]
 mod tests;
-mod topics;
+pub(crate) mod topics;
 pub(crate) mod waiting;
 
 use std::net::{SocketAddr, TcpListener};

@@ -23,10 +23,10 @@ use super::error::{ApiError, ErrorBody};
 const TIMEOUT_MS: i32 = 30_000;
 
 /// A topic in a list.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct TopicSummary {
     /// The topic's name.
-    name: String,
+    pub(crate) name: String,
     /// Its topic id.
     id: Uuid,
     /// Whether the cluster stores its own state in it.
@@ -34,7 +34,7 @@ pub(crate) struct TopicSummary {
     /// Number of partitions.
     partitions: usize,
     /// Number of replicas of each partition.
-    replication_factor: usize,
+    pub(crate) replication_factor: usize,
 }
 
 /// A topic that was only validated.

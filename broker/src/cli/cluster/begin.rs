@@ -10,6 +10,7 @@ use crate::cli::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, print, run_to_en
 use crate::cli::{CliResult, complain};
 use crate::http::operation::{NewOperation, Operation, OperationState};
 use crate::http::status::ClusterStatus;
+use crate::http::topics::TopicSummary;
 use crate::signals::Signals;
 
 /// Begins an operation for each request. If the cluster refuses one, the remaining requests are not sent, but the
@@ -24,7 +25,7 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
     wanted.sort_by_key(|one| (one.broker == Some(status.broker_id), one.broker));
     wanted.dedup();
     if wanted.len() > 1 {
-        check_list(&status, &wanted)?;
+        check_list(&status, &flags.ask::<Vec<_>>("GET", "topics", None)?, &wanted)?;
     }
     let (mut operations, mut refusal) = (Vec::new(), None);
     for one in wanted {
@@ -59,8 +60,8 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
 }
 
 /// Checks the whole list of brokers before any is decommissioned, since a removal cannot be undone. Fails if a broker
-/// is unknown, or if no broker would be left to hold data.
-fn check_list(status: &ClusterStatus, wanted: &[NewOperation]) -> Result<(), CliError> {
+/// is unknown, or if too few brokers would be left for the replicas.
+fn check_list(status: &ClusterStatus, topics: &[TopicSummary], wanted: &[NewOperation]) -> Result<(), CliError> {
     let is_known = |id: &i32| {
         status.brokers.iter().any(|broker| broker.id == *id)
             || status.ended_operations.iter().any(|ended| ended.broker == Some(*id))
@@ -69,9 +70,20 @@ fn check_list(status: &ClusterStatus, wanted: &[NewOperation]) -> Result<(), Cli
         let text = format!("broker {unknown} is not registered, so no broker was decommissioned");
         return Err(CliError::with_code(EXIT_MISSING, text));
     }
-    let mut data = status.brokers.iter().filter(|one| one.role.as_deref() == Some("data") && one.state != "leaving");
-    if data.all(|broker| wanted.iter().any(|one| one.broker == Some(broker.id))) {
+    let data = status.brokers.iter().filter(|one| one.role.as_deref() == Some("data") && one.state != "leaving");
+    let left = data.filter(|broker| wanted.iter().all(|one| one.broker != Some(broker.id))).count();
+    if left == 0 {
         return Err(CliError::with_code(EXIT_REFUSED, "no broker would hold data, so no broker was decommissioned"));
+    }
+    let may_reduce = wanted.iter().all(|one| one.reduce_replicas);
+    if let Some(TopicSummary { name, replication_factor, .. }) =
+        topics.iter().find(|topic| topic.replication_factor > left && !may_reduce)
+    {
+        let text = format!(
+            "{left} broker(s) would remain for the {replication_factor} replicas of {name}, so no broker was \
+             decommissioned. Add a broker first, or pass --reduce-replicas."
+        );
+        return Err(CliError::with_code(EXIT_REFUSED, text));
     }
     Ok(())
 }
