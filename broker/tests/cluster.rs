@@ -10,7 +10,8 @@ mod common;
 use std::sync::Arc;
 
 use common::cluster::{Cluster, SharedTopic};
-use common::numbers::{Draw, PARTITIONS, Progress, TOPIC, check, consume, finish, produce, setting};
+use common::numbers::{Draw, PARTITIONS, Progress, TOPIC, check, consume, finish, produce, runtime, setting};
+use common::transactions::Writer;
 use common::{Client, text, until};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
@@ -91,6 +92,40 @@ fn records_survive_the_clean_stop_of_a_leader() {
         let more = usize::try_from(200 + draw.below(2_000)).expect("small");
         *acknowledged = progress.await_acknowledged(*acknowledged + more);
         cluster.restart(leader);
+    });
+}
+
+/// Kills each broker in turn, and so every coordinator and every leader. At each kill, one producer has a transaction
+/// open and the other has just committed one. The producers use different versions of the transaction protocol.
+#[test]
+fn transactions_stay_atomic_while_brokers_are_killed() {
+    let mut cluster = three_with(&["offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3"]);
+    cluster.create(1, &SharedTopic { name: "doomed", partitions: 1, configs: &[] }, 3);
+    let bootstrap = cluster.bootstrap();
+    runtime().block_on(async {
+        let (mut first, mut second) =
+            tokio::join!(Writer::connect(&bootstrap, "old", true), Writer::connect(&bootstrap, "new", false));
+        // The next transaction can begin only if the coordinator finds out that the deleted topic needs no marker.
+        first.write().await;
+        first.write_also("doomed").await;
+        let (status, body) = cluster.broker(1).http("DELETE", "/api/v1/topics/doomed", "");
+        assert!(status < 300, "{body}");
+        first.commit().await;
+        for (_, killed) in (0..setting("MILLRACE_KILL_ROUNDS", 3)).zip((1..=3).cycle()) {
+            tokio::join!(first.write(), second.write());
+            second.abort().await;
+            second.write().await;
+            second.commit().await;
+            cluster.kill(killed);
+            first.commit().await;
+            tokio::join!(first.write(), second.write());
+            cluster.restart(killed);
+            tokio::join!(first.abort(), second.commit());
+            (first, second) = (second, first);
+        }
+        tokio::join!(first.write(), second.write());
+        tokio::join!(first.commit(), second.commit());
+        tokio::join!(first.check(&bootstrap), second.check(&bootstrap));
     });
 }
 

@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod joined;
 pub mod numbers;
 pub mod proxy;
+pub mod transactions;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -74,7 +74,8 @@ impl Progress {
     }
 }
 
-fn runtime() -> tokio::runtime::Runtime {
+/// Returns a runtime for clients on the calling thread.
+pub fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
 }
 
