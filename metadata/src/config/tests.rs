@@ -40,7 +40,10 @@ fn a_start_configuration_reports_all_errors() {
 fn the_rate_of_compaction_takes_the_values_of_a_kafka_configuration() {
     const KEY: &str = "log.cleaner.io.max.bytes.per.second";
     let rate = |value| BrokerConfig::new([(KEY, value)]).map(|config| config.rate(KEY)).ok();
-    assert_eq!(["1.5e6", "1.7976931348623157E308", "0", "NaN"].map(rate), [Some(1_500_000), Some(u64::MAX), None, None]);
+    assert_eq!(
+        ["1.5e6", "1.7976931348623157E308", "0", "NaN"].map(rate),
+        [Some(1_500_000), Some(u64::MAX), None, None]
+    );
 }
 
 #[test]

@@ -1,12 +1,14 @@
 //! `DeleteRecords` (key 21): advances the log start offset of partitions.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{ApiKey, DeleteRecordsRequest, DeleteRecordsResponse};
 use millrace_metadata::Image;
 use millrace_replica::{PartitionAnswer, PartitionOp};
-use millrace_types::{ErrorCode, Instant, TopicPartition};
+use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use super::{Api, Context, Resume, Step, Waiting, lookup};
 use crate::call::Answer;
@@ -51,7 +53,7 @@ fn begin(
     }
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index)?;
     lookup::led(&view, -1)?;
-    if !topic.settings.delete {
+    if !topic.settings.delete && !gives_up_corruption(&view.log.quarantined(), wanted.offset) {
         return Err(ErrorCode::PolicyViolation);
     }
     if wanted.offset < -1 {
@@ -59,6 +61,12 @@ fn begin(
     }
     let partition = TopicPartition::new(topic.id, wanted.partition_index);
     Ok(cx.call_partition(partition, PartitionOp::DeleteRecords { before: wanted.offset, deadline }))
+}
+
+/// Whether a deletion of the records below `before` ends within one of the `corrupt` ranges. This is the only
+/// way to give up records that no replica can repair, so every cleanup policy allows it.
+fn gives_up_corruption(corrupt: &[Range<Offset>], before: Offset) -> bool {
+    corrupt.iter().any(|range| (range.start + 1..=range.end).contains(&before))
 }
 
 fn result(partition: i32, error: ErrorCode) -> DeleteRecordsPartitionResult {
@@ -119,5 +127,14 @@ impl Waiting for Deleting {
             return Ok(Resume::Wait);
         }
         Ok(Resume::Reply(wire::encode_body(&self.response, cx.version)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_a_deletion_that_ends_in_corrupt_records_gives_them_up() {
+        let allowed = |before| super::gives_up_corruption(&[10..20, 40..50], before);
+        assert_eq!([-1, 10, 11, 20, 21, 50, 51].map(allowed), [false, false, true, true, false, true, false]);
     }
 }

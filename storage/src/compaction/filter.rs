@@ -87,11 +87,12 @@ impl Filter {
         if remains == Remains::Batches || self.is_last_of_producer(header) {
             return Verdict::Keep;
         }
-        if remains == Remains::Nothing && self.purges(header, offset, plan) {
+        let is_needed = plan.ends_log(offset);
+        if remains == Remains::Nothing && !is_needed && self.purges(header, offset, plan) {
             self.removed += 1;
             return Verdict::Drop;
         }
-        let horizon = self.postpone(header, offset, plan);
+        let horizon = self.postpone(header, offset, is_needed, plan);
         let plain = header.plain_records(&batch.bytes, plan.max_decompressed);
         match plain.as_ref().ok().and_then(|plain| batch.parse(plain)) {
             Some(records) => self.rewrite(header, &records, horizon),
@@ -116,11 +117,15 @@ impl Filter {
             self.remove_superseded(header, &mut records);
         }
         let is_tombstone = |record: &RawRecord<'_>| record.value.is_none();
-        records.retain(|record| !is_tombstone(record) || !self.purges(header, header.offset_of(record), plan));
+        let is_needed = |record: &RawRecord<'_>| needed.is_some_and(|last| last.offset_delta == record.offset_delta);
+        records.retain(|record| {
+            !is_tombstone(record) || is_needed(record) || !self.purges(header, header.offset_of(record), plan)
+        });
         let tombstone = records.iter().find(|record| is_tombstone(record));
-        let horizon = tombstone.and_then(|record| self.postpone(header, header.offset_of(record), plan));
-        if let Some(needed) = needed.filter(|needed| records.last() != Some(needed)) {
-            records.push(needed);
+        let horizon =
+            tombstone.and_then(|first| self.postpone(header, header.offset_of(first), is_needed(first), plan));
+        if !records.last().is_some_and(is_needed) {
+            records.extend(needed);
         }
         if records.is_empty() { self.without_records(header) } else { self.rewrite(header, &records, horizon) }
     }
@@ -144,7 +149,7 @@ impl Filter {
 
     /// Whether the tombstone or marker at `offset` goes now. If so, it is counted as removed.
     fn purges(&mut self, header: &BatchHeader, offset: Offset, plan: &Plan) -> bool {
-        let goes = !self.has_skipped && !plan.ends_log(header.last_offset()) && self.is_due(header, offset, plan);
+        let goes = !self.has_skipped && self.is_due(header, offset, plan);
         if goes {
             self.purged = offset + 1;
         }
@@ -161,13 +166,14 @@ impl Filter {
     }
 
     /// Leaves the tombstone or marker at `offset` to a later pass. Returns the delete horizon that its batch must have.
-    fn postpone(&mut self, header: &BatchHeader, offset: Offset, plan: &Plan) -> Option<Timestamp> {
+    /// `is_last` tells whether it is the last record of the log.
+    fn postpone(&mut self, header: &BatchHeader, offset: Offset, is_last: bool, plan: &Plan) -> Option<Timestamp> {
         if self.has_skipped || header.last_offset() >= self.mapped.end {
             return header.delete_horizon();
         }
         let new = || self.now.saturating_add(plan.config.delete_retention_ms);
         let horizon = header.delete_horizon().unwrap_or_else(new);
-        self.backlog.add(horizon, offset, plan.ends_log(header.last_offset()), plan);
+        self.backlog.add(horizon, offset, is_last, plan);
         Some(horizon)
     }
 

@@ -28,7 +28,7 @@ pub(crate) struct Backlog {
     free: Option<Timestamp>,
     /// The earliest delete horizon and the lowest offset of those that also wait for the removal limit to pass them.
     limited: Option<(Timestamp, Offset)>,
-    /// The delete horizon and the end of the log's last batch, which stays until another one follows.
+    /// The delete horizon and the end offset of the log's last record, which stays until another one follows.
     last: Option<(Timestamp, Offset)>,
     /// Whether the key map was full before the last dirty record.
     pub(crate) has_more: bool,
@@ -40,7 +40,7 @@ impl Backlog {
         Self { horizon: state.horizon, free: state.horizon, ..Self::default() }
     }
 
-    /// Adds the tombstone or marker at `offset`. `is_last` tells whether it is in the last batch of the log.
+    /// Adds the tombstone or marker at `offset`. `is_last` tells whether it is the last record of the log.
     pub(super) fn add(&mut self, horizon: Timestamp, offset: Offset, is_last: bool, plan: &Plan) {
         let earliest = |known: Option<Timestamp>| Some(known.map_or(horizon, |known| known.min(horizon)));
         self.horizon = earliest(self.horizon);

@@ -28,17 +28,25 @@ impl LogView {
     ) -> Result<Slice, ReadError> {
         let mut slice = self.read(from, upto, max_bytes, at_least_one)?;
         for _ in 0..MAX_SKIPS {
-            if let Some(first) = Walk::new(&slice.bytes).find(|walked| walked.header.records > 0) {
-                if first.position > 0 {
-                    (slice.bytes, slice.first) = (slice.bytes.slice(first.position..), first.header.base_offset);
-                }
+            let Some((len, next)) = leading_empty(&slice.bytes) else { break };
+            if len < slice.bytes.len() {
+                (slice.bytes, slice.first) = (slice.bytes.slice(len..), next);
                 break;
             }
-            if slice.bytes.is_empty() || slice.next >= upto.min(self.log_end()) {
+            if slice.next >= upto.min(self.log_end()) {
                 break;
             }
             slice = self.read(slice.next, upto, max_bytes, at_least_one)?;
         }
         Ok(slice)
     }
+}
+
+/// Returns the size and the end offset of the batches without records at the start of `batches`, if there are any. A
+/// batch with a wrong checksum does not count, because its record count may be the corrupt part.
+fn leading_empty(batches: &[u8]) -> Option<(usize, Offset)> {
+    let empty = Walk::new(batches).take_while(|walked| {
+        walked.header.records == 0 && walked.header.is_checksum_valid(&batches[walked.position..walked.end()])
+    });
+    empty.last().map(|last| (last.end(), last.header.last_offset() + 1))
 }

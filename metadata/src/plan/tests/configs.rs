@@ -246,7 +246,7 @@ fn unsupported_settings_are_refused_with_the_reason() {
     cluster.run(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() });
     let (_, text) =
         step(&mut cluster, on_topic(CONSUMER_OFFSETS), &[("delete.retention.ms", Set, Some("5"))]).unwrap_err();
-    assert!(text.contains("the broker decides"), "{text}");
+    assert!(text.contains("millrace cluster finalize"), "{text}");
 }
 
 #[test]

@@ -68,14 +68,13 @@ fn consumers_and_searches_by_time_skip_batches_without_records() {
 #[test]
 fn the_last_record_of_the_log_stays_until_another_one_follows() {
     let mut rig = Rig::new(1);
-    rig.segment("a=1|a");
+    rig.segment("a=1|c a");
     rig.pass();
     rig.wall += DELAY;
-    assert!(!rig.is_due());
     rig.pass();
-    assert_eq!(rig.shape(), "-|a");
+    assert_eq!((rig.shape().as_str(), rig.is_due()), ("-|a", false));
     rig.append(By::Anonymous, "b=1");
-    rig.log.view().set_high_watermark(3);
+    rig.log.view().set_high_watermark(4);
     assert!(rig.is_due());
     rig.pass();
     assert_eq!(rig.shape(), "-|b=1");
@@ -175,6 +174,14 @@ fn a_pass_stops_at_corruption_and_gives_it_no_new_checksum() {
     rig.disk.flip_bit(&Path::new(DIR).join(format!("{:020}.log", 0)), position as u64, 1).unwrap();
     assert_eq!(rig.pass().unwrap().corrupt_at, Some(1));
     assert!(matches!(rig.log.scrub().unwrap().run(), UpkeepResult::Checked { corrupt: Some(_), .. }));
+}
+
+#[test]
+fn a_consumer_does_not_skip_a_batch_whose_record_count_is_corrupt() {
+    let mut rig = Rig::new(1);
+    rig.segment("a=1|b=1");
+    rig.disk.flip_bit(&Path::new(DIR).join(format!("{:020}.log", 0)), HEADER_LEN as u64 - 1, 0).unwrap();
+    assert_eq!(rig.log.view().read_records(0, 2, 1000, true).unwrap().first, 0);
 }
 
 #[test]

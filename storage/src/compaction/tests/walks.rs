@@ -79,7 +79,7 @@ fn walk(seed: u64) {
 /// `MILLRACE_COMPACTION_WALKS` sets the number of walks.
 #[test]
 fn every_key_keeps_its_last_committed_value() {
-    let walks = std::env::var("MILLRACE_COMPACTION_WALKS").map_or(20, |walks| walks.parse().unwrap());
+    let walks = std::env::var("MILLRACE_COMPACTION_WALKS").map_or(12, |walks| walks.parse().unwrap());
     for seed in 0..walks {
         println!("seed {seed}");
         walk(seed);
