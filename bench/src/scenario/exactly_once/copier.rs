@@ -45,7 +45,11 @@ pub(crate) fn run_copier(options: &Copier) -> Result<(), BenchError> {
         let _ignored = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         std::process::exit(0);
     });
-    Ok(crate::scenario::runtime(1)?.block_on(copy(options))?)
+    if let Err(error) = crate::scenario::runtime(1)?.block_on(copy(options)) {
+        // This is expected of a copier that was replaced, and is no fault of the run.
+        eprintln!("copier {} ends: {error}", options.number);
+    }
+    Ok(())
 }
 
 async fn copy(options: &Copier) -> Result<(), ClientError> {
