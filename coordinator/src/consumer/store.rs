@@ -114,7 +114,7 @@ impl ConsumerGroup {
 
     fn apply_current(&mut self, id: Arc<str>, current: Option<CurrentValue>) {
         for partition in self.current.get(&id).into_iter().flat_map(CurrentValue::owned) {
-            // In a compacted log, a partition's next owner can appear before the record in which this member gave it up.
+            // A compacted log can name a partition's next owner before it shows that this member gave it up.
             if self.owners.get(partition) == Some(&id) {
                 self.owners.remove(partition);
             }

@@ -162,6 +162,7 @@ pub(crate) fn check_consumer_timing(
         return Ok(());
     }
     Err(ConfigError::Conflict(format!(
-        "group.consumer.heartbeat.interval.ms ({heartbeat}) must be less than group.consumer.session.timeout.ms ({session})"
+        "group.consumer.heartbeat.interval.ms ({heartbeat}) must be less than \
+         group.consumer.session.timeout.ms ({session})"
     )))
 }

@@ -51,7 +51,7 @@ fn describe(group: DescribedConsumerGroup, version: i16) -> DescribedGroup {
             .with_subscribed_topic_regex(member.pattern.as_deref().map(string))
             .with_assignment(assignment(member.assignment))
             .with_target_assignment(assignment(member.target))
-            // The member type is 0 for the classic protocol, 1 for the consumer protocol, and -1 for unknown (KIP-1099).
+            // The type is 0 for the classic protocol, 1 for the consumer protocol, and -1 for unknown (KIP-1099).
             .with_member_type(if version >= 1 { i8::from(!member.is_classic) } else { -1 })
     };
     DescribedGroup::default()

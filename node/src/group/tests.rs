@@ -2,6 +2,7 @@
 
 mod checkpoint;
 mod compacted;
+mod consumer;
 mod deleted_topics;
 mod loading;
 mod members;

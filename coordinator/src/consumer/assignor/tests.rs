@@ -37,8 +37,9 @@ proptest! {
         masks in prop::collection::vec(0..16_u8, 1..8),
     ) {
         let targets = solve(Assignor::Uniform, &counts, &masks, &solve(Assignor::Uniform, &counts, &before, &[]));
-        for (giver, (taker, mask)) in targets.iter().flat_map(|giver| targets.iter().zip(&masks).map(move |to| (giver, to))) {
-            prop_assert!(giver.len() <= taker.len() + 1 || !giver.iter().any(|at| subscribes(*mask, at)));
+        for (taker, mask) in targets.iter().zip(&masks) {
+            let mut richer = targets.iter().filter(|giver| giver.len() > taker.len() + 1).flatten();
+            prop_assert!(!richer.any(|partition| subscribes(*mask, partition)));
         }
         prop_assert_eq!(solve(Assignor::Uniform, &counts, &masks, &targets), targets);
     }

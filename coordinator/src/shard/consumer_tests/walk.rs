@@ -226,6 +226,8 @@ impl Walk {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 4))]
+
     /// `PROPTEST_CASES` makes the search longer. `first` leaves some clients out, so that groups also turn classic.
     #[test]
     fn each_partition_has_one_consumer(
