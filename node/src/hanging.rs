@@ -55,8 +55,8 @@ pub(crate) struct HangingTransactions {
     /// `transaction.max.timeout.ms`.
     max_timeout: Duration,
     next_search: Instant,
-    /// When each open transaction was first seen, by partition, producer id and first offset. Followers keep these times
-    /// too, so that a change of leader does not restart the wait.
+    /// When each open transaction was first seen, by partition, producer id and first offset. Followers keep these
+    /// times too, so that a change of leader does not restart the wait.
     first_seen: BTreeMap<(TopicPartition, ProducerId, Offset), Instant>,
     /// The transactions of the latest search that were open for too long, and are not examined yet.
     overdue: VecDeque<(TopicPartition, OpenTransaction)>,

@@ -23,7 +23,7 @@ const MAX_TRANSACTIONAL_ID: usize = i16::MAX as usize;
 pub struct Calls {
     me: BrokerId,
     directory: Arc<Directory>,
-    /// The unanswered calls by token. Tokens ascend and all calls have the same timeout, so the first one expires first.
+    /// The unanswered calls by token. Tokens ascend and all calls have one timeout, so the first call expires first.
     pending: BTreeMap<u64, Pending>,
     next_token: u64,
     /// The time of the pending `Timer` effect.
