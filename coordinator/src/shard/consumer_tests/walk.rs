@@ -167,7 +167,7 @@ impl Walk {
 
     fn change_topic(&mut self, name: &str, number: u8) {
         let count = self.stage.topics.topic(name).map_or(0, |(_, count)| count);
-        self.stage.set_topic(name, if name != "a" && number % 3 == 0 { 0 } else { count + 1 });
+        self.stage.set_topic(name, if name != "a" && number.is_multiple_of(3) { 0 } else { count + 1 });
     }
 
     /// Lets time pass. A client that the coordinator has removed by a timeout counts as dead, and consumes nothing.
