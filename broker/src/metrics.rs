@@ -3,19 +3,17 @@
 //! Each handle is looked up once, here, so the request path only has to update it. Values kept elsewhere, such as queue
 //! lengths and sizes, are sampled when the HTTP interface renders `/metrics`.
 
+mod latencies;
 mod transactions;
-
-use std::collections::VecDeque;
 
 use kafka_protocol::messages::ApiKey;
 use metrics::{Counter, Gauge, Histogram, Unit};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use millrace_cluster::sessions::Refusal;
-use millrace_node::wire::Frame;
-use millrace_types::Instant;
 
 use crate::error::StartError;
 
+pub(crate) use latencies::Latencies;
 use transactions::TransactionMeters;
 
 /// The kind of a metric.
@@ -164,6 +162,8 @@ metrics! {
         "Ranges of corrupt records that wait for their repair.";
     LOG_LINES_LOST = "millrace_log_lines_lost_total", Counter, Count, "",
         "Lines of the broker's own log that were not written, because standard error was blocked or closed.";
+    LOG_RESETS = "millrace_log_resets_total", Counter, Count, "",
+        "Times that a follower has dropped its records to fetch the log again, because the leader had deleted records or removed tombstones that it lacked.";
     LOG_SCRUBBED_BYTES = "millrace_log_scrubbed_bytes_total", Counter, Bytes, "",
         "Bytes of records that the scrub has checked.";
     LOGS_DAMAGED = "millrace_logs_damaged_total", Counter, Count, "",
@@ -473,40 +473,6 @@ pub(crate) fn figure(count: usize) -> f64 {
     count as f64
 }
 
-/// The maximum number of request arrival times stored per connection. The entry of a request that gets no response
-/// (acks=0) is removed when a later request is answered.
-const TIMED_REQUESTS: usize = 128;
-
-/// The arrival times of one connection's requests.
-#[derive(Debug, Default)]
-pub(crate) struct Latencies {
-    /// Correlation id, API key and arrival time of each unanswered request, oldest first.
-    pending: VecDeque<(i32, i16, Instant)>,
-}
-
-impl Latencies {
-    /// Records the arrival time of a request.
-    pub(crate) fn begin(&mut self, frame: &[u8], now: Instant) {
-        let Some([key_high, key_low, _, _, id @ ..]) = frame.first_chunk::<8>() else { return };
-        if self.pending.len() == TIMED_REQUESTS {
-            self.pending.pop_front();
-        }
-        self.pending.push_back((i32::from_be_bytes(*id), i16::from_be_bytes([*key_high, *key_low]), now));
-    }
-
-    /// Records the latency of the request that the response `frame` answers. The two are matched by the correlation id,
-    /// which follows the frame's 4-byte length.
-    pub(crate) fn end(&mut self, frame: &Frame, now: Instant, meters: &Meters) {
-        let head = frame.chunks().first().and_then(|chunk| chunk.get(4..8));
-        let Some(id) = head.and_then(|id| id.try_into().ok()).map(i32::from_be_bytes) else { return };
-        while let Some((request, key, begun)) = self.pending.pop_front() {
-            if request == id {
-                return meters.served(key, now.since(begun).as_secs_f64());
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -519,17 +485,5 @@ mod tests {
             assert_eq!(metric.kind == Kind::Counter, metric.name.ends_with("_total"), "{}", metric.name);
             assert!(metric.doc.ends_with('.'), "{} has no full sentence", metric.name);
         }
-    }
-
-    #[test]
-    fn requests_without_a_response_use_bounded_memory() {
-        let mut latencies = Latencies::default();
-        for id in 0..1_000i32 {
-            latencies.begin(&[&[0, 0, 0, 9][..], &id.to_be_bytes()].concat(), Instant::ZERO);
-        }
-        assert_eq!(latencies.pending.len(), TIMED_REQUESTS);
-        let head = [&[0, 0, 0, 4][..], &998i32.to_be_bytes()].concat();
-        latencies.end(&Frame::from(bytes::Bytes::from(head)), Instant::ZERO, &Meters::new());
-        assert_eq!(latencies.pending.len(), 1, "the entries of earlier requests are removed");
     }
 }
