@@ -70,6 +70,7 @@ pub(crate) struct Replication {
     unclean: Counter,
     shrinks: Counter,
     expansions: Counter,
+    resets: Counter,
     lines: Mutex<[Lines; KINDS.len()]>,
 }
 
@@ -82,6 +83,7 @@ impl Replication {
             unclean: metrics::counter!(names::UNCLEAN_RECOVERY),
             shrinks: metrics::counter!(names::IN_SYNC_SHRINKS),
             expansions: metrics::counter!(names::IN_SYNC_EXPANSIONS),
+            resets: metrics::counter!(names::LOG_RESETS),
             lines: Mutex::default(),
         }
     }
@@ -116,6 +118,7 @@ impl Replication {
         self.unclean.increment(after.unclean_recoveries - before.unclean_recoveries);
         self.shrinks.increment(after.in_sync_shrinks - before.in_sync_shrinks);
         self.expansions.increment(after.in_sync_expansions - before.in_sync_expansions);
+        self.resets.increment(after.log_resets - before.log_resets);
         let epoch = state.epoch;
         let in_sync: Vec<i32> = state.in_sync.iter().map(|replica| replica.broker.0).collect();
         if after.unclean_recoveries > before.unclean_recoveries

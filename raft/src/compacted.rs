@@ -4,14 +4,14 @@ use millrace_types::Offset;
 
 /// How far a log is compacted. The default describes a log that was never compacted.
 ///
-/// Invariant: `removed <= cleaned <= committed offset`, unless a recovery has given up committed records.
+/// Invariant: `purged <= compared <= committed offset`, unless a recovery has given up committed records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Compacted {
     /// The log may lack a record because a later record below this offset has the same key.
-    pub cleaned: Offset,
+    pub compared: Offset,
     /// The log may lack tombstones and transaction markers below this offset.
-    pub removed: Offset,
+    pub purged: Offset,
     /// Counts the removals of tombstones and markers since the process started. It also rises when a removal leaves
-    /// `removed` unchanged. Two reads below `removed` fit together only if this count was the same for both.
+    /// `purged` unchanged. Two reads below `purged` fit together only if this count was the same for both.
     pub removals: u64,
 }

@@ -76,6 +76,8 @@ pub struct Counters {
     pub in_sync_expansions: u64,
     /// The number of times that this replica has stopped being the leader.
     pub leaderships_ended: u64,
+    /// How often this replica has dropped all its records in order to fetch the log again.
+    pub log_resets: u64,
     /// Why this replica started its latest election.
     pub began: Option<Begin>,
     /// Why this replica last stopped being the leader.
@@ -105,6 +107,10 @@ impl Counters {
     pub(crate) const fn leadership_ended(&mut self, why: End) {
         self.leaderships_ended += 1;
         self.ended = Some(why);
+    }
+
+    pub(crate) fn log_reset(&mut self, had_records: bool) {
+        self.log_resets += u64::from(had_records);
     }
 
     /// Counts shrinks and expansions of the in-sync set. An empty set means that this replica does not lead, so a

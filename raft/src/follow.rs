@@ -118,7 +118,7 @@ impl State {
     fn is_for_earlier_copy(&self, response: &FetchResponse) -> bool {
         let since = self.copying.since(self.epoch(), self.log.end());
         let is_other =
-            since.is_some_and(|since| response.compacted.removed == 0 || response.compacted.removals != since);
+            since.is_some_and(|since| response.compacted.purged == 0 || response.compacted.removals != since);
         is_other && matches!(&response.body, FetchBody::Records { spans, .. } if !spans.is_empty())
     }
 
@@ -142,7 +142,7 @@ impl State {
     /// This happens only after a recovery that has given up committed records.
     #[mutation(TruncateCompacted => false)]
     fn is_compacted_beyond(&self, offset: Offset) -> bool {
-        offset < self.copying.own().cleaned
+        offset < self.copying.own().compared
     }
 
     /// Whether this replica runs as a witness (a voter without records) although the configuration no longer lists it
@@ -188,6 +188,7 @@ impl State {
 
     /// Begins to empty the log, so that the replica fetches it again from `start` (rule R6).
     fn reset_log(&mut self, start: Offset, below: Option<EpochStart>, out: &mut Vec<Effect>) {
+        self.counters.log_reset(!self.is_witness() && self.log.end() > self.log.start());
         self.log.reset(start, below);
         self.writes.write(vec![Record::Reset { start, below }], out);
         self.writes.then(Continuation::Truncate);

@@ -50,7 +50,7 @@
 //!     `acks=all` when [`Raft::admission`] says that too few replicas are in sync.
 //! 11. *Compact.* Compact only committed records, and remove tombstones and markers only below
 //!     [`Raft::removal_limit`]. Deliver [`Event::Compacted`] before the first fetch and after each change. Send no
-//!     records below [`Compacted::removed`] if the count of removals has changed since the response was built. A
+//!     records below [`Compacted::purged`] if the count of removals has changed since the response was built. A
 //!     follower stores the offsets of [`FetchResponse::compacted`] durably before it appends the records.
 //!
 //! A host may lose or delay any message, deliver it twice, and crash at any point: safety does not depend on time.

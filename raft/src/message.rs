@@ -170,8 +170,8 @@ pub struct FetchRequest {
     /// Set while the follower copies a log from which tombstones or markers are removed. It is the leader's
     /// [`Compacted::removals`] at the time when that leader reset the follower's log.
     pub copying: Option<u64>,
-    /// The follower's [`Compacted::cleaned`] if that is above its log end offset, and otherwise 0.
-    pub cleaned: Offset,
+    /// The follower's [`Compacted::compared`] if that is above its log end offset, and otherwise 0.
+    pub compared: Offset,
 }
 
 /// Reports the follower's durable position.

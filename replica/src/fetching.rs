@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use millrace_protocol::BatchHeader;
-use millrace_raft::{Event, FetchBody, FetchResponse, Span};
+use millrace_raft::{Envelope, Event, FetchBody, FetchResponse, Message, Span};
 use millrace_types::{Instant, Now, Offset};
 
 use crate::event::ReplicaEffect;
@@ -18,13 +18,15 @@ pub(crate) struct Fetching {
     records: Option<Bytes>,
     /// Whether to fetch again as soon as the WAL writes are durable that the records wait for.
     refetch_after_write: bool,
+    /// A response with compacted records that waits for these writes, and its records.
+    held: Option<(Box<Envelope>, Bytes)>,
     /// When the follower retries its fetch after a failed append.
     refetch_at: Instant,
 }
 
 impl Default for Fetching {
     fn default() -> Self {
-        Self { records: None, refetch_after_write: false, refetch_at: Instant::NEVER }
+        Self { records: None, refetch_after_write: false, held: None, refetch_at: Instant::NEVER }
     }
 }
 
@@ -65,6 +67,21 @@ impl Fetching {
         *spans = spans_of(&records, first_new.unwrap_or(Offset::MAX), &state.log);
         self.records = Some(records);
         true
+    }
+
+    /// Keeps a response that [`Fetching::take_records`] has refused, if it has compacted records and only waits for WAL
+    /// writes.
+    ///
+    /// Every copy of a compacted log has such writes. Fetching the records again would stall the copy, because the
+    /// leader's broker takes an early second response to the same fetch for a duplicate.
+    pub(crate) fn hold(&mut self, envelope: Envelope, records: Bytes) {
+        let is_compacted = matches!(&envelope.message, Message::FetchResponse(one) if one.compacted.compared > 0);
+        self.held = (is_compacted && self.refetch_after_write).then(|| (Box::new(envelope), records));
+    }
+
+    /// Returns the response that was kept until the WAL writes are durable.
+    pub(crate) const fn take_held(&mut self) -> Option<(Box<Envelope>, Bytes)> {
+        self.held.take()
     }
 
     /// Called after Raft has processed the fetch response.

@@ -271,10 +271,13 @@ impl Replica {
         }
     }
 
-    /// Fetches again if the follower has dropped a response to wait for WAL writes, and these are now durable.
+    /// Goes on fetching if the follower has put a response aside to wait for WAL writes, and these are now durable.
     fn refetch_if_written(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.fetching.write_done(&self.state.log) {
-            self.deliver_running(now, Event::Refetch, out);
+            match self.fetching.take_held() {
+                Some((envelope, records)) => self.receive(now, *envelope, records, out),
+                None => self.deliver_running(now, Event::Refetch, out),
+            }
         }
     }
 

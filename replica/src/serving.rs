@@ -158,7 +158,7 @@ impl Serving {
 #[mutation(ServeAfterRemoval => false)]
 fn is_outdated(response: &FetchResponse, now: Compacted) -> bool {
     let built = response.compacted;
-    response.position.offset < now.removed && (built.removed, built.removals) != (now.removed, now.removals)
+    response.position.offset < now.purged && (built.purged, built.removals) != (now.purged, now.removals)
 }
 
 /// If `records` begin with a filler that starts below `from`, returns a filler for its remaining offsets, and its end.

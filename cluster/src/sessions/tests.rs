@@ -266,7 +266,7 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
         high_watermark: 7,
         log_start: 0,
         copying: None,
-        cleaned: 0,
+        compared: 0,
     };
     let ask = |pair: &mut Pair, to: ReplicaKey| {
         let (message, records) = (Message::Fetch(request), Bytes::new());

@@ -135,7 +135,7 @@ fn recovery_target(response: &FetchResponse) -> Option<Offset> {
 /// reported the id, the leader would assume that the conversion is already done.
 pub(crate) fn fetch_request(state: &State) -> FetchRequest {
     let is_known = !state.is_being_replaced();
-    let (end, cleaned) = (state.log.end(), state.copying.own().cleaned);
+    let (end, compared) = (state.log.end(), state.copying.own().compared);
     FetchRequest {
         configuration: if is_known { state.configuration().id } else { ConfigurationId::default() },
         epoch: state.epoch(),
@@ -146,6 +146,6 @@ pub(crate) fn fetch_request(state: &State) -> FetchRequest {
         high_watermark: state.log.high_watermark(),
         log_start: state.log.start(),
         copying: state.copying.since(state.epoch(), end),
-        cleaned: if cleaned > end { cleaned } else { 0 },
+        compared: if compared > end { compared } else { 0 },
     }
 }

@@ -44,7 +44,7 @@ impl Copying {
     /// no copy is under way: the log `end` has passed everything that the leader had removed, or `epoch` is a later one.
     pub(crate) fn since(&self, epoch: LeaderEpoch, end: Offset) -> Option<u64> {
         let (_, source) =
-            self.source.filter(|(began_in, source)| is_same_leader(*began_in, epoch) && end < source.removed)?;
+            self.source.filter(|(began_in, source)| is_same_leader(*began_in, epoch) && end < source.purged)?;
         Some(source.removals)
     }
 }

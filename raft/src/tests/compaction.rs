@@ -9,7 +9,7 @@ use crate::{
 };
 
 const NOW: Instant = Instant::from_micros(1_000_000);
-const REMOVED: Compacted = Compacted { cleaned: 80, removed: 50, removals: 1 };
+const PURGED: Compacted = Compacted { compared: 80, purged: 50, removals: 1 };
 
 fn instance(id: i32) -> ReplicaInstance {
     ReplicaInstance { key: ReplicaKey { broker: BrokerId(id), directory: DirectoryId::from_u128(1) }, incarnation: 1 }
@@ -65,7 +65,7 @@ impl Pair {
     }
 
     fn behind() -> Self {
-        Self::new(REMOVED, (0, 20), Compacted::default())
+        Self::new(PURGED, (0, 20), Compacted::default())
     }
 
     fn announce(&mut self) {
@@ -107,21 +107,22 @@ impl Pair {
 
 fn a_follower_behind_removed_tombstones_copies_the_log_once() {
     assert_eq!(Pair::behind().ends(8), [0, 10, 20, 30, 40, 50, 60, 70]);
-    assert_eq!(Pair::new(REMOVED, (0, 50), Compacted::default()).ends(1), [60], "it has every removed tombstone");
-    assert_eq!(Pair::new(REMOVED, (5, 20), Compacted::default()).ends(2), [5, 15], "deleted records stay deleted");
+    assert_eq!(Pair::new(PURGED, (0, 50), Compacted::default()).ends(1), [60], "it has every removed tombstone");
+    assert_eq!(Pair::new(PURGED, (5, 20), Compacted::default()).ends(2), [5, 15], "deleted records stay deleted");
 }
 
 fn a_further_removal_restarts_the_copy() {
     let mut pair = Pair::behind();
     assert_eq!(pair.ends(3), [0, 10, 20]);
-    step(&mut pair.leader, Event::Compacted(Compacted { removals: 2, ..REMOVED }));
+    step(&mut pair.leader, Event::Compacted(Compacted { removals: 2, ..PURGED }));
     assert_eq!(pair.ends(2), [0, 10]);
+    assert_eq!(pair.follower.counters().log_resets, 2);
 }
 
 fn another_leader_restarts_the_copy() {
     let mut pair = Pair::behind();
     assert_eq!(pair.ends(3), [0, 10, 20]);
-    pair.leader = Pair::replica(1, 2, (0, 100), REMOVED);
+    pair.leader = Pair::replica(1, 2, (0, 100), PURGED);
     pair.announce();
     assert_eq!(pair.ends(2), [0, 10]);
 }
@@ -130,7 +131,7 @@ fn a_response_for_an_earlier_copy_is_dropped() {
     let mut pair = Pair::behind();
     assert_eq!(pair.ends(2), [0, 10]);
     let delayed = pair.fetch().expect("records");
-    step(&mut pair.leader, Event::Compacted(Compacted { removals: 2, ..REMOVED }));
+    step(&mut pair.leader, Event::Compacted(Compacted { removals: 2, ..PURGED }));
     assert_eq!(pair.ends(2), [0, 10]);
     pair.deliver(Message::FetchResponse(delayed));
     assert_eq!(pair.follower.status().position.offset, 10);
@@ -153,16 +154,16 @@ fn a_corrupt_leader_resets_no_follower() {
     assert_eq!(pair.ends(1), [0]);
 }
 
-fn a_truncation_below_the_cleaned_offset_empties_the_log() {
-    let cleaned = |cleaned| Compacted { cleaned, ..Compacted::default() };
-    assert_eq!(Pair::new(Compacted::default(), (0, 130), cleaned(100)).ends(1), [100]);
-    assert_eq!(Pair::new(Compacted::default(), (0, 130), cleaned(101)).ends(2), [0, 10]);
+fn a_truncation_below_the_compared_offset_empties_the_log() {
+    let compared = |compared| Compacted { compared, ..Compacted::default() };
+    assert_eq!(Pair::new(Compacted::default(), (0, 130), compared(100)).ends(1), [100]);
+    assert_eq!(Pair::new(Compacted::default(), (0, 130), compared(101)).ends(2), [0, 10]);
 }
 
 fn a_partial_copy_of_a_log_that_is_lost_is_dropped() {
-    let cleaned = |cleaned| Compacted { cleaned, ..Compacted::default() };
-    assert_eq!(Pair::new(Compacted::default(), (0, 30), cleaned(100)).ends(1), [40]);
-    assert_eq!(Pair::new(Compacted::default(), (0, 30), cleaned(101)).ends(2), [0, 10]);
+    let compared = |compared| Compacted { compared, ..Compacted::default() };
+    assert_eq!(Pair::new(Compacted::default(), (0, 30), compared(100)).ends(1), [40]);
+    assert_eq!(Pair::new(Compacted::default(), (0, 30), compared(101)).ends(2), [0, 10]);
 }
 
 #[test]
@@ -174,7 +175,7 @@ fn each_rule_for_compacted_logs_has_a_story() {
         (Mutation::TakeEarlierCopy, a_response_for_an_earlier_copy_is_dropped),
         (Mutation::RemoveAheadOfMembers, tombstones_stay_for_reachable_members),
         (Mutation::ResetWhileCorrupt, a_corrupt_leader_resets_no_follower),
-        (Mutation::TruncateCompacted, a_truncation_below_the_cleaned_offset_empties_the_log),
+        (Mutation::TruncateCompacted, a_truncation_below_the_compared_offset_empties_the_log),
         (Mutation::KeepCompactedLog, a_partial_copy_of_a_log_that_is_lost_is_dropped),
     ];
     stories.iter().for_each(|(_, story)| story());

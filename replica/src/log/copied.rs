@@ -20,7 +20,7 @@ impl LogWriter {
     pub(crate) fn compacted(&self) -> Compacted {
         let CompactionState { cleaned, compared, purged, .. } = self.log.compaction_state();
         let removals = if purged > 0 { self.log.removals() } else { 0 };
-        Compacted { cleaned: cleaned.max(compared).max(purged), removed: purged, removals }
+        Compacted { compared: cleaned.max(compared).max(purged), purged, removals }
     }
 
     /// Notes that records from `offset` on are about to be copied from a log that is compacted as far as `source`.
@@ -86,8 +86,8 @@ impl LogWriter {
 fn inherited(own: CompactionState, offset: Offset, source: Compacted) -> CompactionState {
     let raised = |own: Offset, source: Offset| if offset < source { own.max(source) } else { own };
     CompactionState {
-        compared: raised(own.compared, source.cleaned),
-        purged: raised(own.purged, source.removed),
+        compared: raised(own.compared, source.compared),
+        purged: raised(own.purged, source.purged),
         ..own
     }
 }

@@ -121,11 +121,13 @@ impl Replica {
                 let response = *response;
                 return self.upkeep.borrowed(now, &envelope, response, records, &mut self.state);
             }
-            Message::FetchResponse(response) => !self.fetching.take_records(response, records, &mut self.state, out),
+            Message::FetchResponse(response) => {
+                !self.fetching.take_records(response, records.clone(), &mut self.state, out)
+            }
             _ => false,
         };
         if is_lost {
-            return;
+            return self.fetching.hold(envelope, records);
         }
         self.deliver(now, Event::Receive(envelope), out);
         self.fetching.received();

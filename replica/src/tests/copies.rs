@@ -120,7 +120,7 @@ impl Copies {
         self.set_compaction(at, true);
         self.cluster.run(RETENTION / 2);
         self.set_compaction(at, false);
-        assert!(self.cluster.replica(at).consensus().compacted().cleaned > 0, "{at} has compacted");
+        assert!(self.cluster.replica(at).consensus().compacted().compared > 0, "{at} has compacted");
     }
 
     /// Lets the replica `at` compact until it has removed tombstones or markers too.
@@ -128,7 +128,7 @@ impl Copies {
         self.set_compaction(at, true);
         self.cluster.run(2 * RETENTION);
         self.set_compaction(at, false);
-        assert!(self.cluster.replica(at).consensus().compacted().removed > 0, "{at} has removed tombstones");
+        assert!(self.cluster.replica(at).consensus().compacted().purged > 0, "{at} has removed tombstones");
     }
 
     /// Makes the replica `to` the leader.

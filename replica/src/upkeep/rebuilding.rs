@@ -59,10 +59,10 @@ impl Rebuilding {
         let (own, start) = (state.log.compacted(), state.log.stored().log_start());
         let from = corrupt.start.max(start);
         let whole_below =
-            if fits_alone(from, own, lender.compacted) { 0 } else { own.removed.max(lender.compacted.removed) };
+            if fits_alone(from, own, lender.compacted) { 0 } else { own.purged.max(lender.compacted.purged) };
         let offsets = (if whole_below > 0 { start } else { from })..corrupt.end.max(whole_below);
         // A log that has not caught up with its source may still lack the markers of transactions that it borrows.
-        if offsets.end.max(own.cleaned) > state.high_watermark() {
+        if offsets.end.max(own.compared) > state.high_watermark() {
             return None;
         }
         // A pass of compaction that ended after the repair would count the borrowed records as compacted.
@@ -91,8 +91,8 @@ impl Rebuilding {
     /// Keeps the `records` that `lender` has sent for `offset`, until a job writes them.
     pub(super) fn borrow(&mut self, offset: Offset, lender: Lender, records: Bytes) {
         let (_, highest) = self.borrowed.get_or_insert((offset, lender.compacted));
-        highest.cleaned = highest.cleaned.max(lender.compacted.cleaned);
-        highest.removed = highest.removed.max(lender.compacted.removed);
+        highest.compared = highest.compared.max(lender.compacted.compared);
+        highest.purged = highest.purged.max(lender.compacted.purged);
         self.has_borrowed_alone = !self.needs_one_lender(offset);
         self.stage = Stage::Write(Some(records));
     }
@@ -123,12 +123,12 @@ impl Rebuilding {
 /// take a tombstone away from a value that this log still holds.
 #[mutation(BorrowAnyRange => true)]
 fn fits_alone(offset: Offset, own: Compacted, lender: Compacted) -> bool {
-    offset >= own.removed.max(lender.removed)
+    offset >= own.purged.max(lender.purged)
 }
 
 /// Whether both responses come from the same process, and it has removed no tombstone or marker in between.
 #[mutation(BorrowFromAnyLender => true)]
 fn is_unchanged(first: Lender, later: Lender) -> bool {
-    let removals = |lender: Lender| (lender.compacted.removed, lender.compacted.removals);
+    let removals = |lender: Lender| (lender.compacted.purged, lender.compacted.removals);
     first.replica == later.replica && removals(first) == removals(later)
 }

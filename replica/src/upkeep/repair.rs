@@ -247,7 +247,7 @@ impl Upkeep {
         }
         let (offset, own) = (response.from, state.log.compacted());
         let lender = Lender { replica: envelope.from, compacted: response.compacted };
-        let is_compacted = repair.corrupt().from < own.cleaned.max(lender.compacted.cleaned);
+        let is_compacted = repair.corrupt().from < own.compared.max(lender.compacted.compared);
         repair.asked = None;
         match &mut repair.rebuilding {
             None if !is_compacted && !records.is_empty() => return repair.received = Some(records),

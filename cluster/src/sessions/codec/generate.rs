@@ -118,12 +118,12 @@ fn fetch(dice: &mut Dice) -> FetchRequest {
         high_watermark: offset(dice),
         log_start: offset(dice),
         copying: some(dice, number),
-        cleaned: offset(dice),
+        compared: offset(dice),
     }
 }
 
 fn compacted(dice: &mut Dice) -> Compacted {
-    some(dice, |dice| Compacted { cleaned: offset(dice), removed: offset(dice), removals: number(dice) })
+    some(dice, |dice| Compacted { compared: offset(dice), purged: offset(dice), removals: number(dice) })
         .unwrap_or_default()
 }
 

@@ -149,15 +149,15 @@ fn read_epoch_start(fields: &mut Fields) -> Result<EpochStart, PeerWireError> {
 }
 
 fn put_compacted(out: &mut BytesMut, compacted: Compacted) {
-    out.put_i64(compacted.cleaned);
-    out.put_i64(compacted.removed);
+    out.put_i64(compacted.compared);
+    out.put_i64(compacted.purged);
     out.put_u64(compacted.removals);
 }
 
 fn read_compacted(fields: &mut Fields) -> Result<Compacted, PeerWireError> {
     Ok(Compacted {
-        cleaned: fields.offset("cleaned offset")?,
-        removed: fields.offset("removed offset")?,
+        compared: fields.offset("compared offset")?,
+        purged: fields.offset("purged offset")?,
         removals: fields.u64("removals")?,
     })
 }

@@ -197,9 +197,9 @@ fn samples() -> Vec<(&'static str, Message)> {
         high_watermark: 37,
         log_start: 7,
         copying: None,
-        cleaned: 0,
+        compared: 0,
     };
-    let compacted = Compacted { cleaned: 60, removed: 50, removals: 2 };
+    let compacted = Compacted { compared: 60, purged: 50, removals: 2 };
     let Message::FetchResponse(reset) = response(FetchBody::Reset { start: 7, below: None }) else { unreachable!() };
     let records = FetchBody::Records { upto: 42, markers: vec![EpochStart { epoch: 5, start: 40 }], spans: Vec::new() };
     vec![
@@ -219,7 +219,7 @@ fn samples() -> Vec<(&'static str, Message)> {
             "repair_response",
             Message::RepairResponse(RepairResponse { token: 3, from: 10, compacted: Compacted::default() }),
         ),
-        ("fetch_copying", Message::Fetch(FetchRequest { copying: Some(2), cleaned: 60, ..fetch })),
+        ("fetch_copying", Message::Fetch(FetchRequest { copying: Some(2), compared: 60, ..fetch })),
         ("fetch_reset_compacted", Message::FetchResponse(FetchResponse { compacted, ..reset })),
         ("repair_response_compacted", Message::RepairResponse(RepairResponse { token: 3, from: 10, compacted })),
     ]

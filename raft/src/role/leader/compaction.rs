@@ -23,20 +23,20 @@ impl Leader {
     /// lacks older values that count again.
     #[mutation(KeepCompactedLog => false)]
     fn relies_on_lost_records(&self, request: &FetchRequest, state: &State) -> bool {
-        request.cleaned > self.start.max(state.log.high_watermark())
+        request.compared > self.start.max(state.log.high_watermark())
     }
 
     /// Returns the offset below which the leader may remove tombstones and markers without forcing a reachable member
     /// to copy the log again. Without this limit, a slow copy could be restarted for ever.
     #[mutation(RemoveAheadOfMembers => Offset::MAX)]
     pub(crate) fn removal_limit(&self, state: &State) -> Offset {
-        let (members, removed) = (state.configuration(), state.copying.own().removed);
+        let (members, purged) = (state.configuration(), state.copying.own().purged);
         let is_waited_for =
             |key: &ReplicaKey| *key != state.key() && !members.is_witness(*key) && state.is_reachable(*key);
         let limit = |key| {
-            // Any removal restarts a copy that has not passed `removed` yet, even a removal below its position.
+            // Any removal restarts a copy that has not passed `purged` yet, even a removal below its position.
             let fetched = self.progress.get(&key).map(|progress| progress.fetch_offset());
-            fetched.filter(|offset| *offset >= removed).unwrap_or(0)
+            fetched.filter(|offset| *offset >= purged).unwrap_or(0)
         };
         members.members().filter(is_waited_for).map(limit).min().unwrap_or(Offset::MAX)
     }
@@ -47,7 +47,7 @@ impl Leader {
 #[mutation(KeepLogAfterAbsence => false)]
 fn misses_removed(request: &FetchRequest, state: &State) -> bool {
     let own = state.copying.own();
-    request.position.offset < own.removed && !request.copying.is_some_and(|since| is_unchanged(since, own.removals))
+    request.position.offset < own.purged && !request.copying.is_some_and(|since| is_unchanged(since, own.removals))
 }
 
 /// Whether the leader has removed nothing since the follower began its copy. Only then do the records that the follower

@@ -165,7 +165,7 @@ impl State {
         body: FetchBody,
     ) -> FetchResponse {
         let own = self.copying.own();
-        let reads_compacted = request.position.offset < own.cleaned || matches!(body, FetchBody::Reset { .. });
+        let reads_compacted = request.position.offset < own.compared || matches!(body, FetchBody::Reset { .. });
         let is_concerned = reads_compacted && !self.configuration().is_witness(follower.key);
         FetchResponse {
             epoch: self.epoch(),

@@ -177,7 +177,7 @@ fn a_leader_keeps_tombstones_for_a_follower_that_is_reachable_but_behind() {
     copies.pad(9);
     copies.set_compaction(leader, true);
     copies.cluster.run(3 * RETENTION);
-    let removed = |cluster: &Cluster| cluster.replica(leader).consensus().compacted().removed;
+    let removed = |cluster: &Cluster| cluster.replica(leader).consensus().compacted().purged;
     assert_eq!(removed(&copies.cluster), 0);
     copies.cluster.lost.clear();
     copies.cluster.run_until("the tombstone goes", |cluster| removed(cluster) == 2);

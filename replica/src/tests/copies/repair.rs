@@ -61,7 +61,7 @@ fn a_repair_takes_no_tombstone_away_from_its_value() {
     copies.corrupt(hurt, TOMBSTONE);
     copies.await_repairs(1);
     copies.expect_everywhere(None);
-    assert_eq!(copies.cluster.replica(hurt).consensus().compacted().removed, TOMBSTONE + 1);
+    assert_eq!(copies.cluster.replica(hurt).consensus().compacted().purged, TOMBSTONE + 1);
 }
 
 fn a_borrowed_value_is_compacted_before_its_tombstone_goes() {

@@ -1,7 +1,8 @@
 //! A seeded random walk: writes, transactions, crashes, partitions, leader changes and corruption, while each replica
 //! compacts at its own times. After every step, each replica must show what a replay of all writes would show.
 //!
-//! `MILLRACE_WALKS=1000 cargo test -p millrace-replica --lib copies::walk` runs more seeds.
+//! `MILLRACE_WALKS=1000 cargo test -p millrace-replica --lib copies::walk` runs more seeds, and `MILLRACE_FIRST_WALK`
+//! sets the first one.
 
 use millrace_storage::CrashKind;
 use millrace_types::LeaderEpoch;
@@ -106,7 +107,7 @@ impl Walk {
         let is_whole = |at: &usize| {
             // A replica in the middle of a copy lacks values whose successors it has not fetched yet.
             let has_caught_up =
-                || cluster.view(*at).log.last_stable_offset() >= cluster.replica(*at).consensus().compacted().cleaned;
+                || cluster.view(*at).log.last_stable_offset() >= cluster.replica(*at).consensus().compacted().compared;
             cluster.runs(*at) && self.hurt.is_none_or(|(hurt, _)| hurt != *at) && has_caught_up()
         };
         let compare = |at: &usize| {
@@ -164,6 +165,19 @@ impl Walk {
 
 #[test]
 fn no_deleted_key_comes_back_on_any_replica() {
+    walks();
+}
+
+/// Shows that the walks can fail: they find the key that comes back under Kafka's rule, which resets no follower.
+#[test]
+#[ignore = "needs about 40 walks"]
+fn the_walks_notice_a_follower_that_keeps_its_log() {
+    use millrace_raft::mutation::{Mutation, with_broken};
+    let failure = with_broken(Some(Mutation::KeepLogAfterAbsence), || std::panic::catch_unwind(walks)).unwrap_err();
+    assert!(failure.downcast_ref::<String>().is_some_and(|message| message.contains("seed")));
+}
+
+fn walks() {
     let walks = std::env::var("MILLRACE_WALKS").map_or(4, |walks| walks.parse().expect("a number"));
     let (mut resets, mut repairs) = (0, 0);
     let first = std::env::var("MILLRACE_FIRST_WALK").map_or(0, |first| first.parse().expect("a number"));

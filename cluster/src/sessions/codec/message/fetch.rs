@@ -15,7 +15,7 @@ const EPOCH_START_LEN: usize = 12;
 
 pub(super) fn write_fetch(out: &mut BytesMut, request: &FetchRequest) {
     out.put_u8(Kind::FETCH);
-    out.put_u8(flags([request.recovering, request.unfit, request.copying.is_some(), request.cleaned > 0]));
+    out.put_u8(flags([request.recovering, request.unfit, request.copying.is_some(), request.compared > 0]));
     out.put_i32(request.epoch);
     put_position(out, request.position);
     put_acknowledged(out, request.acknowledged);
@@ -27,8 +27,8 @@ pub(super) fn write_fetch(out: &mut BytesMut, request: &FetchRequest) {
     if let Some(since) = request.copying {
         out.put_u64(since);
     }
-    if request.cleaned > 0 {
-        out.put_i64(request.cleaned);
+    if request.compared > 0 {
+        out.put_i64(request.compared);
     }
 }
 
@@ -44,7 +44,7 @@ pub(super) fn read_fetch(fields: &mut Fields) -> Result<FetchRequest, PeerWireEr
         high_watermark: fields.offset("high watermark")?,
         log_start: fields.offset("log start offset")?,
         copying: fields.when(flags & 4 != 0, |fields| fields.u64("removals"))?,
-        cleaned: fields.when(flags & 8 != 0, |fields| fields.offset("cleaned offset"))?.unwrap_or(0),
+        compared: fields.when(flags & 8 != 0, |fields| fields.offset("compared offset"))?.unwrap_or(0),
     })
 }
 

@@ -195,7 +195,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             high_watermark: serial,
             log_start: sender,
             copying: None,
-            cleaned: 0,
+            compared: 0,
         })
     } else {
         Message::FetchResponse(FetchResponse {
