@@ -1,21 +1,24 @@
-//! Generates producer ids. Unlike Kafka, the broker reserves no blocks of ids in the metadata log.
+//! Generates producer ids. Unlike in Kafka, a broker needs no entry in the metadata log for its first 16 million ids.
 //!
 //! An id consists of the broker id, the number of times that broker has started (its start number), and a counter.
 
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::ops::Range;
 
 use millrace_metadata::membership::MAX_BROKER_ID;
 use millrace_types::{BrokerId, ErrorCode, ProducerId};
+use parking_lot::Mutex;
 
-/// Width of the counter field: a broker can hand out 16,777,216 ids between restarts.
+/// Width of the counter field: a broker can hand out 16,777,216 ids with one start number.
 const COUNTER_BITS: u32 = 24;
 /// The exclusive upper bound of the counter.
 const COUNTER_END: u64 = 1 << COUNTER_BITS;
-/// Width of the start number field: a broker can be started 1,048,576 times.
+/// Width of the start number field.
 const START_BITS: u32 = 20;
-/// The exclusive upper bound of the start number.
-const START_END: u64 = 1 << START_BITS;
+/// The exclusive upper bound of the start number: a broker can be started 524,288 times. The upper half of the field
+/// numbers the additional ranges that brokers reserve.
+const START_END: u64 = 1 << (START_BITS - 1);
+/// A broker reserves its next range when fewer ids are left. Coordinators cannot wait for a range, so they use these.
+const RESERVE: u64 = 1 << 16;
 /// Width of the broker id field: the remaining bits of a positive `i64`. Every broker id in a cluster fits.
 const BROKER_BITS: u32 = 63 - START_BITS - COUNTER_BITS;
 
@@ -26,8 +29,8 @@ const BROKER_BITS: u32 = 63 - START_BITS - COUNTER_BITS;
 #[derive(Debug)]
 pub struct ProducerIds {
     broker: u64,
-    start: OnceLock<u64>,
-    counter: AtomicU64,
+    /// The ids that are left, without the broker id. It is `None` until this process has its start number.
+    left: Mutex<Option<Range<u64>>>,
 }
 
 impl ProducerIds {
@@ -42,33 +45,47 @@ impl ProducerIds {
     #[must_use]
     pub fn new(broker: BrokerId) -> Self {
         let broker = u64::from((broker.0 & Self::MAX_BROKER).unsigned_abs());
-        Self { broker, start: OnceLock::new(), counter: AtomicU64::new(0) }
+        Self { broker, left: Mutex::new(None) }
     }
 
     /// Sets the start number that the metadata log assigned to this process. Only the first call has an effect.
     pub fn begin(&self, start: u64) {
-        let _known = self.start.set(start);
+        self.left.lock().get_or_insert(if start < START_END { ids_of(start) } else { 0..0 });
+    }
+
+    /// Whether the broker should reserve another range of ids in the metadata log (transactions T7).
+    pub(crate) fn is_nearly_used_up(&self) -> bool {
+        self.left.lock().as_ref().is_some_and(|left| left.end - left.start < RESERVE)
+    }
+
+    /// Continues with the additional range that the metadata log has reserved for this process under `number`.
+    pub(crate) fn continue_with(&self, number: u64) {
+        if number < START_END {
+            *self.left.lock() = Some(ids_of(START_END + number));
+        }
     }
 
     /// Returns the next id.
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS`, which clients retry, until this process has its start number.
-    /// `COORDINATOR_NOT_AVAILABLE` when the ids are used up; a broker restart resets the counter.
+    /// `COORDINATOR_NOT_AVAILABLE` when the ids are used up, until another range is reserved.
     pub fn next(&self) -> Result<ProducerId, ErrorCode> {
-        let start = *self.start.get().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
-        if start >= START_END {
-            return Err(ErrorCode::CoordinatorNotAvailable);
-        }
-        let counter = self
-            .counter
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |counter| {
-                (counter < COUNTER_END).then_some(counter + 1)
-            })
-            .map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
-        let start = self.broker << START_BITS | start;
-        i64::try_from(start << COUNTER_BITS | counter).map_err(|_| ErrorCode::CoordinatorNotAvailable)
+        let next = self.left.lock().as_mut().ok_or(ErrorCode::CoordinatorLoadInProgress)?.next();
+        let id = next.and_then(|next| i64::try_from(self.broker << (START_BITS + COUNTER_BITS) | next).ok());
+        id.ok_or(ErrorCode::CoordinatorNotAvailable)
     }
+
+    /// Discards all but `count` of the ids that are left.
+    #[cfg(test)]
+    pub(crate) fn leave(&self, count: u64) {
+        self.left.lock().iter_mut().for_each(|left| left.start = left.end - count);
+    }
+}
+
+/// Returns the ids with this value in the start number field.
+const fn ids_of(start: u64) -> Range<u64> {
+    start * COUNTER_END..(start + 1) * COUNTER_END
 }
 
 #[cfg(test)]
@@ -76,8 +93,11 @@ mod tests {
     use super::*;
 
     fn ids(broker: i32, start: u64, counter: u64) -> ProducerIds {
-        let ids = ProducerIds { counter: AtomicU64::new(counter), ..ProducerIds::new(BrokerId(broker)) };
+        let ids = ProducerIds::new(BrokerId(broker));
         ids.begin(start);
+        if counter > 0 {
+            ids.leave(COUNTER_END - counter);
+        }
         ids
     }
 
@@ -100,9 +120,15 @@ mod tests {
 
     #[test]
     fn ids_of_two_brokers_differ_whatever_their_starts() {
-        let last = ids(1, START_END - 1, COUNTER_END - 1);
-        assert_eq!(last.next().map(|id| id + 1), ids(2, 0, 0).next(), "one begins where the other ends");
-        assert_eq!(ids(ProducerIds::MAX_BROKER, START_END - 1, COUNTER_END - 1).next(), Ok(i64::MAX));
+        let last = |broker| {
+            let ids = ids(broker, 1, 0);
+            ids.continue_with(START_END - 1);
+            ids.continue_with(START_END);
+            ids.leave(1);
+            ids.next()
+        };
+        assert_eq!(last(1).map(|id| id + 1), ids(2, 0, 0).next(), "one begins where the other ends");
+        assert_eq!(last(ProducerIds::MAX_BROKER), Ok(i64::MAX));
     }
 
     #[test]

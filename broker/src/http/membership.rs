@@ -36,7 +36,7 @@ pub(crate) async fn begin(state: Data<State>, wanted: Json<NewOperation>) -> Res
     let kind = wanted.aim().map_err(|fault| ApiError::bad(&fault))?;
     match change(&state, MembershipCommand::Begin { kind, bytes_per_second: wanted.bytes_per_second }).await? {
         MembershipResult::Begun(number) => Ok(HttpResponse::Accepted().json(find(&state, number)?)),
-        MembershipResult::Done | MembershipResult::Admitted(_) => Err(unexpected()),
+        MembershipResult::Done | MembershipResult::Admitted(_) | MembershipResult::Reserved(_) => Err(unexpected()),
     }
 }
 

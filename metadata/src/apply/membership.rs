@@ -37,6 +37,7 @@ pub(super) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), 
         MembershipChange::EndOperation(number, ended) => {
             return end(membership, *number, *ended).ok_or_else(|| format!("operation {number} is not in progress"));
         }
+        MembershipChange::ReserveProducerIds => membership.producer_id_ranges += 1,
         MembershipChange::Restore(restored) => membership.clone_from(restored),
     }
     Ok(())

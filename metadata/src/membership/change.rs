@@ -27,6 +27,8 @@ pub enum MembershipChange {
     BeginOperation(Operation),
     /// Ends an operation.
     EndOperation(u64, Ended),
+    /// Counts one more additional range of producer ids.
+    ReserveProducerIds,
     /// Replaces the whole state. Only snapshots have this change.
     Restore(Box<Membership>),
 }

@@ -40,6 +40,8 @@ pub enum MembershipCommand {
     /// End an operation that has reached its goal. If the operation removes a broker (decommission, replace or heal),
     /// that broker is removed now.
     Finish(u64),
+    /// Reserve an additional range of producer ids, for a broker that has used up those of its start.
+    ReserveProducerIds,
 }
 
 /// A broker that asks to join.
@@ -75,4 +77,6 @@ pub enum MembershipResult {
     Admitted(BrokerId),
     /// The operation has this number.
     Begun(u64),
+    /// The range of producer ids with this number belongs to the caller. Ranges are numbered from 0.
+    Reserved(u64),
 }

@@ -42,6 +42,8 @@ pub struct Membership {
     pub ended: Vec<EndedOperation>,
     /// The number of the newest operation.
     pub last_operation: u64,
+    /// The number of additional ranges of producer ids that brokers have reserved.
+    pub producer_id_ranges: u64,
 }
 
 /// One of the new brokers that found a cluster together, as recorded by the broker that wrote the first entry.

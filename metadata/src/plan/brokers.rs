@@ -36,6 +36,10 @@ pub(super) fn plan(image: &Image, command: MembershipCommand) -> Planned {
         MembershipCommand::Cancel(number) => operations::cancel(image, number),
         MembershipCommand::Move { operation, moves } => operations::start_moves(image, operation, &moves),
         MembershipCommand::Finish(number) => operations::finish(image, number),
+        MembershipCommand::ReserveProducerIds => Planned::new(
+            vec![Change::Membership(MembershipChange::ReserveProducerIds)],
+            CommandResult::Membership(MembershipResult::Reserved(image.membership().producer_id_ranges)),
+        ),
     }
 }
 

@@ -7,9 +7,9 @@ use millrace_coordinator::transaction::{AddPartitions, TransactionRequest};
 use millrace_metadata::{CONSUMER_OFFSETS, Command};
 use millrace_types::{ErrorCode, Producer, TransactionFlow};
 
+use super::find_coordinator::CREATION_TIMEOUT_MS;
 use super::groups::{self, text};
-use super::{Api, Context, Resume, Step, Waiting, transaction_call};
-use crate::call::{Answer, Call};
+use super::{Api, Context, Step, metadata_call, transaction_call};
 use crate::wire::{self, WireError};
 
 /// The API `AddOffsetsToTxn`.
@@ -25,8 +25,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         return add(cx, &request);
     }
     // Clients look for the group's coordinator only after this request, so nothing else may have created the topic.
-    let token = cx.call(Call::Metadata(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() }));
-    Ok(Step::Wait(Box::new(Creating { token, request })))
+    let ensure = Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() };
+    Ok(metadata_call::then(cx, ensure, CREATION_TIMEOUT_MS, Box::new(move |cx, _| add(cx, &request))))
 }
 
 fn add(cx: &mut Context<'_>, request: &AddOffsetsToTxnRequest) -> Result<Step, WireError> {
@@ -46,16 +46,4 @@ fn add(cx: &mut Context<'_>, request: &AddOffsetsToTxnRequest) -> Result<Step, W
         let error = transaction_call::error_code(&answer, version >= FENCED_FROM);
         wire::encode_body(&AddOffsetsToTxnResponse::default().with_error_code(error), version)
     })
-}
-
-/// A request that waits for the creation of `__consumer_offsets`.
-struct Creating {
-    token: u64,
-    request: AddOffsetsToTxnRequest,
-}
-
-impl Waiting for Creating {
-    fn resume(&mut self, cx: &mut Context<'_>, token: u64, _answer: Answer) -> Result<Resume, WireError> {
-        if token == self.token { add(cx, &self.request).map(Resume::from) } else { Ok(Resume::Wait) }
-    }
 }

@@ -20,7 +20,7 @@ pub(super) const API: Api = Api { key: ApiKey::FindCoordinator, min: 0, advertis
 
 /// How long to wait for an internal topic to be created before telling the client to retry. This is well below the
 /// clients' request timeout of 30 s.
-const CREATION_TIMEOUT_MS: i32 = 15_000;
+pub(super) const CREATION_TIMEOUT_MS: i32 = 15_000;
 
 /// From this version on, a request has several keys (KIP-699).
 const BATCHED_FROM: i16 = 4;

@@ -4,11 +4,13 @@
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse};
 use millrace_coordinator::transaction::{InitProducer, TransactionRequest, TransactionResponse};
+use millrace_metadata::membership::{MembershipCommand, MembershipResult};
+use millrace_metadata::{Command, CommandResult};
 use millrace_types::{ErrorCode, NO_PRODUCER_ID, Producer};
 
 use super::groups::text;
 use super::transaction_call::{self, Answered};
-use super::{Api, Context, Step};
+use super::{Api, Context, Step, metadata_call};
 use crate::wire::{self, Frame, WireError};
 
 /// The API `InitProducerId`.
@@ -18,9 +20,25 @@ pub(super) const API: Api = Api { key: ApiKey::InitProducerId, min: 0, advertise
 const FENCED_FROM: i16 = 4;
 /// The value for a missing producer epoch.
 const NO_EPOCH: i16 = -1;
+/// How long a request waits for a new range of producer ids, before it takes one of the last ids of the old range.
+const RESERVATION_TIMEOUT_MS: i32 = 1_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: InitProducerIdRequest = wire::decode(body, cx.version)?;
+    if !cx.shared.producer_ids.is_nearly_used_up() {
+        return init(cx, &request);
+    }
+    let finish: metadata_call::Continue = Box::new(move |cx, result| {
+        if let CommandResult::Membership(MembershipResult::Reserved(number)) = result {
+            cx.shared.producer_ids.continue_with(number);
+        }
+        init(cx, &request)
+    });
+    let reserve = Command::Membership(MembershipCommand::ReserveProducerIds);
+    Ok(metadata_call::then(cx, reserve, RESERVATION_TIMEOUT_MS, finish))
+}
+
+fn init(cx: &mut Context<'_>, request: &InitProducerIdRequest) -> Result<Step, WireError> {
     let current = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let has_id = current.id != NO_PRODUCER_ID;
     let answer = match &request.transactional_id {

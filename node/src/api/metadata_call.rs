@@ -14,6 +14,14 @@ pub(super) type Finish = Box<dyn FnOnce(&Context<'_>, CommandResult) -> Result<F
 /// Sends `command` to the metadata store; `finish` turns the result into the response. If no result arrives within
 /// `timeout_ms`, `finish` gets `REQUEST_TIMED_OUT`, although the command may still take effect.
 pub(super) fn send(cx: &mut Context<'_>, command: Command, timeout_ms: i32, finish: Finish) -> Step {
+    then(cx, command, timeout_ms, Box::new(|cx, result| finish(cx, result).map(Step::Reply)))
+}
+
+/// Continues a request with the result of the command.
+pub(super) type Continue = Box<dyn FnOnce(&mut Context<'_>, CommandResult) -> Result<Step, WireError> + Send>;
+
+/// Like [`send`], for a request that has further steps after the command.
+pub(super) fn then(cx: &mut Context<'_>, command: Command, timeout_ms: i32, finish: Continue) -> Step {
     let token = cx.call(Call::Metadata(command));
     let deadline = deadline::after_ms(cx.now, timeout_ms);
     Step::Wait(Box::new(Commanding { token, deadline, finish: Some(finish) }))
@@ -58,13 +66,13 @@ pub(super) fn error_of(result: CommandResult) -> ItemError {
 struct Commanding {
     token: u64,
     deadline: Instant,
-    finish: Option<Finish>,
+    finish: Option<Continue>,
 }
 
 impl Commanding {
-    fn finish(&mut self, cx: &Context<'_>, result: CommandResult) -> Result<Resume, WireError> {
+    fn finish(&mut self, cx: &mut Context<'_>, result: CommandResult) -> Result<Resume, WireError> {
         match self.finish.take() {
-            Some(finish) => Ok(Resume::Reply(finish(cx, result)?)),
+            Some(finish) => finish(cx, result).map(Resume::from),
             None => Ok(Resume::Wait),
         }
     }

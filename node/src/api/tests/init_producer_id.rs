@@ -6,6 +6,7 @@ use millrace_storage::CrashKind;
 use millrace_types::ErrorCode;
 
 use crate::testing::World;
+use crate::testing::admin::Admin;
 
 fn idempotent() -> InitProducerIdRequest {
     InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(i32::MAX)
@@ -58,5 +59,20 @@ fn a_transactional_id_gets_a_fatal_error_until_the_upgrade_is_finalized() {
         let response = world.request(connection, 5, &request);
         assert_eq!(ErrorCode::from_code(response.error_code), expected);
         assert_eq!((response.producer_id.0, response.producer_epoch), (-1, -1));
+    }
+}
+
+#[test]
+fn a_broker_that_runs_out_of_ids_reserves_more() {
+    let mut admin = Admin::new(&[]);
+    let next = |admin: &mut Admin| admin.request(4, &idempotent()).producer_id.0;
+    admin.world.shared.producer_ids.leave(1);
+    assert_eq!(next(&mut admin), (1 << 44 | 2 << 24) - 1, "the reservation is refused, and the last id is used");
+    assert_eq!(next(&mut admin), -1);
+    admin.world.finalize();
+    for range in 0..2 {
+        let first = 1 << 44 | 1 << 43 | range << 24;
+        assert_eq!([next(&mut admin), next(&mut admin)], [first, first + 1]);
+        admin.world.shared.producer_ids.leave(100);
     }
 }
