@@ -2,7 +2,7 @@
 //!
 //! Each partition's batch is validated on the connection's thread, or on a worker thread if records must be
 //! decompressed or compressed. The partition's replica then assigns offsets, appends the batch, and answers once the
-//! request's `acks` setting is satisfied. A batch that begins a transaction first waits for the transaction coordinator.
+//! request's `acks` setting is satisfied. A batch that begins a transaction first waits for its coordinator.
 
 mod legacy;
 mod respond;

@@ -42,8 +42,8 @@ impl LogView {
         aborted_in(&self.published.segments.load(), offsets)
     }
 
-    /// As [`LogView::read_records`], and also returns the aborted transactions among the batches that were read. `upto` must
-    /// not be above the last stable offset.
+    /// As [`LogView::read_records`], and also returns the aborted transactions among the batches that were read.
+    /// `upto` must not be above the last stable offset.
     ///
     /// # Errors
     /// See [`ReadError`].
