@@ -36,14 +36,14 @@ impl State {
         let (high_watermark, flushed) = (self.high_watermark(), log.flushed_offset());
         let is_running = self.lifecycle.is_running();
         let is_truncating = before.is_truncating || self.log.is_truncating();
-        // The high watermark may fall only if committed records are truncated. That can happen in two cases. First,
-        // after an operator has forced a configuration. Second, on a learner that has copied records from a sole voter,
-        // if that voter then lost them with its page cache.
-        let members = raft.configuration();
-        let follows_sole_voter = !members.is_data_voter(raft.me().key) && members.data_voters().count() == 1;
-        // It also falls when a follower empties its log to copy a compacted one.
-        let is_emptied = is_truncating && raft.status().position.offset == raft.status().log_start;
-        let may_fall = members.id.generation > 0 || follows_sole_voter || is_emptied;
+        // The high watermark may fall only if committed records are truncated. That can happen in three cases:
+        // - An operator has forced a configuration.
+        // - The topic acknowledges before flushing, and a sole voter has lost its page cache after this replica copied
+        //   the records. This replica cannot tell, since its own configuration may be an older one with more voters.
+        // - A follower empties its log to copy a compacted one.
+        let is_forced = raft.configuration().id.generation > 0;
+        let is_emptied = raft.status().position.offset == raft.status().log_start;
+        let may_fall = is_forced || (is_truncating && (raft.is_volatile() || is_emptied));
         let before = before.high_watermark;
         debug_assert!(before <= high_watermark || may_fall, "the high watermark falls: {before} <= {high_watermark}");
         debug_assert!(flushed <= end, "flushed <= log end: {flushed} <= {end}");
