@@ -10,7 +10,8 @@
 //! ```
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use crate::cargo;
 
@@ -22,11 +23,12 @@ const END: &str = "<!-- end of the generated part -->";
 /// Regenerates the generated parts of the documents. If `check` is set, writes nothing and fails if a part is out of
 /// date.
 pub(crate) fn run(root: &Path, check: bool) -> Result<(), String> {
+    let broker = build_broker(root)?;
     let mut stale = Vec::new();
     for (path, topic) in DOCUMENTS {
         let file = root.join(path);
         let document = fs::read_to_string(&file).map_err(|error| format!("cannot read {path}: {error}"))?;
-        let table = print(root, topic)?;
+        let table = print(&broker, topic)?;
         let updated = replace(&document, topic, &table).map_err(|message| format!("{path}: {message}"))?;
         if updated == document {
             continue;
@@ -45,11 +47,27 @@ pub(crate) fn run(root: &Path, check: bool) -> Result<(), String> {
     }
 }
 
+/// Builds the `millrace` binary, and returns its path.
+///
+/// It is built the way `cargo test --workspace` builds it. `cargo build` would select other features of the
+/// dependencies, and so compile all of them a second time.
+fn build_broker(root: &Path) -> Result<PathBuf, String> {
+    let arguments = ["test", "--workspace", "--locked", "--no-run", "--test", "garbage", "--message-format", "json"];
+    let messages = cargo::output(root, &arguments)?;
+    let artifacts = serde_json::Deserializer::from_slice(&messages).into_iter::<serde_json::Value>().flatten();
+    let mut binaries = artifacts.filter(|artifact| artifact["target"]["name"] == "millrace");
+    let path = binaries.find_map(|binary| binary["executable"].as_str().map(PathBuf::from));
+    path.ok_or_else(|| "cargo has not built the binary `millrace`".to_owned())
+}
+
 /// Returns the output of `millrace docs TOPIC`.
-fn print(root: &Path, topic: &str) -> Result<String, String> {
-    let arguments = ["run", "--quiet", "--locked", "-p", "millrace-broker", "--bin", "millrace", "--", "docs", topic];
-    let text = cargo::output(root, &arguments)?;
-    String::from_utf8(text).map_err(|error| format!("`millrace docs {topic}`: {error}"))
+fn print(broker: &Path, topic: &str) -> Result<String, String> {
+    let failed = |cause: String| format!("`millrace docs {topic}`: {cause}");
+    let output = Command::new(broker).args(["docs", topic]).output().map_err(|error| failed(error.to_string()))?;
+    if !output.status.success() {
+        return Err(failed(String::from_utf8_lossy(&output.stderr).into_owned()));
+    }
+    String::from_utf8(output.stdout).map_err(|error| failed(error.to_string()))
 }
 
 /// Returns `document` with the text between the two marker lines for `topic` replaced by `table`.

@@ -4,17 +4,13 @@
 //! `MILLRACE_KILL_ROUNDS` sets the number of kills for each durability setting, `MILLRACE_KILL_SEED` the seed for their
 //! random timing.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::numbers::{Draw, PARTITIONS, Progress, TOPIC, check, consume, finish, produce, setting};
-use common::{Broker, Starting};
+use crate::common::numbers::{Draw, PARTITIONS, Progress, TOPIC, check, consume, finish, produce, setting};
+use crate::common::{Broker, Starting};
 use tempfile::tempdir;
 
 /// Restarts the broker. In some rounds it is first killed during its start.
@@ -34,7 +30,7 @@ fn survives(flush_messages: &str, growth: u64) {
     let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
     let mut draw = Draw::new(seed);
     let directory = tempdir().expect("a directory");
-    let address = common::lasting_address();
+    let address = crate::common::lasting_address();
     let mut broker = Broker::start_at(&address, directory.path(), &[]);
     let configs = [("flush.messages", flush_messages), ("segment.bytes", "1048576")];
     let mut client = broker.connect();
@@ -64,7 +60,7 @@ fn one_producer(broker: &Broker) {
     let mut client = broker.connect();
     let mut identities: Vec<[u8; 10]> = Vec::new();
     for partition in 0..PARTITIONS {
-        let request = common::fetch_request(TOPIC, partition, 0, 0);
+        let request = crate::common::fetch_request(TOPIC, partition, 0, 0);
         let response = client.call(&request, 12);
         let mut records = response.responses[0].partitions[0].records.clone().expect("records");
         // In a batch header, the producer id and epoch start at byte 43. The batch length starts at byte 8, and does

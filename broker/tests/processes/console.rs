@@ -1,13 +1,9 @@
-//! Tests the web console in a real browser: `cargo test -p millrace-broker --test console -- --ignored`.
-
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
+//! Tests the web console in a real browser: `cargo test -p millrace-broker --test processes console:: -- --ignored`.
 
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
-use common::Broker;
+use crate::common::Broker;
 use tempfile::tempdir;
 
 /// Returns the page at `path` after its scripts have run.

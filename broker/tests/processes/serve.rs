@@ -1,10 +1,6 @@
 //! Tests of a broker as its users see it: start, serve, stop, start again.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
-use common::{Broker, Client, Starting, command, fetch_request, frame, produce_request, signal, until, wait};
+use crate::common::{Broker, Client, Starting, command, fetch_request, frame, produce_request, signal, until, wait};
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -26,7 +22,7 @@ fn produces_and_fetches_over_the_wire() {
     let directory = tempdir().expect("a directory");
     let broker = Broker::start(directory.path(), &[]);
     let mut client = broker.connect();
-    let versions = client.call(&common::api_versions(), 3);
+    let versions = client.call(&crate::common::api_versions(), 3);
     assert_eq!(versions.error_code, 0);
     assert!(versions.api_keys.iter().any(|api| api.api_key == 0), "Produce is served");
 
@@ -272,7 +268,7 @@ fn a_used_port_is_reported() {
 fn each_listener_returns_its_own_address() {
     let directory = tempdir().expect("a directory");
     let listeners = "listeners=A://127.0.0.1:0,B://[::1]:0";
-    let mut child = common::program()
+    let mut child = crate::common::program()
         .args(["--admin", "", "--set", listeners, "--data-dir"])
         .arg(directory.path())
         .stdout(Stdio::piped())
@@ -372,8 +368,8 @@ fn a_failing_standard_error_only_loses_log_lines() {
 fn repeated_signals_of_supervisors_still_cause_a_clean_stop() {
     for ending in [Signal::TERM, Signal::HUP, Signal::QUIT] {
         let directory = tempdir().expect("a directory");
-        let command = common::with_signals("--default-signal=HUP", &command(directory.path(), &[]));
-        let broker = Starting::run(command).within(common::DEADLINE);
+        let command = crate::common::with_signals("--default-signal=HUP", &command(directory.path(), &[]));
+        let broker = Starting::run(command).within(crate::common::DEADLINE);
         let mut broker = broker.unwrap_or_else(|starting| starting.give_up());
         while broker.is_running() {
             broker.send(ending);
@@ -386,8 +382,8 @@ fn repeated_signals_of_supervisors_still_cause_a_clean_stop() {
 #[test]
 fn an_ignored_sighup_stays_ignored() {
     let directory = tempdir().expect("a directory");
-    let command = common::with_signals("--ignore-signal=HUP", &command(directory.path(), &[]));
-    let broker = Starting::run(command).within(common::DEADLINE);
+    let command = crate::common::with_signals("--ignore-signal=HUP", &command(directory.path(), &[]));
+    let broker = Starting::run(command).within(crate::common::DEADLINE);
     let mut broker = broker.unwrap_or_else(|starting| starting.give_up());
     broker.send(Signal::HUP);
     let mut client = broker.connect();

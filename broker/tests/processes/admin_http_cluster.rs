@@ -1,17 +1,13 @@
 //! Tests of the HTTP interface in a cluster: any broker answers for all of them, or reports which parts are unknown.
 //! The commands `millrace cluster` and `millrace explain` are tested here too, since they are its clients.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ChildStderr, Command, Stdio};
 
-use common::cluster::{Cluster, SharedTopic};
-use common::proxy::Proxy;
-use common::{Broker, commit, program, signal, text, until, wait, with_signals};
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::proxy::Proxy;
+use crate::common::{Broker, commit, program, signal, text, until, wait, with_signals};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, FindCoordinatorRequest, TopicName, UnregisterBrokerRequest,

@@ -1,8 +1,4 @@
 //! Broker processes that join a cluster, found one together, move, and are refused (`docs/internals/joining.md`).
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -10,9 +6,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use common::cluster::Cluster;
-use common::joined::{Joined, await_sessions, status};
-use common::{Broker, Starting, until};
+use crate::common::cluster::Cluster;
+use crate::common::joined::{Joined, await_sessions, status};
+use crate::common::{Broker, Starting, until};
 use millrace_types::Random;
 use serde_json::json;
 
@@ -196,11 +192,11 @@ fn an_empty_cluster_is_given_up_and_one_with_topics_is_not() {
 #[test]
 fn a_broker_answers_its_supervisor_while_it_waits_for_a_seed() {
     let mut joined = Joined::places(2, &[]);
-    let admin = common::lasting_address();
+    let admin = crate::common::lasting_address();
     let waiting = joined.begin(2, &[1], &["--set", &format!("admin.listener={admin}")]);
     let get = |path: &str| {
-        let mut stream = common::until("the port is bound", || TcpStream::connect(&admin).ok());
-        stream.set_read_timeout(Some(common::DEADLINE)).expect("set");
+        let mut stream = crate::common::until("the port is bound", || TcpStream::connect(&admin).ok());
+        stream.set_read_timeout(Some(crate::common::DEADLINE)).expect("set");
         write!(stream, "GET {path} HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n").expect("sent");
         std::io::read_to_string(stream).expect("an answer")
     };
@@ -320,12 +316,12 @@ fn a_broker_without_a_peer_port_stays_alone() {
     assert!(!alone.banner.iter().any(|line| line.starts_with("peers on")));
     create(&alone, "served", 1);
     joined.take(2).kill();
-    refused(common::command(&joined.directory(2), &["peer.listener=off"]), "a cluster with other brokers");
+    refused(crate::common::command(&joined.directory(2), &["peer.listener=off"]), "a cluster with other brokers");
 }
 
 /// Five brokers start at random times and are killed at random, and must still found one cluster.
 ///
-/// Run it with `MILLRACE_FOUNDINGS=200 cargo test -p millrace-broker --test join -- --ignored`. `MILLRACE_SEED` repeats
+/// Run it with `MILLRACE_FOUNDINGS=200 cargo test -p millrace-broker --test processes join:: -- --ignored`. `MILLRACE_SEED` repeats
 /// a run.
 #[test]
 #[ignore = "takes a few seconds for each founding"]

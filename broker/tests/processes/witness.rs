@@ -1,16 +1,12 @@
 //! Tests a cluster of two data brokers and a witness, which votes but stores no records. Either data broker may be
 //! killed, and a replica that lacks acknowledged records must not become leader.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use common::cluster::{Cluster, SharedTopic};
-use common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
-use common::until;
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
+use crate::common::until;
 
 /// The broker that stores no records.
 const WITNESS: usize = 3;

@@ -1,17 +1,13 @@
 //! Tests of `millrace check`: it reports errors in a data directory and changes nothing. Also tests that consumers get
 //! an error for corrupt records.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use common::Broker;
+use crate::common::Broker;
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
@@ -61,7 +57,7 @@ fn snapshot(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 fn run(root: &Path, flags: &[&str]) -> Output {
-    common::program().arg("check").args(flags).arg(root).output().expect("the binary runs")
+    crate::common::program().arg("check").args(flags).arg(root).output().expect("the binary runs")
 }
 
 /// Runs `millrace check` on `root`, and returns the exit code and the JSON findings. Asserts that the text output has
@@ -144,7 +140,7 @@ fn a_consumer_gets_an_error_for_a_corrupt_record() {
     let bootstrap = format!("--bootstrap={}", broker.address);
     let arguments = ["consume", "t", "--from-beginning", "--exit-at-end", "--timeout=1", &bootstrap];
     let read = || {
-        let output = common::program().args(arguments).output().expect("the binary runs");
+        let output = crate::common::program().args(arguments).output().expect("the binary runs");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     // Until the broker's background scan (scrub) finds the corruption, the consumer receives the corrupt batch and

@@ -3,14 +3,10 @@
 //!
 //! With `MILLRACE_GARBAGE_BOOTSTRAP` the same batches are sent to a Kafka broker instead.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::net::SocketAddr;
 
+use crate::common::{Broker, Client};
 use bytes::Bytes;
-use common::{Broker, Client};
 use kafka_protocol::messages::ProduceRequest;
 use millrace_protocol::{BatchBuilder, Codec};
 use tempfile::tempdir;
@@ -156,7 +152,7 @@ fn wrong_records() -> Vec<Case> {
 }
 
 fn produce(client: &mut Client, topic: &str, records: Vec<u8>) -> i16 {
-    let mut request = common::produce_request(topic, 0, &[], -1);
+    let mut request = crate::common::produce_request(topic, 0, &[], -1);
     request.topic_data[0].partition_data[0].records = Some(records.into());
     client.call::<ProduceRequest>(&request, 9).responses[0].partition_responses[0].error_code
 }

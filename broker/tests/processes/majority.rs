@@ -1,15 +1,11 @@
 //! Tests of a broker without a reachable majority, because of a fault or a wrong configuration.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Stdio};
 
-use common::cluster::{Cluster, SharedTopic};
-use common::proxy::Proxy;
-use common::{Broker, lasting_address, program, signal, until, wait};
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::proxy::Proxy;
+use crate::common::{Broker, lasting_address, program, signal, until, wait};
 use rustix::process::Signal;
 
 fn ready(cluster: &Cluster, id: usize) -> (u16, serde_json::Value) {

@@ -1,19 +1,15 @@
 //! Tests of the sessions between broker processes: reachability, rejected hellos, lost connections, and gossip.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::io::{Read, Write};
 use std::net::{TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use common::cluster::{CLUSTER, Cluster, SharedTopic, cluster_file};
-use common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
-use common::proxy::Proxy;
-use common::{DEADLINE, Starting, command, lasting_address, until};
+use crate::common::cluster::{CLUSTER, Cluster, SharedTopic, cluster_file};
+use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
+use crate::common::proxy::Proxy;
+use crate::common::{DEADLINE, Starting, command, lasting_address, until};
 use millrace_cluster::keys::{ClusterTag, KeyRing};
 use tempfile::tempdir;
 
@@ -24,7 +20,7 @@ fn await_all_sessions(cluster: &Cluster, count: usize) {
 }
 
 /// Starts a broker that does not belong to the cluster.
-fn stranger(directory: &Path, id: usize, cluster_id: &str, brokers: Vec<(usize, String)>) -> common::Broker {
+fn stranger(directory: &Path, id: usize, cluster_id: &str, brokers: Vec<(usize, String)>) -> crate::common::Broker {
     let file = directory.join("stranger.toml");
     std::fs::write(&file, cluster_file(cluster_id, brokers)).expect("written");
     let mut command = command(&directory.join("data"), &[]);
@@ -32,7 +28,7 @@ fn stranger(directory: &Path, id: usize, cluster_id: &str, brokers: Vec<(usize, 
     Starting::run(command).within(DEADLINE).unwrap_or_else(|starting| starting.give_up())
 }
 
-fn refused(broker: &common::Broker, other: usize) -> bool {
+fn refused(broker: &crate::common::Broker, other: usize) -> bool {
     let (_, brokers) = broker.json("GET", "/api/v1/brokers", "");
     let found = brokers.as_array().expect("a list").iter().find(|broker| broker["id"] == other).expect("it is known");
     assert_eq!(found["session"]["up"], false, "{found}");

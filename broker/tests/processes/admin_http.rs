@@ -1,12 +1,8 @@
 //! Tests of the HTTP admin interface.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::io::{Read, Write};
 
-use common::{Broker, until};
+use crate::common::{Broker, until};
 use tempfile::tempdir;
 
 #[test]
@@ -85,7 +81,7 @@ fn head_has_no_body_and_an_invalid_request_logs_no_error() {
     assert_eq!(broker.http("HEAD", "/health/ready", ""), (200, String::new()));
     for head in ["GET /health/live HTTP/1.1\r\nHost: localhost\r\nno colon", "GET /health/live HTTP/1.1", "\0\u{1}"] {
         let mut stream = std::net::TcpStream::connect(broker.admin).expect("the admin interface listens");
-        stream.set_read_timeout(Some(common::DEADLINE)).expect("set");
+        stream.set_read_timeout(Some(crate::common::DEADLINE)).expect("set");
         stream.write_all(format!("{head}\r\n\r\n").as_bytes()).expect("sent");
         let mut response = Vec::new();
         let _reset = stream.read_to_end(&mut response);
@@ -104,7 +100,7 @@ fn groups_show_their_lag() {
     for _ in 0..5 {
         client.produce("t", 0, &["x"]).expect("written");
     }
-    common::commit(&mut client, "readers", "t", 0, 2);
+    crate::common::commit(&mut client, "readers", "t", 0, 2);
     let (status, group) = broker.json("GET", "/api/v1/groups/readers", "");
     assert_eq!((status, &group["total_lag"]), (200, &3.into()), "{group}");
     assert_eq!(group["offsets"][0]["high_watermark"], 5);
@@ -141,7 +137,7 @@ fn health_metrics_and_the_document_are_served() {
         shown.then_some(())
     });
     let mut consumer = broker.connect();
-    consumer.send(&common::fetch_request("t", 0, 1, 60_000), 12);
+    consumer.send(&crate::common::fetch_request("t", 0, 1, 60_000), 12);
     until("the fetch that waits is counted", || {
         let metrics = broker.http("GET", "/metrics", "").1;
         let shown = metrics.contains("millrace_fetch_waiting_requests 1\n")

@@ -1,13 +1,9 @@
 //! Tests that the clean-shutdown marker is only written if all logs are known to be flushed.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use common::Broker;
+use crate::common::Broker;
 use tempfile::tempdir;
 
 #[test]

@@ -1,14 +1,10 @@
 //! Tests reassignments while a producer runs: no record is lost, and retired replicas are removed from the disk.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::sync::Arc;
 
-use common::cluster::{Cluster, SharedTopic};
-use common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
-use common::{text, until};
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
+use crate::common::{text, until};
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest, TopicName,

@@ -1,12 +1,8 @@
 //! Tests that a topic which is deleted while its logs are being opened leaves no replica behind.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::path::Path;
 
-use common::{Broker, until};
+use crate::common::{Broker, until};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, TopicName};
@@ -16,14 +12,14 @@ use tempfile::tempdir;
 
 fn create(name: &str) -> CreateTopicsRequest {
     let topic = CreatableTopic::default()
-        .with_name(TopicName(common::text(name)))
+        .with_name(TopicName(crate::common::text(name)))
         .with_num_partitions(40)
         .with_replication_factor(1);
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000)
 }
 
 fn delete(name: &str) -> DeleteTopicsRequest {
-    let topic = DeleteTopicState::default().with_name(Some(TopicName(common::text(name))));
+    let topic = DeleteTopicState::default().with_name(Some(TopicName(crate::common::text(name))));
     DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000)
 }
 

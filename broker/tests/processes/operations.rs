@@ -3,17 +3,13 @@
 //!
 //! `MILLRACE_PARTITIONS` sets how many idle partitions the decommissioned broker holds, besides those of the producer.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use common::cluster::{Cluster, SharedTopic};
-use common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce, setting};
-use common::until;
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce, setting};
+use crate::common::until;
 use serde_json::{Value, json};
 
 const OPERATIONS: &str = "/api/v1/cluster/operations";

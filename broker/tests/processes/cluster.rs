@@ -3,16 +3,12 @@
 //!
 //! `MILLRACE_KILL_ROUNDS` sets the number of rounds, `MILLRACE_KILL_SEED` the seed for their random timing.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::sync::Arc;
 
-use common::cluster::{Cluster, SharedTopic};
-use common::numbers::{Draw, PARTITIONS, Progress, TOPIC, check, consume, finish, produce, runtime, setting};
-use common::transactions::Writer;
-use common::{Client, text, until};
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::numbers::{Draw, PARTITIONS, Progress, TOPIC, check, consume, finish, produce, runtime, setting};
+use crate::common::transactions::Writer;
+use crate::common::{Client, text, until};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 

@@ -1,16 +1,12 @@
 //! Tests of the client commands as shells and people use them: with pipes, files, signals and typing errors.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
-use common::cluster::{Cluster, SharedTopic};
-use common::{Broker, program, signal, until, wait};
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::{Broker, program, signal, until, wait};
 use rustix::process::Signal;
 use tempfile::{TempDir, tempdir};
 

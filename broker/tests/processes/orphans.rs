@@ -1,14 +1,10 @@
 //! Tests that the next start removes the data of interrupted deletions, and nothing else.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use common::Broker;
+use crate::common::Broker;
 use millrace_storage::wal::{self, NewStart, Wal};
 use millrace_storage::{Disk, JournalOptions, RealDisk, partition_dir};
 use millrace_types::{TopicId, TopicPartition};
@@ -79,7 +75,7 @@ fn nothing_is_removed_when_the_metadata_cannot_be_replayed() {
         bytes[20] ^= 1;
         fs::write(&journal, bytes).expect("written");
     }
-    let mut child = common::command(root.path(), &[]).spawn().expect("the binary runs");
-    assert!(!common::wait(&mut child).success(), "the broker does not start with corrupt metadata");
+    let mut child = crate::common::command(root.path(), &[]).spawn().expect("the binary runs");
+    assert!(!crate::common::wait(&mut child).success(), "the broker does not start with corrupt metadata");
     assert!(dir.join("00000000000000000000.log").exists());
 }

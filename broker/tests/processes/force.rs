@@ -1,12 +1,8 @@
 //! Tests a partition that loses two of three replicas. The operator forces the surviving replica to be the only voter.
 //! When the other brokers return, they must not undo that.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
-use common::cluster::Cluster;
-use common::{DEADLINE, program, text, until};
+use crate::common::cluster::Cluster;
+use crate::common::{DEADLINE, program, text, until};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, TopicName};
 use serde_json::{Value, json};

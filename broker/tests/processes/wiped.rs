@@ -1,15 +1,11 @@
 //! Tests a broker that loses its disk while a producer runs: it restarts with an empty disk, replicates everything
 //! again, and counts as in sync.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::sync::Arc;
 
-use common::cluster::{Cluster, SharedTopic};
-use common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
-use common::until;
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
+use crate::common::until;
 
 #[test]
 fn a_broker_with_an_empty_disk_replicates_everything_again() {

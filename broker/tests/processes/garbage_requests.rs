@@ -4,15 +4,11 @@
 //! At each position, the request is either truncated or overwritten with a length of 2^31-1, in the fixed-width or the
 //! compact encoding.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::io::Write;
 use std::net::Shutdown;
 
+use crate::common::{Broker, fetch_request, frame, produce_request, text};
 use bytes::Bytes;
-use common::{Broker, fetch_request, frame, produce_request, text};
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -78,7 +74,7 @@ fn records_and_metadata() -> Vec<Bytes> {
     let partition = OffsetForLeaderPartition::default().with_leader_epoch(1);
     let topic = OffsetForLeaderTopic::default().with_topic(name("t")).with_partitions(vec![partition]);
     let epochs = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
-    let versions: ApiVersionsRequest = common::api_versions();
+    let versions: ApiVersionsRequest = crate::common::api_versions();
     vec![
         frame(&produce, 3, 1),
         frame(&produce, 9, 1),
@@ -165,7 +161,7 @@ fn wrong_lengths_and_truncated_requests_are_harmless() {
     let mut client = broker.connect();
     assert_eq!(client.create_topic("t", 1, &[]), 0);
     client.await_leaders("t");
-    common::commit(&mut client, "g", "t", 0, 0);
+    crate::common::commit(&mut client, "g", "t", 0, 0);
     let mut tried = 0;
     for whole in records_and_metadata().into_iter().chain(groups()) {
         // The broker must accept the unchanged request.
