@@ -32,7 +32,7 @@ use crate::workers::Workers;
 pub(crate) enum Expulsion {
     /// The cluster has removed this broker.
     Removed,
-    /// A newer process has started on a copy of this broker's data directory.
+    /// The cluster has accepted another process on a copy of this broker's data directory.
     Superseded,
 }
 
