@@ -212,7 +212,7 @@ impl Upkeep {
         if !repair.is_borrowing() || repair.asked.is_some() || repair.again_at > now.instant {
             return;
         }
-        let is_committed = repair.corrupt().to <= state.high_watermark();
+        let is_committed = repair.corrupt().to.max(state.log.compacted().compared) <= state.high_watermark();
         let Some(to) = others.iter().cycle().nth(repair.first_asked + repair.refusals).filter(|_| is_committed) else {
             repair.again_at = now.instant.after(if others.is_empty() { PAUSE } else { UNTIL_COMMITTED });
             return;

@@ -168,15 +168,16 @@ fn no_deleted_key_comes_back_on_any_replica() {
     walks();
 }
 
-/// Shows that the walks can fail: they find the key that comes back under Kafka's rule, which resets no follower.
+/// Shows that the walks can fail: they do so under Kafka's rule, which resets no follower.
 #[test]
-#[ignore = "needs about 40 walks"]
+#[ignore = "doubles the time of the walks"]
 fn the_walks_notice_a_follower_that_keeps_its_log() {
     use millrace_raft::mutation::{Mutation, with_broken};
     let failure = with_broken(Some(Mutation::KeepLogAfterAbsence), || std::panic::catch_unwind(walks)).unwrap_err();
     assert!(failure.downcast_ref::<String>().is_some_and(|message| message.contains("seed")));
 }
 
+#[allow(clippy::disallowed_methods, reason = "the environment only selects the seeds")]
 fn walks() {
     let walks = std::env::var("MILLRACE_WALKS").map_or(4, |walks| walks.parse().expect("a number"));
     let (mut resets, mut repairs) = (0, 0);
