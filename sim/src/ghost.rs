@@ -139,6 +139,35 @@ impl Ghost {
         }
     }
 
+    /// Puts the original batches into `mirror` for those at the base offsets `added` that compaction has changed.
+    /// Returns the base offsets of the new batches after that.
+    ///
+    /// Compaction changes the checksum of a batch, and replaces whole batches by one filler. It keeps offsets and
+    /// epochs (compaction K3), so the checkers of the consensus can work on the originals. The `compacted` invariant
+    /// checks the records.
+    pub fn restore_originals(&self, mirror: &mut Mirror, added: Vec<Offset>) -> Vec<Offset> {
+        let mut restored = Vec::with_capacity(added.len());
+        for base in added {
+            let Some(batch) = mirror.batches.get(&base).copied() else { continue };
+            let originals = self.originals(base, batch).unwrap_or_else(|| vec![(base, batch)]);
+            restored.extend(originals.iter().map(|(base, _)| *base));
+            mirror.batches.extend(originals);
+        }
+        restored
+    }
+
+    /// Returns the batches that were appended at the offsets of `batch` in its epoch, if all of them are committed.
+    fn originals(&self, base: Offset, batch: Rec) -> Option<Vec<(Offset, Rec)>> {
+        let (mut originals, mut next) = (Vec::new(), base);
+        while next <= batch.last {
+            let (original, _) = self.passed.get(&next).or_else(|| self.committed.get(&next))?;
+            originals.push((next, *original));
+            next = original.last + 1;
+        }
+        let has_epoch = originals.iter().all(|(_, original)| original.epoch == batch.epoch);
+        (has_epoch && next == batch.last + 1).then_some(originals)
+    }
+
     /// Records that replica `key` has stored `configuration`. Returns whether this is a change.
     pub fn holds(&mut self, key: ReplicaKey, configuration: &Configuration) -> bool {
         if self.held.get(&key).is_some_and(|held| held.id == configuration.id) {

@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use millrace_types::{LeaderEpoch, Offset};
 
+use crate::invariant::atomic::Transactions;
+use crate::invariant::owners::Owners;
 use crate::invariant::recreated::Recreated;
 use crate::invariant::{FinalLog, acked, function, idempotent, order, reads, suffix};
-use crate::observed::{Ack, Churned, Commit, Outcome, Part, Partition, Sent, Tick, Value, Violation};
+use crate::ledger::Ledger;
+use crate::observed::{Ack, Churned, Commit, Outcome, Part, Partition, Reached, Sent, Tick, Value, Violation};
 
 /// All client operations of a run and their results.
 #[derive(Debug, Default)]
@@ -19,6 +22,14 @@ pub struct History {
     pub churned: BTreeMap<String, Churned>,
     /// The history of the topics that are deleted and recreated while clients use them.
     pub recreated: Recreated,
+    /// The committed batches of the partitions with compaction or transactions, internal ones included.
+    pub ledgers: BTreeMap<Part, Ledger>,
+    /// The transactions and records that clients have sent to those partitions.
+    pub transactions: Transactions,
+    /// The members of the group that consumes, transforms and produces.
+    pub owners: Owners,
+    /// The cases of compaction, transactions and groups that the run has reached.
+    pub reached: Reached,
     /// The number of acknowledged sends and offset commits.
     pub acks: u64,
     /// The number of records that consumers have received.

@@ -10,6 +10,7 @@ pub mod dice;
 pub mod ghost;
 pub mod history;
 pub mod invariant;
+pub mod ledger;
 pub mod mutation;
 pub mod observed;
 pub mod options;
@@ -19,4 +20,5 @@ pub mod trace;
 pub mod workload;
 pub mod world;
 
+pub use observed::Reached;
 pub use world::{Changes, Counts, Report, run};

@@ -8,7 +8,7 @@ use clap::Parser;
 use millrace_sim::mutation::{self, Catcher};
 use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::sweep::{self, Sweep, Totals};
-use millrace_sim::{Changes, Counts};
+use millrace_sim::{Changes, Counts, Reached};
 
 /// Allocation is the largest cost of a run. Runs take 10% less time with mimalloc than with the system allocator.
 #[global_allocator]
@@ -35,6 +35,9 @@ struct Arguments {
     /// Simulate clusters whose brokers join and leave.
     #[arg(long, conflicts_with = "cluster")]
     membership: bool,
+    /// Simulate clusters with compacted topics, transactions and KIP-848 groups.
+    #[arg(long, conflicts_with_all = ["cluster", "membership"])]
+    exactly_once: bool,
     /// How many threads run seeds.
     #[arg(long, default_value_t = 1)]
     threads: usize,
@@ -51,7 +54,7 @@ struct Arguments {
     #[arg(long)]
     mutation: Option<String>,
     /// Break each rule in turn, and fail if the simulator misses one that it is expected to detect. With
-    /// `--membership` these are the rules of membership, and without it all others.
+    /// `--membership` or `--exactly-once` these are the rules that only such runs exercise, and otherwise all others.
     #[arg(long)]
     all_mutations: bool,
     /// List the rules that can be broken.
@@ -90,6 +93,7 @@ impl Arguments {
     const fn profile(&self) -> Profile {
         match self.cluster {
             None if self.membership => Profile::Membership,
+            None if self.exactly_once => Profile::ExactlyOnce,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),
             Some(0) => Profile::Drawn,
@@ -134,7 +138,7 @@ fn break_all(arguments: &Arguments) -> Result<ExitCode, String> {
         return Err("to break rules, build with --features mutations".to_owned());
     }
     let mut missed = 0_u32;
-    for rule in all.into_iter().filter(|rule| rule.is_of_membership == arguments.membership) {
+    for rule in all.into_iter().filter(|rule| rule.belongs_to(arguments.profile())) {
         let (name, catcher) = (&rule.name, rule.catcher(arguments.profile()));
         let sweep = Sweep { mutation: Some(name.clone()), go_on: false, ..arguments.sweep() };
         let first = sweep.run(|_| {})?.failed.into_iter().next();
@@ -196,7 +200,7 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 fn print(totals: &Totals, begin: Instant) {
     let seconds = begin.elapsed().as_secs_f64().max(1e-9);
     let Totals { seeds, counts, trace, .. } = totals;
-    let Counts { events, acks, reads, starts, power_losses, elections, commits, moves, changes } = counts;
+    let Counts { events, acks, reads, starts, power_losses, elections, commits, moves, changes, reached } = counts;
     println!(
         "{seeds} seeds, {:.1} seeds/s, {events} events ({:.0}/s), {acks} acknowledged, {reads} read, {starts} starts, \
          {power_losses} power losses, {elections} epochs led, {commits} batches committed, {moves} replicas moved, trace {trace:016x}",
@@ -205,5 +209,8 @@ fn print(totals: &Totals, begin: Instant) {
     );
     if *changes != Changes::default() {
         println!("{changes}");
+    }
+    if *reached != Reached::default() {
+        println!("{reached}");
     }
 }

@@ -1,6 +1,8 @@
 //! Lists the mutations (deliberately injected bugs) and the test that must detect each one.
 
 #[cfg(feature = "mutations")]
+mod exactly_once;
+#[cfg(feature = "mutations")]
 mod membership;
 
 use std::fmt;
@@ -34,17 +36,22 @@ pub struct Rule {
     pub single: Option<Catcher>,
     /// The test that detects the mutation in a cluster. `None` if a single broker is enough to detect it.
     pub cluster: Option<Catcher>,
-    /// Whether the rule is exercised only in runs whose brokers join and leave.
-    pub is_of_membership: bool,
+    /// The only kind of run that exercises the rule, if single brokers and ordinary clusters do not.
+    pub only_in: Option<Profile>,
 }
 
 impl Rule {
+    /// Whether `--all-mutations` breaks the rule in runs of the kind `profile`.
+    #[must_use]
+    pub fn belongs_to(&self, profile: Profile) -> bool {
+        self.only_in == matches!(profile, Profile::Membership | Profile::ExactlyOnce).then_some(profile)
+    }
+
     /// Returns the test that must detect the mutation, for runs of the kind `profile`. If such runs do not exercise the
     /// rule, the result names the test or the other profile that does.
     #[must_use]
     pub fn catcher(&self, profile: Profile) -> Catcher {
-        let is_other = (profile == Profile::Membership) != self.is_of_membership;
-        let (this, other) = if is_other {
+        let (this, other) = if !self.belongs_to(profile) {
             (None, self.cluster.or(self.single))
         } else if profile == Profile::Single {
             (self.single, self.cluster)
@@ -79,31 +86,19 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
     let Some(name) = name else { return Ok(body()) };
     #[cfg(feature = "mutations")]
     {
-        let storage = table::STORAGE.iter().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
-        let node = table::node().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
-        let replica = table::replica().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
-        let peer = table::PEER
-            .iter()
-            .chain(membership::CLUSTER)
-            .map(|entry| entry.0)
-            .find(|mutation| format!("{mutation:?}") == name);
-        let raft = table::raft().map(|entry| entry.0).find(|mutation| format!("{mutation:?}") == name);
-        let metadata = table::METADATA
-            .iter()
-            .chain(membership::METADATA)
-            .map(|entry| entry.0)
-            .find(|mutation| format!("{mutation:?}") == name);
-        if storage.is_none()
-            && replica.is_none()
-            && node.is_none()
-            && peer.is_none()
-            && raft.is_none()
-            && metadata.is_none()
-        {
+        if !all().iter().any(|rule| rule.name == name) {
             return Err(format!("no rule {name}; --list shows them"));
         }
+        let storage = named(name, table::STORAGE.iter().chain(exactly_once::STORAGE).copied());
+        let node = named(name, table::node().chain(exactly_once::NODE.iter().copied()));
+        let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
+        let peer = named(name, table::PEER.iter().chain(membership::CLUSTER).chain(exactly_once::CLUSTER).copied());
+        let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().copied()));
+        let metadata = named(name, table::METADATA.iter().chain(membership::METADATA).copied());
+        let coordinator = named(name, exactly_once::COORDINATOR.iter().copied());
         let run = || millrace_storage::mutation::with_broken(storage, body);
         let run = || millrace_cluster::mutation::with_broken(peer, run);
+        let run = || millrace_coordinator::mutation::with_broken(coordinator, run);
         let run = || millrace_raft::mutation::with_broken(raft, run);
         let run = || millrace_metadata::mutation::with_broken(metadata, run);
         let run = || millrace_replica::mutation::with_broken(replica, run);
@@ -111,6 +106,12 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
     }
     #[cfg(not(feature = "mutations"))]
     Err(format!("to break {name}, build with --features mutations"))
+}
+
+/// Returns the mutation among `rows` that has the name `name`.
+#[cfg(feature = "mutations")]
+fn named<M: fmt::Debug>(name: &str, rows: impl Iterator<Item = (M, Catcher)>) -> Option<M> {
+    rows.map(|(mutation, _)| mutation).find(|mutation| format!("{mutation:?}") == name)
 }
 
 #[cfg(feature = "mutations")]
@@ -123,7 +124,7 @@ mod table {
     use millrace_storage::mutation::Mutation as Storage;
 
     use super::Catcher::{self, Simulator, Test};
-    use super::{Rule, membership};
+    use super::{Profile, Rule, exactly_once, membership};
 
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
@@ -141,21 +142,27 @@ mod table {
             .chain(metadata)
             .chain(peer)
             .chain(raft().map(|(mutation, catcher)| cluster(&mutation, catcher)))
-            .chain(membership::CLUSTER.iter().map(|(mutation, catcher)| changing(mutation, *catcher)))
-            .chain(membership::METADATA.iter().map(|(mutation, catcher)| changing(mutation, *catcher)))
+            .chain(only_in(Profile::Membership, membership::CLUSTER))
+            .chain(only_in(Profile::Membership, membership::METADATA))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::STORAGE))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::RAFT))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::REPLICA))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::COORDINATOR))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::CLUSTER))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::NODE))
             .collect()
     }
 
-    fn changing(mutation: &impl std::fmt::Debug, catcher: Catcher) -> Rule {
-        Rule { is_of_membership: true, ..cluster(mutation, catcher) }
+    fn only_in<M: std::fmt::Debug>(profile: Profile, rows: &[(M, Catcher)]) -> impl Iterator<Item = Rule> {
+        rows.iter().map(move |(mutation, catcher)| Rule { only_in: Some(profile), ..cluster(mutation, *catcher) })
     }
 
     fn single(mutation: &impl std::fmt::Debug, catcher: Catcher) -> Rule {
-        Rule { name: format!("{mutation:?}"), single: Some(catcher), cluster: None, is_of_membership: false }
+        Rule { name: format!("{mutation:?}"), single: Some(catcher), cluster: None, only_in: None }
     }
 
     fn cluster(mutation: &impl std::fmt::Debug, catcher: Catcher) -> Rule {
-        Rule { name: format!("{mutation:?}"), single: None, cluster: Some(catcher), is_of_membership: false }
+        Rule { name: format!("{mutation:?}"), single: None, cluster: Some(catcher), only_in: None }
     }
 
     /// Returns the Raft mutations, each with the test that detects it. The `raft` crate's own tests also detect each of
@@ -168,7 +175,7 @@ mod table {
                 if caught { Simulator } else { Test("raft/tests/cluster/mutations.rs: every_mutation_has_a_finder") },
             )
         };
-        Raft::ALL.iter().map(of)
+        Raft::ALL.iter().filter(|mutation| exactly_once::RAFT.iter().all(|(other, _)| other != *mutation)).map(of)
     }
 
     /// The consensus mutations that simulated three-broker clusters detect within two dozen seeds.
@@ -347,8 +354,8 @@ mod table {
 mod tests {
     use super::*;
 
-    /// The source files that define `Mutation` enums. Every variant must have a row in `table`. The `metadata` crate is
-    /// left out, because it tests its mutations of placement and of the metadata log itself.
+    /// The source files that define `Mutation` enums. Every variant must have a row in `table`. The crates `metadata` and
+    /// `coordinator` are left out, because the simulator breaks only some of their rules.
     const LISTS: [&str; 5] = [
         include_str!("../../storage/src/mutation.rs"),
         include_str!("../../replica/src/mutation.rs"),
@@ -374,9 +381,10 @@ mod tests {
         let mut listed: Vec<&str> = LISTS.iter().flat_map(|text| listed(text)).collect();
         let all = all();
         let metadata = table::METADATA.iter().chain(membership::METADATA);
-        let metadata: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
+        let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
+        unlisted.extend(exactly_once::COORDINATOR.iter().map(|(mutation, _)| format!("{mutation:?}")));
         let mut rows: Vec<&str> =
-            all.iter().filter(|rule| !metadata.contains(&rule.name)).map(|rule| rule.name.as_str()).collect();
+            all.iter().filter(|rule| !unlisted.contains(&rule.name)).map(|rule| rule.name.as_str()).collect();
         listed.sort_unstable();
         rows.sort_unstable();
         assert!(listed.len() > 100, "the lists are read");

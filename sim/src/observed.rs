@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::AddAssign;
 
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -144,4 +145,53 @@ pub struct Churned {
     pub created: bool,
     /// Whether a deletion was acknowledged, and no creation was requested since then.
     pub deleted: bool,
+}
+
+/// Counts the events of compaction, transactions and groups, to show which cases a sweep has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Reached {
+    /// Transactions whose application has learned of their commit.
+    pub committed: u64,
+    /// Transactions that their application has aborted.
+    pub aborted: u64,
+    /// Producers that had to be replaced, because they were fenced or their transaction timed out.
+    pub fenced: u64,
+    /// Requests that reached a broker after their client had given up the connection.
+    pub late: u64,
+    /// Late requests that the simulator dropped, because version 1 of the transaction protocol cannot recognize them.
+    pub unguarded: u64,
+    /// Coordinators that were moved in the middle of a request.
+    pub unseated: u64,
+    /// The times that the copiers' group became a classic group or ceased to be one.
+    pub conversions: u64,
+    /// Committed records that compaction has removed from at least one replica.
+    pub removed: u64,
+    /// The tombstones among the removed records.
+    pub tombstones: u64,
+}
+
+impl AddAssign for Reached {
+    fn add_assign(&mut self, other: Self) {
+        self.committed += other.committed;
+        self.aborted += other.aborted;
+        self.fenced += other.fenced;
+        self.late += other.late;
+        self.unguarded += other.unguarded;
+        self.unseated += other.unseated;
+        self.conversions += other.conversions;
+        self.removed += other.removed;
+        self.tombstones += other.tombstones;
+    }
+}
+
+impl fmt::Display for Reached {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { committed, aborted, fenced, late, unguarded, unseated, conversions, removed, tombstones } = self;
+        write!(
+            f,
+            "{committed} transactions committed, {aborted} aborted, {fenced} producers fenced, {late} late requests, \
+             {unguarded} dropped, {unseated} coordinators moved, {conversions} changes of the group protocol, \
+             {removed} records compacted away, {tombstones} of them tombstones"
+        )
+    }
 }

@@ -1,10 +1,12 @@
 //! The settings and fault rates of a run. They are drawn from the seed once, and printed in the trace.
 
 mod cluster;
+mod exactly_once;
 mod membership;
 
 pub(crate) use cluster::rack_name;
 pub use cluster::{ClusterOptions, Drift, Replaced};
+pub use exactly_once::{COPIERS, COPIES, ExactlyOnceOptions, PAYMENTS, TABLE, TRANSACTION_TIMEOUT_MS, TopicKind};
 pub use membership::{Action, Ending, MembershipOptions, Origin};
 
 use std::fmt;
@@ -25,6 +27,8 @@ pub enum Profile {
     Moving(usize),
     /// A cluster whose brokers join and leave.
     Membership,
+    /// A cluster with compaction, transactions and KIP-848 groups.
+    ExactlyOnce,
 }
 
 impl Profile {
@@ -37,6 +41,7 @@ impl Profile {
             Self::Brokers(brokers) => format!(" --cluster {brokers}"),
             Self::Moving(brokers) => format!(" --cluster {brokers} --moves"),
             Self::Membership => " --membership".to_owned(),
+            Self::ExactlyOnce => " --exactly-once".to_owned(),
         }
     }
 }
@@ -62,6 +67,8 @@ pub enum Kinds {
 pub struct TopicOptions {
     /// The topic name.
     pub name: &'static str,
+    /// Whether the topic is compacted or gets transactions.
+    pub kind: TopicKind,
     /// Number of partitions.
     pub partitions: i32,
     /// `flush.messages`. With 1, records are flushed before they are acknowledged.
@@ -182,6 +189,8 @@ pub struct Options {
     pub cluster: ClusterOptions,
     /// How brokers join and leave; `None` if the set of brokers is fixed.
     pub membership: Option<MembershipOptions>,
+    /// The clients and settings of compaction, transactions and KIP-848 groups; `None` if the run has none.
+    pub exactly_once: Option<ExactlyOnceOptions>,
 }
 
 impl Options {
@@ -208,6 +217,9 @@ impl Options {
         if profile == Profile::Membership {
             options.draw_membership(dice, kinds);
         }
+        if profile == Profile::ExactlyOnce {
+            options.draw_exactly_once(dice);
+        }
         options
     }
 
@@ -224,6 +236,7 @@ impl Options {
         let segment = |dice: &mut Dice| dice.pick(&[4_096, 8_192, 32_768, 1 << 20]);
         let topic = |dice: &mut Dice, name, durable: bool, trimmed| TopicOptions {
             name,
+            kind: TopicKind::Plain,
             partitions: i32::try_from(dice.between(1, 3)).unwrap_or(1),
             flush_messages: if durable { 1 } else { dice.pick(&[2, 10, 100, 1_000_000]) },
             flush_ms: dice.pick(&[5, 50, 500, 1_000_000]),
@@ -267,6 +280,7 @@ impl Options {
             faults: FaultOptions::draw(dice),
             cluster: ClusterOptions::default(),
             membership: None,
+            exactly_once: None,
         }
     }
 

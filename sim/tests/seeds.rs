@@ -5,12 +5,13 @@
 use std::path::Path;
 
 use millrace_sim::options::{Kinds, Profile};
-use millrace_sim::{Changes, Report};
+use millrace_sim::{Changes, Reached, Report};
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT: u64 = 30;
 const SWEPT_CLUSTERS: u64 = 8;
 const SWEPT_MEMBERSHIPS: u64 = 24;
+const SWEPT_EXACTLY_ONCE: u64 = 4;
 
 fn run(seed: u64, profile: Profile) -> Report {
     millrace_sim::run(seed, profile, Kinds::All, false)
@@ -34,14 +35,17 @@ fn checked(seed: u64, profile: Profile) -> Report {
 
 /// Parses a seed file.
 ///
-/// A line is either `[moves] [BROKERS] SEED` or `membership SEED`, and `#` begins a comment. `BROKERS` is the size of a
-/// cluster (0 lets the seed decide), and `moves` forces reassignments.
+/// A line is `[moves] [BROKERS] SEED`, `membership SEED` or `exactly-once SEED`, and `#` begins a comment.
+/// `BROKERS` is the size of a cluster (0 lets the seed decide), and `moves` forces reassignments.
 fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let text = std::fs::read_to_string(file).unwrap();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());
     let seed = |line: &str| {
         if let Some(seed) = line.strip_prefix("membership ") {
             return (seed.parse().unwrap(), Profile::Membership);
+        }
+        if let Some(seed) = line.strip_prefix("exactly-once ") {
+            return (seed.parse().unwrap(), Profile::ExactlyOnce);
         }
         let (moves, line) = line.strip_prefix("moves ").map_or((false, line), |rest| (true, rest));
         let numbers: Option<Vec<u64>> = line.split(' ').map(|number| number.parse().ok()).collect();
@@ -90,6 +94,17 @@ fn brokers_join_and_leave_in_the_first_seeds() {
         ![joins, removals, acceptors, operations, cancelled, destroyed].contains(&0),
         "a case is missing: {changes}"
     );
+}
+
+#[test]
+fn transactions_and_compaction_work_in_the_first_seeds() {
+    let mut reached = Reached::default();
+    for seed in 0..SWEPT_EXACTLY_ONCE {
+        reached += checked(seed, Profile::ExactlyOnce).counts.reached;
+    }
+    let Reached { committed, aborted, fenced, late, unseated, conversions, removed, tombstones, .. } = reached;
+    let cases = [committed, aborted, fenced, late, unseated, conversions, removed, tombstones];
+    assert!(!cases.contains(&0), "a case is missing: {reached}");
 }
 
 #[test]

@@ -60,6 +60,9 @@ enum Command {
         /// Let brokers join and leave; the seed decides their number.
         #[arg(long, conflicts_with = "brokers")]
         membership: bool,
+        /// Add compacted topics, transactions and KIP-848 groups; the seed decides the number of brokers.
+        #[arg(long, conflicts_with_all = ["brokers", "membership"])]
+        exactly_once: bool,
         /// Number of threads.
         #[arg(long, default_value_t = 2)]
         threads: usize,
@@ -88,8 +91,8 @@ fn main() -> ExitCode {
         Command::Licences => licences::run(&root),
         Command::Api => api::run(&root),
         Command::Docs { check } => docs::run(&root, check),
-        Command::Sim { seeds, from, brokers, membership, threads, go_on, trained } => {
-            sim::Sweep { from, seeds, brokers, membership, threads, go_on, trained }.run(&root)
+        Command::Sim { seeds, from, brokers, membership, exactly_once, threads, go_on, trained } => {
+            sim::Sweep { from, seeds, brokers, membership, exactly_once, threads, go_on, trained }.run(&root)
         }
         Command::Mutations => mutations::run(&root),
         Command::Package => package::run(&root),

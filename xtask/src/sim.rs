@@ -19,6 +19,8 @@ pub(crate) struct Sweep {
     pub(crate) brokers: usize,
     /// Whether brokers join and leave. Then the seed decides their number.
     pub(crate) membership: bool,
+    /// Whether the runs have compacted topics, transactions and KIP-848 groups.
+    pub(crate) exactly_once: bool,
     /// Number of threads.
     pub(crate) threads: usize,
     /// Whether to list all invariant violations instead of stopping at the first.
@@ -59,7 +61,11 @@ impl Sweep {
 
     fn simulate(&self, root: &Path, environment: &[(&str, String)]) -> Result<(), String> {
         let [from, seeds, threads] = [self.from, self.seeds, self.threads as u64].map(|number| number.to_string());
-        let cluster = if self.membership { "--membership".to_owned() } else { format!("--cluster={}", self.brokers) };
+        let cluster = match (self.membership, self.exactly_once) {
+            (true, _) => "--membership".to_owned(),
+            (_, true) => "--exactly-once".to_owned(),
+            _ => format!("--cluster={}", self.brokers),
+        };
         let run = ["run", "--profile", "sim", "--locked", "--quiet", "-p", "millrace-sim", "--"];
         let options = [&cluster, "--from", &from, "--seeds", &seeds, "--threads", &threads];
         let go_on: &[&str] = if self.go_on { &["--go-on"] } else { &[] };

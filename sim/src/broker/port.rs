@@ -45,6 +45,16 @@ pub enum Net {
     Accepted(u64),
     /// A frame for the broker, without its length prefix.
     Up(u64, Bytes),
+    /// A frame for the broker that the network has held back. Its client has already given up the connection.
+    Late {
+        /// The connection.
+        link: u64,
+        /// The frame, without its length prefix.
+        frame: Bytes,
+        /// For a request of version 1 of the transaction protocol: the number of elections of transaction coordinators
+        /// before the client sent it.
+        elections: Option<usize>,
+    },
     /// A frame for the client, without its length prefix.
     Down(u64, Bytes),
     /// The client has closed the link, or the network has broken it.
@@ -167,6 +177,8 @@ pub enum Happening {
     Fault(usize),
     /// The next action of the operator is due, in a run whose brokers join and leave.
     Action,
+    /// The broker with this index loses one of its coordinators.
+    Unseat(usize),
     /// The machine loses power, or the process is killed.
     Crash {
         /// The process.

@@ -3,11 +3,14 @@
 //! An invariant about a single event is checked when the event happens. The others are checked on the final logs, after
 //! the cluster has recovered from the faults.
 
+pub mod aborted;
 pub mod acked;
+pub mod atomic;
 pub mod bound;
 pub mod calm;
 pub mod chain;
 pub mod commits;
+pub mod compacted;
 pub mod completeness;
 pub mod configurations;
 pub mod consistent;
@@ -21,6 +24,7 @@ pub mod founded;
 pub mod function;
 pub mod idempotent;
 pub mod in_sync;
+pub mod isolation;
 pub mod kept;
 pub mod latest;
 pub mod limits;
@@ -29,7 +33,9 @@ pub mod markers;
 pub mod matching;
 pub mod metadata;
 pub mod monotonic;
+pub mod once;
 pub mod order;
+pub mod owners;
 pub mod progress;
 pub mod reads;
 pub mod reassigned;
@@ -37,6 +43,8 @@ pub mod recovering;
 pub mod recreated;
 pub mod removed;
 pub mod replayed;
+pub mod sequences;
+pub mod stable;
 pub mod suffix;
 pub mod target;
 pub mod unanimous;

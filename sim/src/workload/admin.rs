@@ -19,7 +19,7 @@ use super::{CHURNED, Client, Context, Wire};
 use crate::dice::Dice;
 use crate::invariant::metadata;
 use crate::observed::Part;
-use crate::options::{Options, TopicOptions};
+use crate::options::{Options, TopicKind, TopicOptions};
 
 const CREATE: i16 = 5;
 const DELETE: i16 = 4;
@@ -248,6 +248,9 @@ fn configs(topic: &TopicOptions) -> Vec<(&'static str, String)> {
         ("retention.ms", "-1".to_owned()),
         ("file.delete.delay.ms", "100".to_owned()),
     ];
+    if topic.kind == TopicKind::Compacted {
+        configs.push(("cleanup.policy", "compact".to_owned()));
+    }
     if topic.replicas > 1 {
         configs.push(("min.insync.replicas", topic.min_in_sync.to_string()));
         configs.push(("ack.policy", if topic.quorum { "quorum" } else { "isr" }.to_owned()));

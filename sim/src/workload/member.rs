@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_client::core::consumer::{ConsumerCore, ConsumerEvent, Polled, Rebalance};
 use millrace_client::core::{Machine, Random};
-use millrace_client::{ClientError, OffsetAndMetadata};
+use millrace_client::{ClientError, ConsumerConfig, GroupProtocol, OffsetAndMetadata};
 use millrace_types::{Instant, Now, Offset};
 
 use super::consumer::{consumer_config, failed, read};
@@ -50,7 +50,7 @@ impl Member {
         config.group_id = Some(group.to_owned());
         config.session_timeout = Duration::from_secs(6);
         config.heartbeat_interval = Duration::from_millis(dice.pick(&[100, 1_000]));
-        let mut core = ConsumerCore::new(config, Random::new(dice.number()))?;
+        let mut core = group_consumer(config, options, &mut dice)?;
         core.subscribe(now, &[topic.name])?;
         Ok(Self {
             core,
@@ -168,6 +168,19 @@ impl Client for Member {
     fn take_remade(&mut self) -> bool {
         std::mem::take(&mut self.remade)
     }
+}
+
+/// Creates the consumer of a group member. In runs with KIP-848 groups, its protocol is drawn.
+pub(super) fn group_consumer(
+    config: ConsumerConfig,
+    options: &Options,
+    dice: &mut Dice,
+) -> Result<ConsumerCore, ClientError> {
+    let random = Random::new(dice.number());
+    if options.exactly_once.as_ref().is_none_or(|own| dice.chance(own.classic_percent)) {
+        return ConsumerCore::new(config, random);
+    }
+    ConsumerCore::with_protocol(config, GroupProtocol::consumer(), random)
 }
 
 fn part(partition: &millrace_client::TopicPartition) -> Part {

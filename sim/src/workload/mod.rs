@@ -3,6 +3,7 @@
 mod admin;
 mod churned;
 mod consumer;
+mod exactly_once;
 mod group;
 mod member;
 mod moves;
@@ -14,6 +15,7 @@ mod raw;
 pub use admin::Admin;
 pub use churned::{CHURNED, ChurnedConsumer, ChurnedProducer};
 pub use consumer::Consumer;
+pub use exactly_once::{Copier, Reader, Writer};
 pub use group::{GROUP, group_partition};
 pub use member::Member;
 pub use offsets::CommittedOffsets;

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     ListPartitionReassignmentsResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
-use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_types::Instant;
 
 use crate::dice::Dice;
@@ -65,12 +65,14 @@ impl Moves {
             .iter()
             .map(|known| topic(known.name, u64::try_from(known.partitions).unwrap_or(1), known.replicas));
         let offsets = topic(CONSUMER_OFFSETS, options.offsets_partitions, options.cluster.offsets_replicas);
+        let state =
+            options.exactly_once.as_ref().map(|_| topic(TRANSACTION_STATE, 1, options.cluster.offsets_replicas));
         Self {
             every: 2_000 * options.cluster.moves_ms,
             next: Instant::ZERO,
             brokers: brokers.filter_map(|at| i32::try_from(at + 1).ok()).collect(),
             fewest: options.moved_replicas_min(),
-            topics: topics.chain([offsets]).collect(),
+            topics: topics.chain([offsets]).chain(state).collect(),
             settled: options.cluster.moves_ms == 0,
         }
     }

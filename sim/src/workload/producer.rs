@@ -196,7 +196,7 @@ impl Client for Producer {
     }
 }
 
-fn codec(number: u64) -> Codec {
+pub(super) fn codec(number: u64) -> Codec {
     match number {
         1 => Codec::Gzip,
         2 => Codec::Snappy,

@@ -45,7 +45,7 @@ impl World {
 
     /// Adds the clients that run during the faults.
     pub(super) fn seat_workers(&mut self) {
-        let topics = self.options.topics.clone();
+        let topics = self.options.plain_topics();
         let [idempotent, plain, consumers, members] = self.options.clients;
         for topic in &topics {
             for number in 0..idempotent + plain {
@@ -81,11 +81,12 @@ impl World {
             let dice = self.dice.split();
             self.seat_made(ChurnedConsumer::new(self.now, topic, &self.options, dice));
         }
+        self.seat_transactional_workers();
     }
 
     /// Adds the clients that read the final records and committed offsets.
     pub(super) fn seat_readers(&mut self) {
-        for topic in self.options.topics.clone() {
+        for topic in self.options.plain_topics() {
             let dice = self.dice.split();
             self.seat_made(Consumer::new(self.now, "reader", &topic, true, &self.options, dice));
         }
@@ -93,9 +94,11 @@ impl World {
             let dice = self.dice.split();
             self.seat_made(CommittedOffsets::new(GROUP, &topic, &self.options, dice));
         }
+        self.seat_committed_readers();
+        self.seat_offsets_of_copiers();
     }
 
-    fn seat_made<C: Client + 'static, E: std::fmt::Display>(&mut self, made: Result<C, E>) {
+    pub(super) fn seat_made<C: Client + 'static, E: std::fmt::Display>(&mut self, made: Result<C, E>) {
         match made {
             Ok(client) => self.seat(Box::new(client)),
             Err(error) => self.history.violated("simulator", format!("cannot create a client: {error}")),

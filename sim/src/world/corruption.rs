@@ -13,9 +13,10 @@ use millrace_storage::wal::Wal;
 use millrace_storage::{Disk, TOPICS_DIR, WAL_DIR, parse_partition_dir};
 use millrace_types::TopicPartition;
 
-use super::verdict::read_all;
 use super::{Phase, World};
+use crate::ledger;
 use crate::observed::Part;
+use crate::options::{COPIES, PAYMENTS};
 
 /// The layout of a segment file: the end of the flushed batches, the end of all batches, and the file's length.
 struct Extent {
@@ -63,7 +64,9 @@ impl World {
         let Some((partition, path, first, last)) = self.draw_log_file(at) else { return false };
         let Some(part) = self.names.get(&partition).cloned() else { return false };
         let survives = self.is_durable(partition) && self.options.replicas_of(&part.topic) >= 3;
-        if self.options.cluster.corrupt_machine != Some(at) || !survives || last {
+        // A corrupt base offset can mislead a consumer. The copiers would then rightly fail the check of their output.
+        let is_copied = [PAYMENTS, COPIES].contains(&part.topic.as_str());
+        if self.options.cluster.corrupt_machine != Some(at) || !survives || last || is_copied {
             return false;
         }
         let extent = self.extent(at, partition, &path, first);
@@ -98,8 +101,8 @@ impl World {
         self.brokers.iter().find_map(|machine| {
             machine.corrupted.iter().find_map(|partition| {
                 let view = machine.process.as_deref()?.view(*partition)?;
-                let why = read_all(view).err()?;
-                Some(format!("{partition} on {} is corrupted: {why}", machine.broker))
+                let why = ledger::read(&view.log, view.log.log_start()..view.log.high_watermark()).err()?;
+                Some(format!("{partition} on {} is corrupted: {why:?}", machine.broker))
             })
         })
     }

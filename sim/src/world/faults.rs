@@ -4,6 +4,7 @@ use millrace_node::host::Message;
 use millrace_raft::ReplicaKey;
 use millrace_replica::ReplicaEvent;
 use millrace_storage::{Disk, Fault, Operation};
+use millrace_types::TopicPartition;
 
 use super::{HEAL, Phase, World};
 use crate::broker::{Event, Happening};
@@ -197,15 +198,20 @@ impl World {
             return;
         }
         let chosen = usize::try_from(self.fault_dice.below(led.len() as u64)).unwrap_or(0);
-        let Some(raft) = process.consensus(led[chosen]) else { return };
+        self.transfer_partition(at, led[chosen]);
+    }
+
+    /// Asks the leader of `partition` on machine `at` to hand the leadership to a random voter.
+    pub(super) fn transfer_partition(&mut self, at: usize, partition: TopicPartition) {
+        let Some(raft) = self.brokers[at].process.as_deref().and_then(|process| process.consensus(partition)) else {
+            return;
+        };
         let voters: Vec<ReplicaKey> = raft.configuration().voters.iter().map(|voter| voter.key).collect();
         let to = usize::try_from(self.fault_dice.below(voters.len() as u64)).unwrap_or(0);
         let Some(to) = voters.get(to).copied() else { return };
-        let event = Event::Message(Message::Replica(led[chosen], ReplicaEvent::Transfer { to }));
-        self.trace.line(
-            self.micros(),
-            format_args!("{} is asked to hand {} over to {to}", self.brokers[at].broker, led[chosen]),
-        );
+        let event = Event::Message(Message::Replica(partition, ReplicaEvent::Transfer { to }));
+        self.trace
+            .line(self.micros(), format_args!("{} is asked to hand {partition} over to {to}", self.brokers[at].broker));
         self.broker(at, event);
     }
 

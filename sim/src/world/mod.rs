@@ -3,6 +3,7 @@
 mod clients;
 mod corruption;
 mod crash;
+mod exactly_once;
 mod faults;
 mod images;
 mod machine;
@@ -40,6 +41,7 @@ use crate::queue::{Micros, Queue};
 use crate::trace::Trace;
 
 use clients::Seat;
+use exactly_once::ExactlyOnce;
 use machine::Machine;
 use membership::Operator;
 use network::Link;
@@ -105,6 +107,7 @@ struct World {
     /// The newest metadata that any broker has applied. `None` until the cluster is open to clients.
     newest: Option<Arc<Image>>,
     operator: Operator,
+    exactly_once: ExactlyOnce,
     /// The number of replicas that were deleted after a reassignment.
     retired: u64,
     /// The time since which each partition has had no leader. Tracked only after the faults end.

@@ -46,8 +46,11 @@ impl World {
 
     /// Sends a client's frame. `frame` includes the length prefix.
     pub(super) fn write(&mut self, seat: usize, connection: ConnectionId, frame: &Bytes) {
-        if let Some(link) = self.link_of(seat, connection) {
-            self.send_up(link, Net::Up(link, frame.slice(4..)));
+        let frame = frame.slice(4..);
+        if let Some(link) = self.link_of(seat, connection)
+            && !self.disturb_request(link, &frame)
+        {
+            self.send_up(link, Net::Up(link, frame));
         }
     }
 
@@ -88,7 +91,12 @@ impl World {
     }
 
     fn send_up(&mut self, id: u64, net: Net) {
-        let earliest = self.micros() + self.delay();
+        self.send_up_after(id, 0, net);
+    }
+
+    /// Sends `net` to the broker, `held` microseconds later than usual. Later messages on the link wait behind it.
+    pub(super) fn send_up_after(&mut self, id: u64, held: Micros, net: Net) {
+        let earliest = self.micros() + self.delay() + held;
         let Some(link) = self.links.get_mut(&id) else { return };
         link.up = earliest.max(link.up + 1);
         self.queue.push(link.up, Happening::Net(net));
@@ -123,6 +131,7 @@ impl World {
                 self.trace.line(self.micros(), format_args!("up {link} {} {:x}", frame.len(), hash_on(0, &frame)));
                 self.with_process(home(link), |process, port| process.frame(port, link, frame));
             }
+            Net::Late { link, frame, elections } => self.release(link, frame, elections),
             Net::HungUp(link) => {
                 self.with_process(home(link), |process, port| process.hung_up(port, link));
             }

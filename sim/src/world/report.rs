@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::AddAssign;
 
 use super::{BEGIN, World};
-use crate::observed::Violation;
+use crate::observed::{Reached, Violation};
 use crate::queue::Micros;
 
 /// The counters of a run.
@@ -28,6 +28,8 @@ pub struct Counts {
     pub moves: u64,
     /// The changes of membership.
     pub changes: Changes,
+    /// The events of compaction, transactions and groups.
+    pub reached: Reached,
 }
 
 /// Counts the changes of membership, to show which cases a sweep has reached.
@@ -87,6 +89,7 @@ impl AddAssign for Counts {
         self.commits += other.commits;
         self.moves += other.moves;
         self.changes += other.changes;
+        self.reached += other.reached;
     }
 }
 
@@ -126,6 +129,7 @@ impl World {
                 elections: self.ghosts.values().map(|ghost| ghost.leaders.len() as u64).sum(),
                 moves: self.retired,
                 changes: self.operator.changes,
+                reached: self.history.reached,
                 commits: self.ghosts.values().map(|ghost| ghost.committed.len() as u64).sum(),
             },
             time: self.now.instant.as_micros() - BEGIN,

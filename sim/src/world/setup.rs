@@ -7,6 +7,7 @@ use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR};
 use millrace_storage::{FaultPlan, SimDisk};
 use millrace_types::BrokerId;
 
+use super::exactly_once::ExactlyOnce;
 use super::machine::Machine;
 use super::membership::Operator;
 use super::replace::Replacement;
@@ -39,6 +40,8 @@ impl World {
             ids.map(|id| Machine::new(BrokerId(id), SimDisk::new(dice.number(), plan.clone()))).collect();
         for machine in &mut brokers {
             machine.clock.drift = options.cluster.drift.draw(&mut dice);
+            // Compaction and transactions need a cluster whose brokers all have the newest feature level.
+            machine.is_upgraded = options.exactly_once.is_some();
         }
         let members = brokers.iter().filter(|_| options.is_cluster()).map(|machine| machine.broker).collect();
         let witnesses = options.cluster.witnesses.iter().map(|at| brokers[*at].broker).collect();
@@ -71,6 +74,7 @@ impl World {
             chains: Chains::default(),
             newest: None,
             operator: Operator::default(),
+            exactly_once: ExactlyOnce::new(seed),
             retired: 0,
             leaderless: BTreeMap::new(),
             phase: Phase::Setup,
@@ -128,6 +132,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     if let Some(timeout) = options.membership.as_ref().and_then(|membership| membership.lost_timeout) {
         values.push(("broker.lost.timeout.ms", timeout.as_millis().to_string()));
     }
+    values.extend(options.exactly_once.iter().flat_map(|own| own.broker.clone()));
     let known = values.iter().map(|(key, value)| (*key, value.as_str()));
     BrokerConfig::new(known).unwrap_or_else(|error| panic!("the simulator's own configuration is wrong: {error:?}"))
 }

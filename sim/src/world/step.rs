@@ -58,6 +58,7 @@ impl World {
             Happening::Client(seat) => self.client_wakes(seat),
             Happening::Fault(kind) => self.fault(kind),
             Happening::Action => self.act(),
+            Happening::Unseat(at) => self.unseat(at),
             Happening::Crash { process, power } => {
                 if let Some(at) = self.machine_of(process) {
                     self.crash(at, power);

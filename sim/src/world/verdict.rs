@@ -42,6 +42,7 @@ impl World {
             _ => {}
         }
         self.check_leaders();
+        self.check_transactions();
         self.care();
         self.check_membership();
         if late && self.phase != Phase::Done {
@@ -123,6 +124,7 @@ impl World {
         };
         let missing =
             missing.or_else(unready).or_else(|| if self.options.copies() > 1 { self.lagging_replicas() } else { None });
+        let missing = missing.or_else(|| self.unfinished_transactions());
         missing.or_else(|| self.unrepaired()).or_else(|| self.membership_mismatch()).or_else(|| self.leaderless())
     }
 
@@ -154,8 +156,10 @@ impl World {
         let Some(process) = self.first_process() else { return };
         let mut logs = BTreeMap::new();
         let mut found = Vec::new();
+        // The topics with compaction or transactions have checkers of their own.
+        let is_plain = |part: &Part| self.options.plain_topics().iter().any(|topic| topic.name == part.topic);
         for (part, view) in self.leaders() {
-            if self.history.parts.get(&part).is_some_and(|known| known.corrupt) {
+            if !is_plain(&part) || self.history.parts.get(&part).is_some_and(|known| known.corrupt) {
                 continue;
             }
             match read_all(&view) {
@@ -165,7 +169,7 @@ impl World {
         }
         let image = process.image();
         for part in self.history.parts.iter().filter(|(_, known)| !known.corrupt).map(|(part, _)| part) {
-            if !logs.contains_key(part) {
+            if is_plain(part) && !logs.contains_key(part) {
                 found.push(format!("{part} is missing"));
             }
         }
@@ -179,6 +183,7 @@ impl World {
         }
         self.history.check_final(&logs);
         self.check_recreated();
+        self.check_ledgers();
     }
 }
 

@@ -28,6 +28,7 @@ impl World {
     /// Checks the replica of `partition` on machine `at`.
     pub(super) fn watch(&mut self, at: usize, partition: TopicPartition) {
         self.watch_view(at, partition);
+        self.watch_ledger(at, partition, false);
         let view = self.brokers[at].process.as_deref().and_then(|process| process.view(partition));
         if let Some(view) = view.cloned() {
             self.watch_recreated(at, &view);
@@ -100,7 +101,10 @@ impl World {
         }
         let before = reopened.map(|lossy| (lossy, mirror.reopen()));
         let ghost = self.ghosts.entry(partition).or_default();
-        let added = mirror.follow(&view);
+        let mut added = mirror.follow(&view);
+        if process.image().topic_by_id(partition.topic).is_some_and(|topic| topic.settings.compact) {
+            added = added.map(|added| ghost.restore_originals(mirror, added));
+        }
         let kept = match &before {
             Some((lossy, before)) if (durable || !lossy) && !is_corrupted => kept::check(before, mirror),
             _ => Ok(()),

@@ -1,0 +1,124 @@
+//! A ledger is the checkers' copy of everything that a partition has committed, before compaction removes any of it.
+//!
+//! The ledger works out by itself how each transaction has ended. The checkers compare replicas and consumers with it.
+
+mod batch;
+mod roster;
+#[cfg(test)]
+pub(crate) mod testing;
+
+pub use batch::{Batch, Kind, Record, Unreadable, find_tag, read, tag};
+pub use roster::Roster;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use millrace_types::{Offset, ProducerId, TransactionOutcome};
+
+use crate::queue::Micros;
+
+/// A batch below the high watermark.
+#[derive(Debug)]
+pub struct Entry {
+    /// The batch as it was appended.
+    pub batch: Batch,
+    /// The outcome of the batch's transaction, or `None` while that is open. Other batches count as committed.
+    pub outcome: Option<TransactionOutcome>,
+    /// The offset of the marker that has ended the batch's transaction.
+    pub marker: Option<Offset>,
+    /// The time at which a high watermark first passed the batch.
+    pub since: Micros,
+}
+
+/// The batches that a high watermark of one partition has passed.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// The offset after the last batch.
+    pub end: Offset,
+    /// The batches by base offset.
+    pub entries: BTreeMap<Offset, Entry>,
+    /// The offset of the last committed record of each key.
+    pub latest: BTreeMap<Bytes, Offset>,
+    /// The base offset of each producer's last batch, which may be a marker.
+    pub producers: BTreeMap<ProducerId, Offset>,
+    /// The base offsets of the batches of each open transaction.
+    open: BTreeMap<ProducerId, Vec<Offset>>,
+    /// The first offset and the marker's offset of each transaction that has ended, in the order of the markers.
+    ended: Vec<(Offset, Offset)>,
+}
+
+impl Ledger {
+    /// Adds the next batch. Returns the base offsets of the batches whose outcome has become known.
+    pub fn append(&mut self, batch: Batch, now: Micros) -> Vec<Offset> {
+        let (base, producer, kind) = (batch.offsets.start, batch.producer.id, batch.kind);
+        self.end = batch.offsets.end;
+        self.entries.insert(base, Entry { batch, outcome: None, marker: None, since: now });
+        if producer >= 0 {
+            self.producers.insert(producer, base);
+        }
+        match kind {
+            Kind::Plain => self.decide(vec![base], TransactionOutcome::Commit, None),
+            Kind::Transactional => {
+                self.open.entry(producer).or_default().push(base);
+                Vec::new()
+            }
+            Kind::Marker(outcome) => {
+                let bases = self.open.remove(&producer).unwrap_or_default();
+                self.ended.extend(bases.first().map(|first| (*first, base)));
+                self.decide(bases, outcome, Some(base))
+            }
+        }
+    }
+
+    fn decide(&mut self, bases: Vec<Offset>, outcome: TransactionOutcome, marker: Option<Offset>) -> Vec<Offset> {
+        for base in &bases {
+            let Some(entry) = self.entries.get_mut(base) else { continue };
+            (entry.outcome, entry.marker) = (Some(outcome), marker);
+            for record in entry.batch.records.iter().filter(|_| outcome == TransactionOutcome::Commit) {
+                let latest = self.latest.entry(record.key.clone().unwrap_or_default()).or_default();
+                *latest = record.offset.max(*latest);
+            }
+        }
+        bases
+    }
+
+    /// The last stable offset of a replica that has all batches and the high watermark `high_watermark`.
+    #[must_use]
+    pub fn stable_at(&self, high_watermark: Offset) -> Offset {
+        let unended = self.ended.iter().rev().take_while(|(_, marker)| *marker >= high_watermark);
+        let open = self.open().map(|entry| entry.batch.offsets.start);
+        unended.map(|(first, _)| *first).chain(open).fold(high_watermark, Offset::min)
+    }
+
+    /// The offset below which every transaction has ended.
+    #[must_use]
+    pub fn stable(&self) -> Offset {
+        self.stable_at(self.end)
+    }
+
+    /// The first batch of each open transaction.
+    pub fn open(&self) -> impl Iterator<Item = &Entry> {
+        self.open.values().filter_map(|bases| self.entries.get(bases.first()?))
+    }
+
+    /// The record at `offset`, with its batch.
+    #[must_use]
+    pub fn record(&self, offset: Offset) -> Option<(&Entry, &Record)> {
+        let (base, entry) = self.entries.range(..=offset).next_back()?;
+        Some((entry, entry.batch.records.get(usize::try_from(offset - base).ok()?)?))
+    }
+
+    /// The committed records at `offsets`.
+    pub fn committed(&self, offsets: Range<Offset>) -> impl Iterator<Item = &Record> {
+        let records = offsets.filter_map(|offset| self.record(offset));
+        records.filter(|(entry, _)| entry.outcome == Some(TransactionOutcome::Commit)).map(|(_, record)| record)
+    }
+
+    /// Whether compaction may remove a committed record: it is a tombstone, or its key has a later committed record.
+    #[must_use]
+    pub fn is_removable(&self, record: &Record) -> bool {
+        let latest = record.key.as_ref().and_then(|key| self.latest.get(key));
+        record.value.is_none() || latest.is_some_and(|latest| *latest > record.offset)
+    }
+}

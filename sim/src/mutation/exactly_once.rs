@@ -1,0 +1,96 @@
+//! The mutations of compaction, transactions and KIP-848 groups. They take effect only in runs with `--exactly-once`.
+
+use millrace_cluster::mutation::Mutation as Cluster;
+use millrace_coordinator::mutation::Mutation as Coordinator;
+use millrace_node::mutation::Mutation as Node;
+use millrace_raft::mutation::Mutation as Raft;
+use millrace_replica::mutation::Mutation as Replica;
+use millrace_storage::mutation::Mutation as Storage;
+
+use super::Catcher::{self, Test};
+
+const CLUSTER_TESTS: Catcher = Test("the tests of cluster/");
+const COORDINATOR_TESTS: Catcher = Test("the tests of coordinator/");
+const NODE_TESTS: Catcher = Test("the tests of node/");
+const RAFT_TESTS: Catcher = Test("the tests of raft/");
+const REPLICA_TESTS: Catcher = Test("the tests of replica/");
+const STORAGE_TESTS: Catcher = Test("the tests of storage/");
+
+pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
+    (Cluster::DeletedWithoutRefresh, CLUSTER_TESTS),
+    (Cluster::CallOfAnyEpoch, CLUSTER_TESTS),
+    (Cluster::AnswerInNextSession, CLUSTER_TESTS),
+];
+
+pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
+    (Coordinator::GiveUnreleasedPartition, COORDINATOR_TESTS),
+    (Coordinator::SilenceReleasesPartitions, COORDINATOR_TESTS),
+    (Coordinator::FenceAfterLostResponse, COORDINATOR_TESTS),
+    (Coordinator::CommitByFormerOwner, COORDINATOR_TESTS),
+    (Coordinator::ReplaceLiveStaticMember, COORDINATOR_TESTS),
+    (Coordinator::StagedOffsetWinsByMarker, COORDINATOR_TESTS),
+    (Coordinator::MarkerEndsLaterOffsets, COORDINATOR_TESTS),
+    (Coordinator::ApplyRepeatedMarker, COORDINATOR_TESTS),
+    (Coordinator::DeleteStagedOffset, COORDINATOR_TESTS),
+    (Coordinator::MarkersBeforeDecision, COORDINATOR_TESTS),
+    (Coordinator::CompleteBeforeMarkers, COORDINATOR_TESTS),
+    (Coordinator::GiveUpMarkers, COORDINATOR_TESTS),
+    (Coordinator::AbortWithoutFencing, COORDINATOR_TESTS),
+    (Coordinator::HandOutHighestEpoch, COORDINATOR_TESTS),
+    (Coordinator::ServeOlderConnections, COORDINATOR_TESTS),
+    (Coordinator::RestartTimeoutAtLoad, COORDINATOR_TESTS),
+];
+
+pub(super) const NODE: &[(Node, Catcher)] = &[
+    (Node::LoadAcrossRemovals, NODE_TESTS),
+    (Node::AbortWithoutAllCoordinators, NODE_TESTS),
+    (Node::OvertakeRefusedBatch, NODE_TESTS),
+];
+
+pub(super) const RAFT: &[(Raft, Catcher)] = &[
+    (Raft::KeepLogAfterAbsence, RAFT_TESTS),
+    (Raft::CopyAcrossLeaders, RAFT_TESTS),
+    (Raft::CopyAcrossRemovals, RAFT_TESTS),
+    (Raft::TakeEarlierCopy, RAFT_TESTS),
+    (Raft::RemoveAheadOfMembers, RAFT_TESTS),
+    (Raft::ResetWhileCorrupt, RAFT_TESTS),
+    (Raft::TruncateCompacted, RAFT_TESTS),
+    (Raft::KeepCompactedLog, RAFT_TESTS),
+];
+
+pub(super) const REPLICA: &[(Replica, Catcher)] = &[
+    (Replica::ServeWholeFiller, REPLICA_TESTS),
+    (Replica::ServeAfterRemoval, REPLICA_TESTS),
+    (Replica::ForgetSourceCompaction, REPLICA_TESTS),
+    (Replica::BorrowAnyRange, REPLICA_TESTS),
+    (Replica::BorrowFromAnyLender, REPLICA_TESTS),
+    (Replica::StayCleanAfterRepair, REPLICA_TESTS),
+    (Replica::ExchangeBeforeItsRecord, REPLICA_TESTS),
+];
+
+pub(super) const STORAGE: &[(Storage, Catcher)] = &[
+    (Storage::FillerOverEpochs, STORAGE_TESTS),
+    (Storage::ExchangeNotFlushed, STORAGE_TESTS),
+    (Storage::NoExchangeNote, STORAGE_TESTS),
+    (Storage::ExchangeTooLate, STORAGE_TESTS),
+    (Storage::ExchangeTakesAllSpace, STORAGE_TESTS),
+    (Storage::CompactToLogEnd, STORAGE_TESTS),
+    (Storage::CompactUnverified, STORAGE_TESTS),
+    (Storage::CompactLastRecord, STORAGE_TESTS),
+    (Storage::ServeFillersAlone, STORAGE_TESTS),
+    (Storage::CompactByAborted, STORAGE_TESTS),
+    (Storage::MarkerBeforeItsBatches, STORAGE_TESTS),
+    (Storage::PurgeInOnePass, STORAGE_TESTS),
+    (Storage::ForgetRecentBatches, STORAGE_TESTS),
+    (Storage::ForgetLastMarker, STORAGE_TESTS),
+    (Storage::MergeAcrossRetention, STORAGE_TESTS),
+    (Storage::NoVerificationToken, STORAGE_TESTS),
+    (Storage::TakeMarkerTwice, STORAGE_TESTS),
+    (Storage::TakeMarkerOfFormerCoordinator, STORAGE_TESTS),
+    (Storage::TakeMarkerOfSameEpoch, STORAGE_TESTS),
+    (Storage::StableAtAppendedMarker, STORAGE_TESTS),
+    (Storage::AbortedOfOneSegment, STORAGE_TESTS),
+    (Storage::ForgetAbortedAtStart, STORAGE_TESTS),
+    (Storage::KeepTruncatedAborts, STORAGE_TESTS),
+    (Storage::BorrowUnlistedAborts, STORAGE_TESTS),
+];

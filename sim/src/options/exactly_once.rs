@@ -1,0 +1,134 @@
+//! Options of the runs with compaction, transactions and KIP-848 groups.
+
+use super::{Options, TopicOptions};
+use crate::dice::Dice;
+
+/// The compacted topic. It gets keyed records and tombstones, with and without transactions.
+pub const TABLE: &str = "table";
+/// A topic that gets only transactions. It is the input of the copiers, the consume-transform-produce applications.
+pub const PAYMENTS: &str = "payments";
+/// The output topic of the copiers. It has as many partitions as [`PAYMENTS`].
+pub const COPIES: &str = "copies";
+/// The consumer group of the copiers.
+pub const COPIERS: &str = "copiers";
+/// The longest `transaction.timeout.ms` of a client.
+pub const TRANSACTION_TIMEOUT_MS: u64 = 5_000;
+/// The configured segment sizes are divided by this number. A segment must still hold the largest batch of its topic.
+const SEGMENT_DIVISOR: u64 = 16;
+
+/// The kind of records that a permanent topic gets. It decides which clients and checkers the topic has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TopicKind {
+    /// Records without keys and transactions.
+    Plain,
+    /// Keyed records and tombstones, some of them in transactions. The topic is compacted.
+    Compacted,
+    /// Records in transactions.
+    Transactional,
+}
+
+/// The options of a run with compaction, transactions and KIP-848 groups.
+#[derive(Debug, Clone)]
+pub struct ExactlyOnceOptions {
+    /// The number of transactional producers.
+    pub writers: u64,
+    /// Whether the first two producers share a transactional id, so that they keep fencing each other.
+    pub has_twins: bool,
+    /// The number of consume-transform-produce applications.
+    pub copiers: u64,
+    /// The percentage of producers that use version 1 of the transaction protocol.
+    pub v1_percent: u64,
+    /// The percentage of group members that use the classic protocol. A copier draws again whenever it restarts.
+    pub classic_percent: u64,
+    /// The number of keys in each partition of [`TABLE`].
+    pub keys: u64,
+    /// The percentage of records in [`TABLE`] that are tombstones.
+    pub tombstone_percent: u64,
+    /// The percentage of transactions in which the application crashes or hangs.
+    pub mishap_percent: u64,
+    /// The percentage of transaction requests that arrive late, after their client has given up the connection.
+    pub late_percent: u64,
+    /// The percentage of requests to a coordinator during which that coordinator moves to another broker.
+    pub unseat_percent: u64,
+    /// The session timeout of group members.
+    pub session_timeout_ms: u64,
+    /// `log.cleaner.delete.retention.ms`.
+    pub delete_retention_ms: u64,
+    /// Further broker settings, as keys and values.
+    pub broker: Vec<(&'static str, String)>,
+}
+
+impl Options {
+    /// Adds compacted topics and transactional clients to the options of a cluster.
+    pub(super) fn draw_exactly_once(&mut self, dice: &mut Dice) {
+        let is_calm = self.faults.is_calm();
+        let (session_timeout_ms, delete_retention_ms) = (dice.pick(&[1_000, 2_000]), dice.pick(&[0, 100, 1_000]));
+        let numbers = [
+            ("offsets.topic.segment.bytes", SEGMENT_DIVISOR * dice.pick(&[2_048, 4_096])),
+            ("transaction.state.log.segment.bytes", SEGMENT_DIVISOR * dice.pick(&[1_024, 4_096])),
+            ("transaction.state.log.num.partitions", dice.between(1, 2)),
+            ("transaction.state.log.replication.factor", self.cluster.offsets_replicas as u64),
+            ("transaction.state.log.min.isr", dice.between(1, self.cluster.offsets_replicas.min(2) as u64)),
+            ("log.cleaner.backoff.ms", dice.pick(&[50, 300])),
+            ("log.cleaner.dedupe.buffer.size", dice.pick(&[1_024, 65_536])),
+            ("log.cleaner.delete.retention.ms", delete_retention_ms),
+            ("group.consumer.assignment.interval.ms", dice.pick(&[0, 300])),
+            ("group.consumer.min.session.timeout.ms", 100),
+            ("group.consumer.session.timeout.ms", session_timeout_ms),
+            ("group.consumer.min.heartbeat.interval.ms", 10),
+            ("group.consumer.heartbeat.interval.ms", dice.pick(&[100, 300])),
+        ];
+        let mut broker: Vec<_> = numbers.into_iter().map(|(key, value)| (key, value.to_string())).collect();
+        broker.push(("log.cleaner.min.cleanable.ratio", dice.pick(&["0", "0.1", "0.5"]).to_owned()));
+        self.exactly_once = Some(ExactlyOnceOptions {
+            writers: dice.between(1, 3),
+            has_twins: dice.chance(30),
+            copiers: dice.between(1, 3),
+            v1_percent: dice.pick(&[0, 50, 100]),
+            classic_percent: dice.pick(&[0, 50, 50, 100]),
+            keys: dice.pick(&[2, 10, 100]),
+            tombstone_percent: dice.pick(&[5, 30]),
+            mishap_percent: dice.pick(&[0, 5, 20]),
+            late_percent: if is_calm { 0 } else { dice.pick(&[0, 3, 15]) },
+            unseat_percent: if is_calm { 0 } else { dice.pick(&[0, 1, 5]) },
+            session_timeout_ms,
+            delete_retention_ms,
+            broker,
+        });
+        self.replace_topics(dice);
+        self.safety_ms = self.safety_ms.max(dice.between(2_000, 6_000));
+        self.segment_divisor = SEGMENT_DIVISOR;
+        self.padding = self.padding.min(100);
+        // The other runs test the remaining clients. Few of them are kept here, so that a run has fewer events.
+        self.clients = [1, 0, 1, dice.pick(&[0, 2])];
+        self.records = dice.between(10, 30);
+        self.send_gap = 2_000 * self.safety_ms / self.records;
+        self.cluster.churned_clients = false;
+    }
+
+    /// The permanent topics without compaction and transactions.
+    #[must_use]
+    pub fn plain_topics(&self) -> Vec<TopicOptions> {
+        self.topics.iter().filter(|topic| topic.kind == TopicKind::Plain).cloned().collect()
+    }
+
+    /// Keeps the first topic, and adds the topics of the transactional clients with the replicas of the other two.
+    ///
+    /// The new topics flush before they acknowledge. A topic that loses acknowledged records cannot keep the promises
+    /// of transactions.
+    fn replace_topics(&mut self, dice: &mut Dice) {
+        let others = self.topics.split_off(1);
+        let kinds = [(TABLE, 0, TopicKind::Compacted), (PAYMENTS, 1, TopicKind::Transactional)];
+        for (name, like, kind) in kinds.into_iter().chain([(COPIES, 1, TopicKind::Transactional)]) {
+            let segment_bytes = SEGMENT_DIVISOR * dice.pick(&[400, 1_000]);
+            self.topics.push(TopicOptions {
+                name,
+                kind,
+                segment_bytes,
+                flush_messages: 1,
+                trimmed: false,
+                ..others[like].clone()
+            });
+        }
+    }
+}

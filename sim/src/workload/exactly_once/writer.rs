@@ -1,0 +1,154 @@
+//! An application that writes keyed records and tombstones. With a transactional id, it commits and aborts transactions,
+//! and sometimes crashes or hangs in the middle of one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use millrace_client::{ClientError, ProducerRecord};
+use millrace_types::{Instant, Offset, TransactionOutcome};
+
+use super::session::{Session, Stage};
+use crate::dice::Dice;
+use crate::observed::Part;
+use crate::options::{ExactlyOnceOptions, Options, PAYMENTS, TABLE};
+use crate::workload::{Client, Context, Wire};
+
+/// An application with one producer.
+#[derive(Debug)]
+pub struct Writer {
+    session: Session,
+    /// The transactional id, or `None` if the application writes without transactions.
+    id: Option<String>,
+    own: ExactlyOnceOptions,
+    /// The number of records that the open transaction has yet to send.
+    left: u64,
+    /// The time of the next record, or of the next step of the transaction.
+    next: Instant,
+    /// The longest pause between two steps, in microseconds.
+    gap: u64,
+    /// The time at which the application crashes and restarts.
+    crash: Instant,
+    /// Whether the application has finished: the faults have ended, and it has committed a transaction since then.
+    is_done: bool,
+    remade: bool,
+    dice: Dice,
+}
+
+impl Writer {
+    /// Creates the application.
+    ///
+    /// # Errors
+    /// The randomly drawn client configuration is invalid.
+    pub fn new(
+        id: Option<String>,
+        options: &Options,
+        own: &ExactlyOnceOptions,
+        mut dice: Dice,
+    ) -> Result<Self, ClientError> {
+        Ok(Self {
+            session: Session::new(id.clone(), options, false, &mut dice)?,
+            id,
+            own: own.clone(),
+            left: 0,
+            next: Instant::ZERO,
+            gap: dice.pick(&[20_000, 60_000]),
+            crash: Instant::NEVER,
+            is_done: false,
+            remade: false,
+            dice,
+        })
+    }
+
+    fn later(&mut self, cx: &Context<'_>, longest: u64) -> Instant {
+        cx.now.instant.after(Duration::from_micros(1 + self.dice.below(longest)))
+    }
+
+    /// Replaces the producer. If the transactional id changes too, only its timeout ends the open transaction.
+    fn restart(&mut self, cx: &mut Context<'_>, changes_id: bool) {
+        if let Some(id) = self.id.as_mut().filter(|_| changes_id) {
+            id.push('+');
+        }
+        match Session::new(self.id.clone(), cx.options, cx.calm, &mut self.dice) {
+            Ok(session) => (self.session, self.remade, self.crash) = (session, true, Instant::NEVER),
+            Err(error) => cx.history.violated("simulator", format!("cannot create a producer: {error}")),
+        }
+    }
+
+    fn begin(&mut self, cx: &mut Context<'_>) {
+        self.session.begin(cx);
+        self.left = self.dice.between(1, 6);
+        if !cx.calm && self.dice.chance(self.own.mishap_percent) {
+            self.crash = self.later(cx, 5 * self.gap);
+        }
+    }
+
+    fn send(&mut self, cx: &mut Context<'_>) {
+        let name = if self.id.is_some() && self.dice.chance(50) { PAYMENTS } else { TABLE };
+        let partitions = cx.options.topics.iter().find(|topic| topic.name == name).map_or(1, |topic| topic.partitions);
+        let partition = i32::try_from(self.dice.below(partitions.unsigned_abs().into())).unwrap_or(0);
+        // Low keys are more frequent. The last record of a rare key then stays the last one through many passes.
+        let bound = self.dice.between(1, self.own.keys);
+        let record = ProducerRecord::to(name).partition(partition).key(format!("key-{}", self.dice.below(bound)));
+        let is_tombstone = name == TABLE && self.dice.chance(self.own.tombstone_percent);
+        let padding = self.dice.below(cx.options.padding + 1);
+        if self.session.send(cx, record, (!is_tombstone).then_some(padding)) {
+            self.left = self.left.saturating_sub(1);
+        }
+    }
+
+    /// Ends the open transaction, or hangs for so long that the transaction may time out.
+    fn end(&mut self, cx: &mut Context<'_>) {
+        if !cx.calm && self.dice.chance(self.own.mishap_percent / 2) {
+            (self.next, self.left) = (self.later(cx, 1_500_000), self.dice.below(2));
+        } else if !cx.calm && self.dice.chance(25) {
+            self.session.end(cx, TransactionOutcome::Abort);
+        } else {
+            self.session.end(cx, TransactionOutcome::Commit);
+        }
+    }
+}
+
+impl Client for Writer {
+    fn wire(&mut self) -> &mut dyn Wire {
+        &mut self.session.core
+    }
+
+    fn work(&mut self, cx: &mut Context<'_>) -> bool {
+        let stage = self.session.stage(cx);
+        self.is_done |= cx.calm && (self.id.is_none() || stage == Stage::Ended(TransactionOutcome::Commit));
+        if self.is_done || self.next > cx.now.instant {
+            return false;
+        }
+        if self.crash <= cx.now.instant && !cx.calm {
+            let changes_id = self.dice.chance(30);
+            self.restart(cx, changes_id);
+            return true;
+        }
+        self.next = self.later(cx, self.gap);
+        match stage {
+            Stage::Waiting | Stage::Ended(_) => return false,
+            Stage::Ready => self.begin(cx),
+            Stage::Open if self.left > 0 || self.id.is_none() => self.send(cx),
+            Stage::Open => self.end(cx),
+            // The pause lets another application with the same transactional id commit before this one fences it.
+            Stage::Failed if self.dice.chance(85) => return false,
+            Stage::Failed => {
+                cx.history.reached.fenced += 1;
+                self.restart(cx, false);
+            }
+        }
+        true
+    }
+
+    fn wake(&self) -> Instant {
+        if self.is_done { Instant::NEVER } else { self.next }
+    }
+
+    fn missing(&mut self, _ends: &BTreeMap<Part, Offset>) -> Option<String> {
+        (!self.is_done || !self.session.is_flushed()).then(|| format!("writer {}", self.session.describe()))
+    }
+
+    fn take_remade(&mut self) -> bool {
+        std::mem::take(&mut self.remade)
+    }
+}

@@ -1,0 +1,100 @@
+//! The faults that aim at transactions and groups: requests that arrive late and twice, and coordinators that move in
+//! the middle of a request.
+
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::ApiKey;
+use millrace_metadata::TRANSACTION_STATE;
+use millrace_types::TopicPartition;
+
+use crate::broker::{Happening, Net, Process};
+use crate::world::network::home;
+use crate::world::{Phase, World};
+
+/// The time for which a broker keeps the connection of a late request, in microseconds.
+const LINGER: u64 = 200_000;
+
+impl World {
+    /// Injects faults for the request `frame` that a client sends on `link`. Returns whether the frame is held back.
+    ///
+    /// The client of a held frame loses its connection at once, as if a proxy had reset it. The client then repeats the
+    /// request on a new connection, and may be in a later transaction when the held frame reaches the broker.
+    pub(in crate::world) fn disturb_request(&mut self, link: u64, frame: &Bytes) -> bool {
+        let Some(own) = self.options.exactly_once.as_ref().filter(|_| self.phase == Phase::Safety) else {
+            return false;
+        };
+        let mut header = frame.clone();
+        let (Ok(Ok(key)), Ok(version)) = (header.try_get_i16().map(ApiKey::try_from), header.try_get_i16()) else {
+            return false;
+        };
+        // The second value tells whether the request carries an epoch that ends with its transaction (KIP-890).
+        let (late_percent, is_fenced) = match key {
+            ApiKey::EndTxn => (own.late_percent, version >= 5),
+            ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn => (own.late_percent / 3, false),
+            ApiKey::Produce | ApiKey::InitProducerId => (own.late_percent / 3, true),
+            // In version 1 of the protocol, no broker can tell a late offset from one of the next transaction.
+            ApiKey::TxnOffsetCommit => (if version >= 5 { own.late_percent } else { 0 }, true),
+            ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ConsumerGroupHeartbeat => (0, true),
+            _ => return false,
+        };
+        let (dice, handling) = (&mut self.exactly_once.dice, self.options.delay.1 + 4 * self.options.flush_delay.1);
+        let (unseats, is_late) = (key != ApiKey::Produce && dice.chance(own.unseat_percent), dice.chance(late_percent));
+        let (moment, longest) = (dice.below(handling), dice.pick(&[1, 50_000, 300_000, 1_500_000]));
+        let delay = dice.below(longest);
+        if unseats {
+            self.after(moment, Happening::Unseat(home(link)));
+        }
+        if is_late {
+            self.trace.line(self.micros(), format_args!("{key:?} {version} on {link} is held for {delay}"));
+            let elections = (!is_fenced).then(|| self.coordinator_elections());
+            self.send_up_after(link, delay, Net::Late { link, frame: frame.clone(), elections });
+            self.after(0, Happening::Net(Net::Lost(link)));
+        }
+        is_late
+    }
+
+    /// Delivers a frame that was held back.
+    ///
+    /// In version 1 of the protocol, a broker recognizes a late request only by a newer connection of the same producer
+    /// (transactions T9). The broker has seen no such connection if the coordinator was elsewhere in the meantime. The
+    /// protocol gives no guarantee in that case, so the frame is dropped and counted apart.
+    pub(in crate::world) fn release(&mut self, link: u64, frame: Bytes, elections: Option<usize>) {
+        if elections.is_some_and(|before| before != self.coordinator_elections()) {
+            self.history.reached.unguarded += 1;
+        } else {
+            self.history.reached.late += 1;
+            self.happen(Happening::Net(Net::Up(link, frame)));
+        }
+        self.after(LINGER, Happening::Net(Net::HungUp(link)));
+    }
+
+    /// The number of leaders that the partitions of `__transaction_state` have had.
+    fn coordinator_elections(&self) -> usize {
+        let topic = self.newest.as_deref().and_then(|image| image.topic(TRANSACTION_STATE)).map(|topic| topic.id);
+        let ghosts = self.ghosts.iter().filter(|(partition, _)| Some(partition.topic) == topic);
+        ghosts.map(|(_, ghost)| ghost.leaders.len()).sum()
+    }
+
+    /// Moves a coordinator away from machine `at`, by a leadership transfer or by killing the broker.
+    pub(in crate::world) fn unseat(&mut self, at: usize) {
+        let machine = &self.brokers[at];
+        let is_running = self.phase == Phase::Safety && machine.paused.is_none();
+        let led = machine.process.as_deref().filter(|_| is_running).map(coordinated).unwrap_or_default();
+        if led.is_empty() {
+            return;
+        }
+        self.history.reached.unseated += 1;
+        if self.options.faults.kill_ms > 0 && machine.may_restart() && self.exactly_once.dice.chance(30) {
+            self.crash(at, false);
+        } else {
+            let partition = self.exactly_once.dice.pick(&led);
+            self.transfer_partition(at, partition);
+        }
+    }
+}
+
+/// The partitions of internal topics that `process` leads.
+fn coordinated(process: &Process) -> Vec<TopicPartition> {
+    let image = process.image();
+    let led = process.views().filter(|view| view.leader_epoch().is_some()).map(|view| view.partition);
+    led.filter(|partition| image.topic_by_id(partition.topic).is_some_and(|topic| topic.internal)).collect()
+}

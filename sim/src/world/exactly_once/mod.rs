@@ -1,0 +1,66 @@
+//! The runs with compaction, transactions and KIP-848 groups: their clients, their own faults, and their checks.
+
+mod faults;
+mod verdict;
+mod watch;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_types::{Offset, TopicPartition};
+
+use super::World;
+use crate::dice::Dice;
+use crate::invariant::once::Compared;
+use crate::observed::Part;
+use crate::options::{TopicKind, TopicOptions};
+use crate::queue::Micros;
+use crate::workload::{Copier, Reader, Writer};
+
+/// The state that only these runs have.
+#[derive(Debug)]
+pub(super) struct ExactlyOnce {
+    /// The random source of the clients and faults of these runs.
+    dice: Dice,
+    /// The last complete check of each replica's log, by machine index and partition.
+    scans: BTreeMap<(usize, TopicPartition), watch::Scan>,
+    /// The progress of the comparison between the copiers' input and output, by partition number.
+    compared: BTreeMap<i32, Compared>,
+    /// The committed records that compaction has removed from some replica.
+    removed: BTreeSet<(Part, Offset)>,
+    /// The time at which the faults ended. Until then, it is the time of the last periodic check.
+    calm_since: Micros,
+}
+
+impl ExactlyOnce {
+    pub(super) fn new(seed: u64) -> Self {
+        // The inverted seed gives a stream that no other part of the run draws from.
+        let dice = Dice::new(!seed);
+        Self { dice, scans: BTreeMap::new(), compared: BTreeMap::new(), removed: BTreeSet::new(), calm_since: 0 }
+    }
+}
+
+impl World {
+    /// Adds the applications that write and copy during the faults.
+    pub(super) fn seat_transactional_workers(&mut self) {
+        let Some(own) = self.options.exactly_once.clone() else { return };
+        let id = |number: u64| format!("writer-{}", if own.has_twins { number.max(1) } else { number });
+        for id in (0..own.writers).map(|number| Some(id(number))).chain([None]) {
+            let dice = self.exactly_once.dice.split();
+            self.seat_made(Writer::new(id, &self.options, &own, dice));
+        }
+        for number in 0..own.copiers {
+            let dice = self.exactly_once.dice.split();
+            self.seat_made(Copier::new(self.now, format!("copier-{number}"), &self.options, &own, dice));
+        }
+        self.seat_committed_readers();
+    }
+
+    /// Adds a consumer with `read_committed` for each topic with transactions.
+    pub(super) fn seat_committed_readers(&mut self) {
+        let has_transactions = |topic: &&TopicOptions| topic.kind != TopicKind::Plain;
+        for topic in self.options.topics.clone().iter().filter(has_transactions) {
+            let dice = self.exactly_once.dice.split();
+            self.seat_made(Reader::new(self.now, topic, &self.options, dice));
+        }
+    }
+}

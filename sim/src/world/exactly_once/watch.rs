@@ -1,0 +1,151 @@
+//! Fills the ledgers after each step of a replica, and compares the replica with them.
+
+use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_storage::LogView;
+use millrace_types::{Offset, TopicPartition};
+
+use crate::invariant::{aborted, compacted, sequences, stable};
+use crate::ledger::{self, Batch, Kind, Unreadable};
+use crate::observed::Part;
+use crate::options::{COPIERS, COPIES, PAYMENTS, TABLE};
+use crate::queue::Micros;
+use crate::world::World;
+
+/// The interval at which a growing log is checked in full, in microseconds.
+const SCAN_EVERY: Micros = 500_000;
+
+/// The state of a replica when its log was last checked in full.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Scan {
+    at: Micros,
+    high_watermark: Offset,
+    /// The size of the log after the replica's last step. It falls when compaction replaces a segment.
+    size: u64,
+}
+
+impl World {
+    /// Checks the replica of `partition` on machine `at`. With `is_final`, its whole log is read and must be readable.
+    pub(in crate::world) fn watch_ledger(&mut self, at: usize, partition: TopicPartition, is_final: bool) {
+        let machine = &self.brokers[at];
+        let Some(process) = machine.process.as_deref().filter(|_| self.options.exactly_once.is_some()) else { return };
+        let image = process.image();
+        let (Some(view), Some(topic)) = (process.view(partition).cloned(), image.topic_by_id(partition.topic)) else {
+            return;
+        };
+        if !topic.internal && ![TABLE, PAYMENTS, COPIES].contains(&&*topic.name) {
+            return;
+        }
+        let (part, is_compacted) = (Part::new(&topic.name, partition.partition), topic.settings.compact);
+        // A replica with a failed disk or an unrepaired log may be wrong. Its intact batches still enter the ledger.
+        let is_intact = view.readable_end() == Offset::MAX && (is_final || !machine.corrupted.contains(&partition));
+        let purged = process.consensus(partition).map_or(0, |raft| raft.compacted().purged);
+        let who = machine.broker;
+        let mut found = vec![("ledger", self.extend_ledger(&part, &view.log).or_else(excuse(is_intact, is_final)))];
+        let (ledger, high_watermark) = (&self.history.ledgers[&part], view.log.high_watermark());
+        if is_intact && high_watermark <= ledger.end {
+            let is_leader = view.leader_epoch().is_some() && view.reports_latest();
+            let kind = (is_compacted, is_leader || high_watermark == view.log.log_end());
+            found.push(("stable", stable::check(ledger, kind, high_watermark, view.log.last_stable_offset())));
+            found.push(("compacted", compacted::check_bound(ledger, purged)));
+            if self.is_scan_due(at, partition, &view.log) || is_final {
+                match ledger::read(&view.log, 0..high_watermark) {
+                    Ok(held) => found.extend(self.scan(&part, &view.log, &held, is_compacted)),
+                    Err(why) => found.push(("compacted", excuse(true, is_final)(why))),
+                }
+            }
+        }
+        for (invariant, text) in found.into_iter().filter_map(|(invariant, result)| Some((invariant, result.err()?))) {
+            self.history.violated(invariant, format!("{part} ({partition}) on {who}: {text}"));
+        }
+    }
+
+    fn is_scan_due(&mut self, at: usize, partition: TopicPartition, log: &LogView) -> bool {
+        let (now, size, high_watermark) = (self.micros(), log.size_bytes(), log.high_watermark());
+        let scan = self.exactly_once.scans.entry((at, partition)).or_default();
+        let has_shrunk = size < std::mem::replace(&mut scan.size, size);
+        let is_due = has_shrunk || (high_watermark != scan.high_watermark && now >= scan.at + SCAN_EVERY);
+        if is_due {
+            *scan = Scan { at: now, high_watermark, size };
+        }
+        is_due
+    }
+
+    /// Compares all batches below a replica's high watermark with the ledger.
+    fn scan(
+        &mut self,
+        part: &Part,
+        log: &LogView,
+        held: &[Batch],
+        is_compacted: bool,
+    ) -> [(&'static str, Result<(), String>); 2] {
+        let ledger = &self.history.ledgers[part];
+        // A replica measures the delay of a tombstone on wall clocks, its own and those of other replicas. The delay is
+        // checked only if these clocks agree. They count whole milliseconds.
+        let clocks_agree = self.options.faults.clock_ms == 0 && self.options.cluster.drift.0 == 0;
+        let delay =
+            self.options.exactly_once.as_ref().filter(|_| clocks_agree).map_or(0, |own| own.delete_retention_ms);
+        let young = (self.micros() + 1_000).saturating_sub(1_000 * delay);
+        let listed = aborted::check(ledger, held, &log.aborted_transactions(0..log.high_watermark()));
+        let kept = compacted::check(ledger, held, young).and_then(|removed| {
+            if !is_compacted && !removed.is_empty() {
+                return Err(format!("the topic is not compacted, but lacks the offsets {removed:?}"));
+            }
+            for offset in removed.into_iter().filter(|at| self.exactly_once.removed.insert((part.clone(), *at))) {
+                let is_tombstone = ledger.record(offset).is_some_and(|(_, record)| record.value.is_none());
+                self.history.reached.removed += 1;
+                self.history.reached.tombstones += u64::from(is_tombstone);
+            }
+            Ok(())
+        });
+        [("compacted", kept), ("aborted", listed)]
+    }
+
+    /// Adds the batches to the ledger that the high watermark of `log` is the first to pass.
+    fn extend_ledger(&mut self, part: &Part, log: &LogView) -> Result<(), Unreadable> {
+        let end = self.history.ledgers.entry(part.clone()).or_default().end;
+        for batch in ledger::read(log, end..log.high_watermark())? {
+            let offsets = batch.offsets.clone();
+            let is_whole = matches!(batch.kind, Kind::Marker(_)) || batch.records.len() == offsets.clone().count();
+            if !is_whole || offsets.start < end {
+                return Err(Unreadable::Corrupt(format!("{offsets:?} were compacted before they were committed")));
+            }
+            self.enter(part, batch);
+        }
+        Ok(())
+    }
+
+    fn enter(&mut self, part: &Part, batch: Batch) {
+        let (now, is_offsets) = (self.micros(), part.topic == CONSUMER_OFFSETS);
+        let Batch { offsets, producer, sequence, kind, records } = &batch;
+        let ids: Vec<_> = records.iter().filter_map(|record| record.id).collect();
+        self.trace.line(now, format_args!("ledger {part} {offsets:?} {kind:?} of {producer:?} at {sequence}: {ids:?}"));
+        let history = &mut self.history;
+        if is_offsets {
+            let was_classic = history.owners.roster.classic.is_some();
+            let result = history.owners.apply(COPIERS, records);
+            history.reached.conversions += u64::from(was_classic != history.owners.roster.classic.is_some());
+            result.unwrap_or_else(|text| history.violated("owners", format!("{part}: {text}")));
+        }
+        let Some(ledger) = history.ledgers.get_mut(part) else { return };
+        let ordered = sequences::check(ledger, &batch);
+        let mut results = Vec::new();
+        for base in ledger.append(batch, now) {
+            let entry = &ledger.entries[&base];
+            for record in &entry.batch.records {
+                let (Some(id), Some(outcome)) = (record.id, entry.outcome) else { continue };
+                results.push(history.transactions.decided(id, (part.clone(), record.offset), outcome, is_offsets));
+            }
+        }
+        ordered.unwrap_or_else(|text| history.violated("sequences", format!("{part}: {text}")));
+        results.into_iter().for_each(|result| history.check(result));
+    }
+}
+
+/// Returns a function that turns a failed read into a violation, unless the replica has a reason to refuse the read.
+fn excuse(is_intact: bool, is_final: bool) -> impl Fn(Unreadable) -> Result<(), String> {
+    move |why| match why {
+        Unreadable::Corrupt(text) if is_intact => Err(text),
+        Unreadable::Quarantined if is_intact && is_final => Err("a part of the log is quarantined".to_owned()),
+        Unreadable::Corrupt(_) | Unreadable::Quarantined => Ok(()),
+    }
+}
