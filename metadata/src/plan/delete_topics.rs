@@ -12,7 +12,9 @@ use crate::name::holds_state;
 use crate::outcome::{CommandResult, DeletedTopic, ItemError, Outcome};
 
 pub(super) fn plan(image: &Image, request: DeleteTopics) -> Planned {
-    if !image.defaults().delete_topic_enable {
+    // A request without topics must succeed. A broker sends one to bring its metadata up to date, before it skips the
+    // transaction marker of a deleted topic.
+    if !image.defaults().delete_topic_enable && !request.topics.is_empty() {
         return Planned::refused(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.");
     }
     let twice = duplicates(&request.topics);

@@ -67,6 +67,12 @@ fn deletion_can_be_disabled() {
 }
 
 #[test]
+fn a_request_without_topics_succeeds_although_deletion_is_disabled() {
+    let mut cluster = Cluster::new(1, &[("delete.topic.enable", "false")]);
+    assert_eq!(delete(&mut cluster, Vec::new()), []);
+}
+
+#[test]
 fn a_topic_created_again_has_another_id() {
     let mut cluster = Cluster::new(1, &[]);
     let first = cluster.create_one(topic("a", 1, 1)).unwrap().id;
