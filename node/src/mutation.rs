@@ -23,7 +23,7 @@ pub enum Mutation {
     LoadAcrossRemovals,
     /// Transactions T15: a transaction is aborted as hanging although a coordinator has not answered.
     AbortWithoutAllCoordinators,
-    /// A producer's later batch is appended although its earlier one was refused for lack of a coordinator.
+    /// A producer's later batch is appended although its earlier one was refused.
     OvertakeRefusedBatch,
 }
 

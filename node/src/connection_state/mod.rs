@@ -1,13 +1,14 @@
 //! The state of a connection between its requests.
 
-mod refused_batches;
+mod first_batches;
 mod watches;
 
 use std::sync::Arc;
 
 use millrace_replica::ConnectionId;
 
-use refused_batches::RefusedBatches;
+pub(crate) use first_batches::BatchId;
+use first_batches::FirstBatches;
 use watches::Watches;
 
 /// The origin of a connection.
@@ -30,14 +31,14 @@ pub struct ConnectionState {
     pub origin: Origin,
     /// The connection's high watermark watches.
     pub(crate) watches: Watches,
-    /// The transactional batches that the client has to send again before later ones are accepted.
-    pub(crate) refused_batches: RefusedBatches,
+    /// The first batches of transactions that their partitions have not acknowledged yet.
+    pub(crate) first_batches: FirstBatches,
 }
 
 impl ConnectionState {
     /// The state of a new connection.
     #[must_use]
     pub fn new(id: ConnectionId, origin: Origin) -> Self {
-        Self { id, serial: 0, origin, watches: Watches::default(), refused_batches: RefusedBatches::default() }
+        Self { id, serial: 0, origin, watches: Watches::default(), first_batches: FirstBatches::default() }
     }
 }

@@ -15,6 +15,7 @@ use super::respond::Verdict;
 use super::waiting::{Append, Place};
 use crate::api::Context;
 use crate::call::Call;
+use crate::connection_state::BatchId;
 
 /// First version whose clients know `TRANSACTION_ABORTABLE`.
 const ABORTABLE_FROM: i16 = 11;
@@ -83,8 +84,9 @@ impl Verifier {
         }
     }
 
-    /// Calls the coordinator, unless the batch's transaction is open in the partition. Returns the token of the call,
-    /// the verification token, and whether an earlier transaction of the producer is open.
+    /// Calls the coordinator, unless the batch's transaction is open in the partition or an earlier batch has to open
+    /// it. Returns the token of the call, the verification token, and whether an earlier transaction of the producer is
+    /// open.
     fn ask(&self, cx: &mut Context<'_>, batch: &Batch) -> Result<Option<(u64, VerificationToken, bool)>, Verdict> {
         let (header, partition) = (batch.batches.header(), batch.append.partition);
         let Some(transactional_id) = &self.transactional_id else {
@@ -94,7 +96,8 @@ impl Verifier {
         let view = cx.directory.partition(&partition);
         let view = view.ok_or_else(|| Verdict::refused(ErrorCode::NotLeaderOrFollower))?;
         let open = view.log.open_transaction(header.producer_id);
-        if open.is_some_and(|open| open.producer.epoch >= header.producer_epoch) {
+        let follows_first = cx.connection.first_batches.is_followed_by(cx.now.instant, partition, BatchId::of(header));
+        if follows_first || open.is_some_and(|open| open.producer.epoch >= header.producer_epoch) {
             return Ok(None);
         }
         let image = cx.directory.image();
@@ -104,12 +107,6 @@ impl Verifier {
         }
         let topic = image.topic_by_id(partition.topic);
         let topic = topic.ok_or_else(|| Verdict::refused(ErrorCode::UnknownTopicOrPartition))?;
-        if cx.connection.refused_batches.is_overtaken_by(cx.now.instant, partition, header) {
-            return Err(Verdict::explained(
-                ErrorCode::NotEnoughReplicas,
-                "an earlier batch has to be sent again first",
-            ));
-        }
         let flow = if cx.version >= IMPLICIT_ADD_FROM { TransactionFlow::V2 } else { TransactionFlow::V1 };
         let token = view.verification_token(flow);
         let call = cx.call(Call::Routed(RoutedCall::Verify {
@@ -136,7 +133,8 @@ impl Verifier {
         };
         let code = client_code(error, cx.version);
         if matches!(code, ErrorCode::NotEnoughReplicas | ErrorCode::ConcurrentTransactions) {
-            cx.connection.refused_batches.add(cx.now.instant, batch.append.partition, batch.batches.header());
+            let id = BatchId::of(batch.batches.header());
+            cx.connection.first_batches.add(cx.now.instant, batch.append.partition, id);
         }
         let why =
             format!("the transaction coordinator has not confirmed that the partition is in the transaction: {error}");

@@ -15,6 +15,7 @@ use crate::api::elections::Wait;
 use crate::api::leaders::Leaders;
 use crate::api::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
+use crate::connection_state::BatchId;
 use crate::wire::{self, WireError};
 
 /// The reason given for closing the connection when a produce with acks 0 fails. The client gets no response, so it
@@ -37,6 +38,8 @@ struct Slot {
     token: u64,
     partition: TopicPartition,
     place: Place,
+    /// Set if the batch may begin a transaction.
+    first: Option<BatchId>,
 }
 
 /// A produce request that collects the results of its partitions.
@@ -108,11 +111,15 @@ impl Producing {
     fn proceed(&mut self, cx: &mut Context<'_>, admission: Admission) {
         match admission {
             Admission::Send(Batch { append: Append { partition, acks, deadline }, place, batches }, token) => {
+                let first = token.map(|_| BatchId::of(batches.header()));
+                if let Some(first) = first {
+                    cx.connection.first_batches.add(cx.now.instant, partition, first);
+                }
                 let op = match token {
                     Some(token) => PartitionOp::ProduceVerified { batches, token, acks, deadline },
                     None => PartitionOp::Produce { batches, acks, deadline },
                 };
-                self.slots.push(Slot { token: cx.call_partition(partition, op), partition, place });
+                self.slots.push(Slot { token: cx.call_partition(partition, op), partition, place, first });
             }
             Admission::Refuse(batch, verdict) => {
                 self.conclude(cx.version, batch.append.partition, batch.place, verdict)
@@ -223,8 +230,12 @@ impl Waiting for Producing {
             return self.finish_if_complete(cx);
         }
         let slot = self.slots.binary_search_by_key(&token, |slot| slot.token).ok().and_then(|at| self.slots.get(at));
-        let Some(&Slot { partition, place, .. }) = slot else { return Ok(Resume::Wait) };
-        self.conclude(cx.version, partition, place, Verdict::of(answer));
+        let Some(&Slot { partition, place, first, .. }) = slot else { return Ok(Resume::Wait) };
+        let verdict = Verdict::of(answer);
+        if let Some(first) = first.filter(|_| !verdict.is_error()) {
+            cx.connection.first_batches.acknowledge(partition, first);
+        }
+        self.conclude(cx.version, partition, place, verdict);
         self.finish_if_complete(cx)
     }
 

@@ -92,8 +92,6 @@ fn only_the_first_batch_asks_and_later_ones_wait_behind_it() {
         scene.send(0, 1);
         assert_eq!((scene.produced(), scene.world.take_log().len()), (None, 0));
         assert_eq!(scene.coordinator_answers(ErrorCode::None), flow);
-        // The second request began before the first batch was appended, so it has asked too.
-        scene.coordinator_answers(ErrorCode::None);
         scene.send(0, 2);
         assert!(scene.world.routed.is_empty());
         for offset in 0..3 {
@@ -129,13 +127,31 @@ fn pipelined_behind_a_refusal() {
     scene.begin(0, 0);
 }
 
+fn pipelined_behind_a_refusal_by_the_replica() {
+    let mut scene = Scene::new(9);
+    // The first batch takes its token during an election, so the replica refuses it. A later token would be valid.
+    let epoch = scene.world.view(scene.partition).epoch();
+    scene.world.lead(scene.partition, epoch - 1, &[1]);
+    scene.send(0, 0);
+    scene.send(0, 1);
+    scene.world.lead(scene.partition, epoch, &[1]);
+    while !scene.world.routed.is_empty() {
+        scene.coordinator_answers(ErrorCode::None);
+    }
+    assert_eq!([scene.produced(), scene.produced()], [Some((ErrorCode::NotEnoughReplicas, -1)); 2]);
+    scene.begin(0, 0);
+    scene.send(0, 1);
+    assert_eq!(scene.produced(), Some((ErrorCode::None, 1)));
+}
+
 #[test]
 fn a_batch_does_not_overtake_a_refused_one() {
-    pipelined_behind_a_refusal();
-    assert_noticed(
-        "a_batch_does_not_overtake_a_refused_one",
-        &[(Mutation::OvertakeRefusedBatch, pipelined_behind_a_refusal)],
-    );
+    let stories: [(Mutation, fn()); 2] = [
+        (Mutation::OvertakeRefusedBatch, pipelined_behind_a_refusal),
+        (Mutation::OvertakeRefusedBatch, pipelined_behind_a_refusal_by_the_replica),
+    ];
+    stories.iter().for_each(|(_, story)| story());
+    assert_noticed("a_batch_does_not_overtake_a_refused_one", &stories);
 }
 
 #[test]
