@@ -50,6 +50,9 @@ pub enum AppendError {
     /// The producer has an open transaction, but sent a batch that is not part of it.
     #[error("producer {0} has an open transaction and sent a batch outside of it")]
     InvalidTransactionState(ProducerId),
+    /// The batch would begin a transaction, but this log has no marker for one of the producer's earlier epochs.
+    #[error("a transaction of an earlier epoch of producer {0} is still open in this partition")]
+    EarlierTransactionOpen(ProducerId),
     /// The batch would begin a transaction, but the coordinator's confirmation is missing or out of date.
     #[error("the transaction of producer {0} has changed while it was verified; send the batch again")]
     Unverified(ProducerId),
@@ -115,6 +118,8 @@ impl AppendError {
             Self::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             Self::DuplicateSequence { .. } => ErrorCode::DuplicateSequenceNumber,
             Self::InvalidTransactionState(_) => ErrorCode::InvalidTxnState,
+            // The producer has done nothing wrong, and its abort also ends the earlier transaction.
+            Self::EarlierTransactionOpen(_) => ErrorCode::TransactionAbortable,
             // Every client retries this code, and knows that nothing was appended.
             Self::Unverified(_) | Self::TooManyTransactions(_) => ErrorCode::NotEnoughReplicas,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,

@@ -199,6 +199,13 @@ impl Waiting for Committing {
                     let errors = topics.into_iter().flat_map(|topic| topic.partitions).map(|(_, error)| error);
                     Ok(Resume::Reply(self.finish(cx.version, errors)?))
                 }
+                // The partition lacks the marker of the producer's previous transaction. Older clients would treat
+                // `INVALID_TXN_STATE` as fatal, so they are told to retry.
+                Answer::Group(GroupResponse::Failed(ErrorCode::TransactionAbortable))
+                    if cx.version < ABORTABLE_FROM =>
+                {
+                    self.fail(cx, ErrorCode::CoordinatorLoadInProgress)
+                }
                 Answer::Group(GroupResponse::Failed(error)) | Answer::Gone(error) => self.fail(cx, error),
                 _ => self.fail(cx, ErrorCode::UnknownServerError),
             },

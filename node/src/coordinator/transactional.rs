@@ -48,7 +48,7 @@ pub(super) fn result(answer: &Answer) -> Option<Written> {
                 Some(Written::Refused(ErrorCode::ConcurrentTransactions))
             }
             AppendError::InvalidProducerEpoch { .. }
-            | AppendError::InvalidTransactionState(_)
+            | AppendError::EarlierTransactionOpen(_)
             | AppendError::CoordinatorFenced { .. } => Some(Written::Refused(error.error_code())),
             _ => None,
         },

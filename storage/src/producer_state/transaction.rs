@@ -63,9 +63,9 @@ impl ProducerState {
         let entry = self.entries.get(&producer_id);
         match entry.filter(|entry| entry.transaction_start.is_some()) {
             Some(open) if open.epoch == epoch => return Ok(()),
-            // The transaction of an earlier epoch has lost its marker. If this batch joined it, the next commit would
-            // also commit records that may have been aborted.
-            Some(_) if token.is_some() => return Err(AppendError::InvalidTransactionState(producer_id)),
+            // The marker of an earlier epoch's transaction was lost, or went to a newer leader. If this batch joined
+            // that transaction, the next commit would also commit records that may have been aborted.
+            Some(_) if token.is_some() => return Err(AppendError::EarlierTransactionOpen(producer_id)),
             _ => {}
         }
         if !self.is_verified(producer_id, token) {

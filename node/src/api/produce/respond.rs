@@ -18,6 +18,8 @@ use crate::call::Answer;
 const MESSAGES_FROM: i16 = 8;
 /// First version with the current leader (KIP-951).
 const LEADER_FROM: i16 = 10;
+/// First version whose clients know `TRANSACTION_ABORTABLE`.
+const ABORTABLE_FROM: i16 = 11;
 
 /// The result for one partition's records.
 #[derive(Debug)]
@@ -100,9 +102,13 @@ impl Verdict {
 
     /// Builds the response entry for partition `number`. `current_leader` is left for `add_leader` to fill in.
     pub(super) fn response(self, version: i16, number: i32) -> PartitionProduceResponse {
+        let error = match self.error {
+            ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
+            error => error,
+        };
         let mut response = PartitionProduceResponse::default()
             .with_index(number)
-            .with_error_code(self.error.code())
+            .with_error_code(error.code())
             .with_base_offset(self.base_offset)
             .with_log_append_time_ms(self.log_append_time)
             .with_log_start_offset(self.log_start);

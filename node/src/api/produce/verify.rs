@@ -17,8 +17,6 @@ use crate::api::Context;
 use crate::call::Call;
 use crate::connection_state::BatchId;
 
-/// First version whose clients know `TRANSACTION_ABORTABLE`.
-const ABORTABLE_FROM: i16 = 11;
 /// First version in which the broker adds the partition to the transaction.
 const IMPLICIT_ADD_FROM: i16 = 12;
 
@@ -153,7 +151,6 @@ fn has_earlier_open(cx: &Context<'_>, partition: TopicPartition, batches: &Valid
 const fn client_code(error: ErrorCode, version: i16) -> ErrorCode {
     match error {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-        ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
         ErrorCode::ConcurrentTransactions if version >= IMPLICIT_ADD_FROM => error,
         // Clients do not expect a coordinator's errors in a Produce response, and some treat them as fatal. All of them
         // retry after `NOT_ENOUGH_REPLICAS`.

@@ -175,6 +175,19 @@ fn the_marker_of_the_previous_transaction_costs_the_client_no_retry() {
 }
 
 #[test]
+fn a_producer_continues_after_it_has_aborted_behind_a_lost_marker() {
+    for (version, expected) in [(10, ErrorCode::InvalidTxnState), (11, ErrorCode::TransactionAbortable)] {
+        let mut scene = Scene::new(version);
+        scene.begin(0, 0);
+        scene.send(1, 0);
+        scene.coordinator_answers(ErrorCode::None);
+        assert_eq!(scene.produced(), Some((expected, -1)));
+        scene.end(1, TransactionOutcome::Abort);
+        scene.begin(1, 0);
+    }
+}
+
+#[test]
 fn a_committed_fetch_waits_for_the_marker_and_lists_aborted_transactions() {
     let mut scene = Scene::new(9);
     scene.begin(0, 0);

@@ -140,7 +140,7 @@ fn a_new_epoch_does_not_join_a_hanging_transaction() {
     let mut log = open_log(&sim(), small());
     verified(&mut log, (7, 0));
     let fresh = token(&log, V1);
-    assert_eq!(write(&mut log, (7, 1), 0, fresh), Err(ErrorCode::InvalidTxnState));
+    assert_eq!(write(&mut log, (7, 1), 0, fresh), Err(ErrorCode::TransactionAbortable));
 }
 
 #[test]

@@ -22,8 +22,13 @@ fn coordinating() -> GroupApis {
 }
 
 /// Commits offsets of an unknown topic and of a known one, and returns the two error codes. The transaction's
-/// coordinator answers with `verifications`, in turn.
-fn commit_in_transaction(apis: &mut GroupApis, version: i16, verifications: &[ErrorCode]) -> Vec<i16> {
+/// coordinator answers with `verifications`, in turn. The group's coordinator answers with `written`.
+fn commit_in_transaction(
+    apis: &mut GroupApis,
+    version: i16,
+    verifications: &[ErrorCode],
+    written: ErrorCode,
+) -> Vec<i16> {
     let offsets = |name| {
         let offset = TxnOffsetCommitRequestPartition::default().with_committed_offset(42);
         TxnOffsetCommitRequestTopic::default().with_name(topic(name)).with_partitions(vec![offset])
@@ -42,6 +47,9 @@ fn commit_in_transaction(apis: &mut GroupApis, version: i16, verifications: &[Er
                     assert_eq!(flow == TransactionFlow::V2, version >= 5);
                     let answer = RoutedAnswer::from(*verifications.next().expect("no more questions"));
                     waiting.resume(cx, token, Answer::Routed(answer))
+                }
+                Some((token, Call::Group(..))) if written != ErrorCode::None => {
+                    waiting.resume(cx, token, Answer::Group(GroupResponse::Failed(written)))
                 }
                 Some((token, Call::Group(_, GroupRequest::CommitInTransaction(_)))) => {
                     let committed = CommittedTopic { name: "t".into(), partitions: vec![(0, ErrorCode::None)] };
@@ -72,9 +80,19 @@ fn a_failed_verification_gets_the_code_that_each_version_understands() {
             (&[ProducerFenced], InvalidProducerEpoch),
             (&[TransactionAbortable], missing),
         ] {
-            let codes = commit_in_transaction(&mut apis, version, verifications);
+            let codes = commit_in_transaction(&mut apis, version, verifications, None);
             assert_eq!(codes, [UNKNOWN_TOPIC, expected.code()], "version {version} after {verifications:?}");
         }
+    }
+}
+
+#[test]
+fn an_open_transaction_of_an_earlier_epoch_is_fatal_in_no_version() {
+    use ErrorCode::*;
+    let mut apis = coordinating();
+    let refusal = millrace_storage::AppendError::EarlierTransactionOpen(7).error_code();
+    for (version, expected) in [(3, CoordinatorLoadInProgress), (4, TransactionAbortable)] {
+        assert_eq!(commit_in_transaction(&mut apis, version, &[None], refusal), [UNKNOWN_TOPIC, expected.code()]);
     }
 }
 
@@ -82,5 +100,6 @@ fn a_failed_verification_gets_the_code_that_each_version_understands() {
 fn a_broker_that_does_not_coordinate_the_group_asks_no_transaction_coordinator() {
     let mut apis = GroupApis::with_offsets_topic();
     apis.world.finalize();
-    assert_eq!(commit_in_transaction(&mut apis, 5, &[]), [UNKNOWN_TOPIC, ErrorCode::NotCoordinator.code()]);
+    let codes = commit_in_transaction(&mut apis, 5, &[], ErrorCode::None);
+    assert_eq!(codes, [UNKNOWN_TOPIC, ErrorCode::NotCoordinator.code()]);
 }
