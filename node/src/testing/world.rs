@@ -163,7 +163,8 @@ impl World {
         next
     }
 
-    fn reopen(&self, kind: CrashKind, damage: impl FnOnce(&SimDisk)) -> Self {
+    /// Like [`World::crash_after`], but the replicas have not handled their start yet.
+    pub(crate) fn reopen(&self, kind: CrashKind, damage: impl FnOnce(&SimDisk)) -> Self {
         let image = self.shared.directory.image();
         let directory = Arc::new(Directory::new(Image::clone(&image)));
         let config = &image.local().config;

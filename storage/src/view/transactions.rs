@@ -23,6 +23,13 @@ impl LogView {
         self.published.unstable.first_offset().max(self.log_start()).min(high_watermark)
     }
 
+    /// Whether the last stable offset is known. After a restart it is unknown until the high watermark has passed the
+    /// last marker, and [`LogView::last_stable_offset`] returns the log start offset meanwhile.
+    #[must_use]
+    pub fn knows_last_stable_offset(&self) -> bool {
+        !self.published.unstable.is_held()
+    }
+
     /// The transaction of `producer` that has records in this log, but no marker yet.
     #[must_use]
     pub fn open_transaction(&self, producer: ProducerId) -> Option<OpenTransaction> {

@@ -4,7 +4,7 @@
 //! stable only once the high watermark has passed its marker (transactions T10).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use millrace_mutation::mutation;
 use millrace_types::{Offset, ProducerId};
@@ -17,6 +17,8 @@ use crate::producer_state::OpenTransaction;
 struct Ended {
     first_offset: Offset,
     marker_offset: Offset,
+    /// Whether this entry stands for all transactions that ended before the log was opened.
+    is_hold: bool,
 }
 
 #[derive(Debug, Default)]
@@ -38,18 +40,24 @@ pub(crate) struct Unstable {
     /// The lowest marker offset in `ended`, `i64::MAX` if there is none. A log without transactions takes no lock
     /// because of it.
     next_marker: AtomicI64,
+    /// Whether `ended` still has the entry that [`Unstable::hold`] has added.
+    is_held: AtomicBool,
 }
 
 impl Default for Unstable {
     fn default() -> Self {
         let none = || AtomicI64::new(Offset::MAX);
-        Self { transactions: RwLock::default(), first_offset: none(), next_marker: none() }
+        Self { transactions: RwLock::default(), first_offset: none(), next_marker: none(), is_held: false.into() }
     }
 }
 
 impl Unstable {
     pub(crate) fn first_offset(&self) -> Offset {
         self.first_offset.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Acquire)
     }
 
     pub(crate) fn open_of(&self, producer: ProducerId) -> Option<OpenTransaction> {
@@ -70,7 +78,7 @@ impl Unstable {
         self.change(|all| {
             if let Some(OpenTransaction { first_offset, .. }) = all.open.remove(&producer) {
                 all.first_offsets.remove(&first_offset);
-                all.await_commit(Ended { first_offset, marker_offset });
+                all.await_commit(Ended { first_offset, marker_offset, is_hold: false });
             }
         });
     }
@@ -80,7 +88,7 @@ impl Unstable {
     /// A log that was just opened needs this. Its producer snapshot does not tell where the ended transactions began,
     /// and their markers may not be committed.
     pub(crate) fn hold(&self, start: Offset, last_marker: Offset) {
-        self.change(|all| all.await_commit(Ended { first_offset: start, marker_offset: last_marker }));
+        self.change(|all| all.await_commit(Ended { first_offset: start, marker_offset: last_marker, is_hold: true }));
     }
 
     /// Drops the ended transactions whose markers are below `high_watermark`.
@@ -113,6 +121,7 @@ impl Unstable {
         let first = all.first_offsets.first().copied().into_iter().chain(oldest.map(|ended| ended.first_offset)).min();
         self.first_offset.store(first.unwrap_or(Offset::MAX), Ordering::Release);
         self.next_marker.store(oldest.map_or(Offset::MAX, |ended| ended.marker_offset), Ordering::Release);
+        self.is_held.store(oldest.is_some_and(|ended| ended.is_hold), Ordering::Release);
     }
 }
 

@@ -22,6 +22,7 @@ pub(super) struct Outcome {
     pub(super) partition: Option<TopicPartition>,
     pub(super) error: ErrorCode,
     pub(super) high_watermark: Offset,
+    /// The last stable offset, or -1 if it is unknown.
     pub(super) last_stable: Offset,
     pub(super) log_start: Offset,
     /// The high watermark at the time of the read. A waiting fetch wakes when the high watermark passes this value. The
@@ -94,7 +95,7 @@ impl Outcome {
     fn of(view: &PartitionView) -> Self {
         Self {
             high_watermark: view.log.high_watermark(),
-            last_stable: view.log.last_stable_offset(),
+            last_stable: if view.log.knows_last_stable_offset() { view.log.last_stable_offset() } else { -1 },
             log_start: view.log.log_start(),
             seen: view.log.high_watermark(),
             ..Self::failed(Some(view.partition), ErrorCode::None)
@@ -218,6 +219,8 @@ fn slice(
         return Ok(Outcome { diverging: Some(parts), ..Outcome::of(view) });
     }
     let log = &view.log;
+    // This is read before the offsets. In the other order, a placeholder could be reported as the last stable offset.
+    let knows_last_stable = log.knows_last_stable_offset();
     let (high_watermark, last_stable) = (log.high_watermark(), log.last_stable_offset());
     // Both offsets may have risen between the two reads, but a response must not have them in the wrong order.
     let last_stable = last_stable.min(high_watermark);
@@ -237,7 +240,7 @@ fn slice(
     }
     let mut outcome = Outcome {
         high_watermark,
-        last_stable,
+        last_stable: if knows_last_stable { last_stable } else { -1 },
         log_start,
         seen: high_watermark,
         caught_up: from >= end,

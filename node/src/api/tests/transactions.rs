@@ -12,6 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::calls::RoutedCall;
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_replica::{ConnectionId, PartitionOp};
+use millrace_storage::CrashKind;
 use millrace_types::{
     ErrorCode, Instant, Marker, Offset, Producer, TopicPartition, TransactionFlow, TransactionOutcome,
 };
@@ -216,6 +217,24 @@ fn a_committed_fetch_waits_for_the_marker_and_lists_aborted_transactions() {
     scene.world.send(consumer, 12, 3, &fetch("t", &[(0, 3)]).with_isolation_level(1));
     let (_, data) = scene.fetched(consumer).expect("a response");
     assert_eq!((data.last_stable_offset, data.aborted_transactions), (5, Some(Vec::new())));
+}
+
+#[test]
+fn after_a_restart_a_fetch_reports_no_last_stable_offset_until_it_is_known() {
+    let mut scene = Scene::new(9);
+    scene.begin(0, 0);
+    scene.end(0, TransactionOutcome::Commit);
+    let mut world = scene.world.reopen(CrashKind::Process, |_| {});
+    let (consumer, request) = (world.connect(), fetch("t", &[(0, 0)]).with_isolation_level(1).with_max_wait_ms(0));
+    // While disk work is held back, the high watermark stays below the marker.
+    for (hold, expected) in [(true, -1), (false, 2)] {
+        world.hold = hold;
+        world.run();
+        world.lead(scene.partition, world.view(scene.partition).epoch(), &[1]);
+        let response = world.request(consumer, 12, &request);
+        let data = &response.responses[0].partitions[0];
+        assert_eq!((data.error_code, data.last_stable_offset), (0, expected));
+    }
 }
 
 #[test]

@@ -175,6 +175,21 @@ fn the_last_stable_offset_follows_the_log_start_past_an_open_transaction() {
 }
 
 #[test]
+fn after_a_restart_the_last_stable_offset_is_unknown_until_the_last_marker_is_committed() {
+    let disk = sim();
+    let mut log = open_log(&disk, small());
+    verified(&mut log, (7, 0));
+    assert_eq!(end(&mut log, marker((7, 0), Commit, 1)), Ok(true));
+    assert!(log.view().knows_last_stable_offset());
+    let log = restart(&disk, log);
+    let view = log.view();
+    view.set_high_watermark(1);
+    assert_eq!((view.knows_last_stable_offset(), view.last_stable_offset()), (false, 0));
+    view.set_high_watermark(2);
+    assert_eq!((view.knows_last_stable_offset(), view.last_stable_offset()), (true, 2));
+}
+
+#[test]
 fn a_marker_can_have_the_greatest_timestamp() {
     let mut log = open_log(&sim(), small());
     verified(&mut log, (7, 0));
