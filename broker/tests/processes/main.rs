@@ -1,0 +1,29 @@
+//! Tests that run the `millrace` binary as a child process. They are modules of one program, because every further test
+//! program compiles and links the Kafka codec again.
+
+#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod admin_http;
+mod admin_http_cluster;
+mod check;
+mod clean_marker;
+mod cluster;
+mod command_line;
+mod console;
+mod deleted_while_opening;
+mod force;
+mod garbage_batches;
+mod garbage_requests;
+mod join;
+mod kill_while_producing;
+mod majority;
+mod operations;
+mod orphans;
+mod peers;
+mod reassign;
+mod serve;
+mod wiped;
+mod witness;
