@@ -52,17 +52,24 @@ impl BatchHeader {
     ///
     /// # Errors
     /// Compressing fails, or the batch is longer than 2 GiB.
-    pub fn rewritten(&self, kept: &[RawRecord<'_>], horizon: Option<Timestamp>) -> Result<Vec<u8>, RecordError> {
+    pub fn rewritten<'a>(
+        &self,
+        kept: impl Iterator<Item = RawRecord<'a>>,
+        horizon: Option<Timestamp>,
+    ) -> Result<Vec<u8>, RecordError> {
         let timestamp = |record: &RawRecord<'_>| self.base_timestamp.wrapping_add(record.timestamp_delta);
-        let mut header = Self { records: i32::try_from(kept.len()).unwrap_or(i32::MAX), ..*self };
-        header.base_timestamp = kept.first().map_or(self.max_timestamp, timestamp);
+        let mut kept = kept.peekable();
+        let base_timestamp = kept.peek().map_or(self.max_timestamp, timestamp);
+        let mut header = Self { records: 0, base_timestamp, ..*self };
         header.set_delete_horizon(horizon);
-        if self.timestamp_type() == TimestampType::CreateTime {
-            header.max_timestamp = kept.iter().map(timestamp).max().unwrap_or(self.max_timestamp);
-        }
-        let mut batch = vec![0; HEADER_LEN];
+        let (mut batch, mut latest) = (vec![0; HEADER_LEN], None);
         for record in kept {
-            record.put(&mut batch, timestamp(record).wrapping_sub(header.base_timestamp));
+            record.put(&mut batch, timestamp(&record).wrapping_sub(header.base_timestamp));
+            header.records = header.records.saturating_add(1);
+            latest = latest.max(Some(timestamp(&record)));
+        }
+        if self.timestamp_type() == TimestampType::CreateTime {
+            header.max_timestamp = latest.unwrap_or(self.max_timestamp);
         }
         let codec = codec_of(self)?;
         if codec != Codec::None {
@@ -112,7 +119,7 @@ mod tests {
                 let plain = header.plain_records(&batch, 1 << 20).unwrap();
                 let mut rest = &*plain;
                 let raw: Vec<_> = (0..4).map(|_| RawRecord::take(&mut rest).unwrap()).collect();
-                let short = header.rewritten(&raw[1..3], horizon).unwrap();
+                let short = header.rewritten(raw[1..3].iter().copied(), horizon).unwrap();
                 let new = BatchHeader::parse(&short).unwrap();
                 assert!(new.is_checksum_valid(&short));
                 assert_eq!(records(&short), records(&batch)[1..3]);

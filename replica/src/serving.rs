@@ -122,8 +122,8 @@ impl Serving {
         };
         let from = response.response.position.offset;
         let (records, end) = match state.view.log.read(from, upto, self.max_bytes, true) {
-            // Send an empty response. Raft decides about the follower's next fetch with the new count of removals.
-            _ if is_outdated(&response.response, state.log.compacted()) => (Bytes::new(), from),
+            // Send an empty response. Raft decides about the follower's next fetch with the new state of compaction.
+            _ if is_outdated(from, response.response.compacted, state.log.compacted()) => (Bytes::new(), from),
             Ok(slice) => match slice.cold {
                 None => (slice.bytes, slice.next),
                 Some(job) if response.rounds < MAX_WARM_ROUNDS => {
@@ -153,12 +153,14 @@ impl Serving {
     }
 }
 
-/// Whether tombstones or markers that the follower may need were removed after Raft had built `response`. `now` is how
-/// far the log is compacted at present.
+/// Whether records from offset `from` on may have been compacted after Raft had built a response. `built` is how far
+/// the log was compacted then, and `now` is the present state.
+///
+/// The follower takes over `built`, so it would not know that its copy lacks those records.
 #[mutation(ServeAfterRemoval => false)]
-fn is_outdated(response: &FetchResponse, now: Compacted) -> bool {
-    let built = response.compacted;
-    response.position.offset < now.purged && (built.purged, built.removals) != (now.purged, now.removals)
+fn is_outdated(from: Offset, built: Compacted, now: Compacted) -> bool {
+    (from < now.purged && (built.purged, built.removals) != (now.purged, now.removals))
+        || (from < now.compared && built.compared != now.compared)
 }
 
 /// If `records` begin with a filler that starts below `from`, returns a filler for its remaining offsets, and its end.
@@ -187,5 +189,17 @@ pub(crate) fn refuse_fetch(envelope: &Envelope, out: &mut Vec<ReplicaEffect>) {
     if let Message::Fetch(request) = &envelope.message {
         let message = Message::FetchResponse(FetchResponse::refusing(request, envelope.from));
         out.push(ReplicaEffect::Send { to: envelope.from.key, message, records: Bytes::new(), catch_up: false });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_is_outdated_if_its_records_were_compacted_while_it_waited() {
+        let (built, now) = (Compacted::default(), Compacted { compared: 10, ..Compacted::default() });
+        assert!(is_outdated(9, built, now));
+        assert!(!is_outdated(10, built, now) && !is_outdated(9, now, now));
     }
 }

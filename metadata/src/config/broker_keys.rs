@@ -311,8 +311,10 @@ pub const BROKER_KEYS: &[Key] = &[
     ),
     key(
         "offsets.topic.segment.bytes",
-        int(4096, 104_857_600),
-        "The topic key segment.bytes of __consumer_offsets. Applies when the topic is created.",
+        int(4096, 8_388_608),
+        "The topic key segment.bytes of __consumer_offsets. Applies when the topic is created. The default is lower \
+         than Kafka's, because a new coordinator reads the whole active segment, which is never compacted. No batch \
+         may be larger than a segment.",
     )
     .unit(Unit::Bytes),
     key(
@@ -391,8 +393,10 @@ pub const BROKER_KEYS: &[Key] = &[
     ),
     key(
         "transaction.state.log.segment.bytes",
-        int(4096, 104_857_600),
-        "The topic key segment.bytes of __transaction_state. Applies when the topic is created.",
+        int(4096, 8_388_608),
+        "The topic key segment.bytes of __transaction_state. Applies when the topic is created. The default is lower \
+         than Kafka's, because a new coordinator reads the whole active segment, which is never compacted. No batch \
+         may be larger than a segment.",
     )
     .unit(Unit::Bytes),
     key(

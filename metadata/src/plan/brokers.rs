@@ -3,7 +3,7 @@
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, ErrorCode};
 
-use super::{Planned, operations};
+use super::{Planned, internal_topic, operations};
 use crate::broker::Broker;
 use crate::entry::Change;
 use crate::image::Image;
@@ -99,7 +99,8 @@ fn finalize(image: &Image) -> Planned {
     }
     let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
     let brokers = image.brokers().values().cloned().map(Change::RegisterBroker);
-    Planned::new(std::iter::once(level).chain(brokers).collect(), CommandResult::Membership(MembershipResult::Done))
+    let changes = std::iter::once(level).chain(brokers).chain(internal_topic::shrink_offsets_segments(image));
+    Planned::new(changes.collect(), CommandResult::Membership(MembershipResult::Done))
 }
 
 /// The brokers that keep an upgrade from being finalized: their last process did not report this release's feature

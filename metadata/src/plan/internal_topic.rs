@@ -8,7 +8,7 @@ use super::{Planned, create_topics, manual, topic_config};
 use crate::config::Defaults;
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
-use crate::name::{TRANSACTION_STATE, holds_state, is_internal};
+use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE, holds_state, is_internal};
 use crate::named::Named;
 use crate::outcome::{CommandResult, ItemError};
 use crate::placement::{Placement, place};
@@ -87,6 +87,17 @@ fn adopt(topic: &Topic) -> Option<Change> {
     let mut overrides = topic.overrides.clone();
     overrides.extend(fixed_configs(&topic.name).iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
     (overrides != topic.overrides).then_some(Change::SetTopicConfig { id: topic.id, overrides })
+}
+
+/// Gives `__consumer_offsets` the configured segment size if it still has the default of release 0.1.0. Compaction
+/// skips the active segment, so a coordinator would have to read up to 100 MiB of it after a failover.
+pub(super) fn shrink_offsets_segments(image: &Image) -> Option<Change> {
+    let (topic, bytes) = (image.topic(CONSUMER_OFFSETS)?, image.defaults().offsets_topic_segment_bytes);
+    let has_former_default = topic.settings.segment_bytes == 100 << 20;
+    let takes_every_batch = (topic.settings.max_message_bytes..topic.settings.segment_bytes).contains(&bytes);
+    let mut overrides = topic.overrides.clone();
+    overrides.insert("segment.bytes".to_owned(), bytes.to_string());
+    (has_former_default && takes_every_batch).then_some(Change::SetTopicConfig { id: topic.id, overrides })
 }
 
 /// Returns the overrides with which the internal topic `name` is created, as in Kafka. They include those that come from

@@ -24,7 +24,7 @@ pub struct BatchLimits {
     /// Compression levels for batches that the broker recompresses, because `compression` differs from the producer's
     /// codec.
     pub levels: Levels,
-    /// Whether every record must have a key, as in compacted topics.
+    /// Whether every record must have a key, as in compacted topics. A delete horizon is then refused too.
     pub require_key: bool,
     /// Whether to accept control batches, and batches that have a producer id but no sequence number. Set only for the
     /// broker's own writes.

@@ -127,6 +127,14 @@ fn keys_are_required_where_the_topic_says_so() {
 }
 
 #[test]
+fn a_delete_horizon_is_refused_only_in_a_compacted_topic() {
+    let keyed = BatchBuilder::new(NOW, Codec::None).push(Some(b"key"), None).build().expect("builds");
+    let batch = changed(&keyed, |header| header.set_delete_horizon(Some(NOW)));
+    assert_eq!(code(&batch, &BatchLimits { require_key: true, ..BatchLimits::default() }), ErrorCode::InvalidRecord);
+    assert_eq!(code(&batch, &BatchLimits::default()), ErrorCode::None);
+}
+
+#[test]
 fn zstd_needs_produce_version_7() {
     let limits = BatchLimits { allow_zstd: false, ..BatchLimits::default() };
     assert_eq!(code(&batch(Codec::Zstd), &limits), ErrorCode::UnsupportedCompressionType);

@@ -10,7 +10,7 @@ use millrace_types::{Offset, ProducerId, Timestamp};
 use super::key_map::{KeyMap, LastOffsets};
 use super::mapping::Work;
 use super::plan::{Backlog, Plan};
-use super::reader::Batch;
+use super::reader::{Batch, Records};
 use super::transactions::{Aborted, Remains, Unfinished};
 
 /// The decision about a batch.
@@ -38,6 +38,9 @@ pub(super) struct Filter {
     /// Whether a group of segments was skipped for lack of space. Older values and batches may then be left, so
     /// tombstones and markers stay as they are.
     pub(super) has_skipped: bool,
+    /// Whether a data batch was kept because its records cannot be parsed. It may hold an older value of any key, so
+    /// all later tombstones stay.
+    has_unreadable: bool,
     /// The wall-clock time of the current step.
     pub(super) now: Timestamp,
     /// The offset after the last tombstone or marker that was removed from the current group; 0 if none.
@@ -57,6 +60,7 @@ impl Filter {
             recent,
             unfinished: Unfinished::default(),
             has_skipped: false,
+            has_unreadable: false,
             now: 0,
             purged: 0,
             removed: 0,
@@ -95,7 +99,7 @@ impl Filter {
         let horizon = self.postpone(header, offset, is_needed, plan);
         let plain = header.plain_records(&batch.bytes, plan.max_decompressed);
         match plain.as_ref().ok().and_then(|plain| batch.parse(plain)) {
-            Some(records) => self.rewrite(header, &records, horizon),
+            Some(records) => self.rewrite(header, records, 0, horizon),
             None => Verdict::Keep,
         }
     }
@@ -109,25 +113,51 @@ impl Filter {
         }
         let plain = header.plain_records(&batch.bytes, plan.max_decompressed);
         work.decompressed += plain.as_ref().map_or(plan.max_decompressed, |plain| plain.len()) as u64;
-        let Some(mut records) = plain.as_ref().ok().and_then(|plain| batch.parse(plain)) else { return Verdict::Keep };
-        let needed = records.last().copied().filter(|_| plan.ends_log(last));
-        if is_aborted {
-            records.clear();
-        } else {
-            self.remove_superseded(header, &mut records);
+        let Some(records) = plain.as_ref().ok().and_then(|plain| batch.parse(plain)) else {
+            self.has_unreadable = true;
+            return Verdict::Keep;
+        };
+        let needed = plan.ends_log(last).then_some(records.last_delta);
+        let (mut kept, horizon) =
+            if is_aborted { (Vec::new(), None) } else { self.select(header, records.clone(), needed, plan) };
+        if kept.last().copied() != needed {
+            kept.extend(needed);
         }
+        if kept.is_empty() {
+            return self.without_records(header);
+        }
+        let removed = u64::from(header.records.unsigned_abs()) - kept.len() as u64;
+        let mut kept = kept.into_iter().peekable();
+        self.rewrite(header, records.filter(|record| kept.next_if_eq(&record.offset_delta).is_some()), removed, horizon)
+    }
+
+    /// Returns the offset deltas of the records that stay, and the delete horizon that their batch must have. A
+    /// tombstone with the offset delta `needed` stays even if it is due.
+    fn select(
+        &mut self,
+        header: &BatchHeader,
+        records: Records<'_>,
+        needed: Option<i32>,
+        plan: &Plan,
+    ) -> (Vec<i32>, Option<Timestamp>) {
         let is_tombstone = |record: &RawRecord<'_>| record.value.is_none();
-        let is_needed = |record: &RawRecord<'_>| needed.is_some_and(|last| last.offset_delta == record.offset_delta);
-        records.retain(|record| {
-            !is_tombstone(record) || is_needed(record) || !self.purges(header, header.offset_of(record), plan)
-        });
-        let tombstone = records.iter().find(|record| is_tombstone(record));
-        let horizon =
-            tombstone.and_then(|first| self.postpone(header, header.offset_of(first), is_needed(first), plan));
-        if !records.last().is_some_and(is_needed) {
-            records.extend(needed);
+        let is_needed = |record: &RawRecord<'_>| needed == Some(record.offset_delta);
+        let (mut kept, mut tombstone) = (Vec::new(), None);
+        for mut chunk in records.chunks() {
+            self.remove_superseded(header, &mut chunk);
+            if !self.has_unreadable {
+                chunk.retain(|record| {
+                    !is_tombstone(record) || is_needed(record) || !self.purges(header, header.offset_of(record), plan)
+                });
+                tombstone = tombstone.or_else(|| chunk.iter().copied().find(is_tombstone));
+            }
+            kept.extend(chunk.iter().map(|record| record.offset_delta));
         }
-        if records.is_empty() { self.without_records(header) } else { self.rewrite(header, &records, horizon) }
+        if self.has_unreadable {
+            // These tombstones stay out of the backlog, because another pass could not remove them either.
+            return (kept, header.delete_horizon());
+        }
+        (kept, tombstone.and_then(|first| self.postpone(header, header.offset_of(&first), is_needed(&first), plan)))
     }
 
     /// Removes the records without a key, and those for whose key the map has a later offset.
@@ -177,8 +207,14 @@ impl Filter {
         Some(horizon)
     }
 
-    fn rewrite(&mut self, header: &BatchHeader, kept: &[RawRecord<'_>], horizon: Option<Timestamp>) -> Verdict {
-        let removed = u64::from(header.records.unsigned_abs()) - kept.len() as u64;
+    /// Decides about a batch that keeps the records `kept`, and loses `removed` others.
+    fn rewrite<'a>(
+        &mut self,
+        header: &BatchHeader,
+        kept: impl Iterator<Item = RawRecord<'a>>,
+        removed: u64,
+        horizon: Option<Timestamp>,
+    ) -> Verdict {
         if removed == 0 && (horizon.is_none() || horizon == header.delete_horizon()) {
             return Verdict::Keep;
         }

@@ -1,8 +1,10 @@
 //! The second phase of a pass for one group of segments: writes the batches that stay into a new segment.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use millrace_types::Offset;
+use millrace_protocol::HEADER_LEN;
+use millrace_types::{LeaderEpoch, Offset};
 
 use super::filter::{Filter, Verdict};
 use super::mapping::Work;
@@ -10,7 +12,7 @@ use super::plan::Plan;
 use super::reader::{Batch, Reader, Stop};
 use super::transactions::Aborted;
 use crate::exchange::Exchange;
-use crate::segment::Segment;
+use crate::segment::{Segment, Walk};
 
 /// The first change in a segment, while the batches before it are copied.
 #[derive(Debug)]
@@ -27,6 +29,10 @@ pub(super) struct Group {
     /// Whether batches are written. A single segment is only read until its first change, since it may have none.
     pub(super) is_writing: bool,
     first_change: Option<FirstChange>,
+    /// Whether the group's first batch has been read.
+    has_begun: bool,
+    /// The offsets and leader epochs of the fillers that must be written before the first batch.
+    deleted: Vec<(Range<Offset>, LeaderEpoch)>,
     segment: Arc<Segment>,
     reader: Reader,
     aborted: Aborted,
@@ -39,8 +45,19 @@ impl Group {
         let exchange = Exchange::new(plan.permit.clone(), segments.clone(), plan.segment_bytes);
         let mut later = segments.into_iter();
         let segment = later.next()?;
-        let (reader, aborted) = (Reader::new(segment.clone()), Aborted::of(&segment, &plan.view));
-        Some(Self { exchange, is_writing: later.len() > 0, first_change: None, segment, reader, aborted, later })
+        let (reader, aborted) = (Reader::new(segment.clone(), plan.start), Aborted::of(&segment, &plan.view));
+        let is_writing = later.len() > 0;
+        Some(Self {
+            exchange,
+            is_writing,
+            first_change: None,
+            has_begun: false,
+            deleted: Vec::new(),
+            segment,
+            reader,
+            aborted,
+            later,
+        })
     }
 
     /// The offset after the group's last segment.
@@ -55,16 +72,20 @@ impl Group {
                 self.copy_earlier(change, plan, work)?;
             } else if let Some(batch) = self.reader.next(&plan.epochs)? {
                 work.read += batch.bytes.len() as u64;
+                if !std::mem::replace(&mut self.has_begun, true) {
+                    self.begin(&batch);
+                }
                 let verdict = filter.judge(&batch, &self.aborted, plan, work);
                 if self.is_writing {
                     self.write(&batch, &verdict, work)?;
                 } else if !matches!(verdict, Verdict::Keep) {
                     self.is_writing = true;
-                    self.first_change =
-                        Some(FirstChange { earlier: Reader::new(self.segment.clone()), batch, verdict });
+                    let earlier = Reader::new(self.segment.clone(), plan.start);
+                    self.first_change = Some(FirstChange { earlier, batch, verdict });
                 }
             } else if let Some(segment) = self.later.next() {
-                (self.reader, self.aborted) = (Reader::new(segment.clone()), Aborted::of(&segment, &plan.view));
+                self.reader = Reader::new(segment.clone(), plan.start);
+                self.aborted = Aborted::of(&segment, &plan.view);
                 self.segment = segment;
             } else {
                 self.exchange.stage()?;
@@ -72,6 +93,21 @@ impl Group {
             }
         }
         Ok(false)
+    }
+
+    /// Plans fillers for the batches before `first`. Those batches lie below the log start offset, and may be corrupt.
+    ///
+    /// This is a change even if the rest of the segment stays. The filter does not see these batches, so it may remove
+    /// the marker of a transaction that has records among them.
+    fn begin(&mut self, first: &Batch) {
+        let gaps = self.segment.content().read().epoch_ranges(self.segment.base()..first.header.base_offset);
+        let len = self.reader.position() - first.bytes.len() as u64;
+        let are_fillers = || {
+            let bytes = self.segment.file().and_then(|file| file.copy(0..len)).unwrap_or_default();
+            Walk::new(&bytes).filter(|walked| walked.header.is_filler()).count() == gaps.len()
+        };
+        self.is_writing |= len != (gaps.len() * HEADER_LEN) as u64 || (len > 0 && !are_fillers());
+        self.deleted = gaps;
     }
 
     /// Copies the next batch before the first change. After the last of them, writes that change.
@@ -86,6 +122,9 @@ impl Group {
     }
 
     fn write(&mut self, batch: &Batch, verdict: &Verdict, work: &mut Work) -> Result<(), Stop> {
+        for (offsets, epoch) in std::mem::take(&mut self.deleted) {
+            self.exchange.push_gap(offsets, epoch)?;
+        }
         let header = &batch.header;
         let bytes: &[u8] = match verdict {
             Verdict::Keep if !header.is_filler() => &batch.bytes,

@@ -39,7 +39,6 @@ pub(super) struct Mapping {
     pub(super) unreadable: u64,
     segments: VecDeque<Arc<Segment>>,
     current: Option<(Reader, Aborted)>,
-    hashes: Vec<(KeyHash, Offset)>,
 }
 
 impl Mapping {
@@ -47,7 +46,7 @@ impl Mapping {
         let mapped = plan.dirty.clone();
         let map = KeyMap::new((mapped.end - mapped.start).unsigned_abs(), plan.config.map_bytes);
         let segments = plan.segments.iter().filter(|segment| segment.next() > mapped.start).cloned().collect();
-        Self { map, mapped, keyless: 0, unreadable: 0, segments, current: None, hashes: Vec::new() }
+        Self { map, mapped, keyless: 0, unreadable: 0, segments, current: None }
     }
 
     /// Does one step's work. Returns whether the phase is over.
@@ -56,7 +55,7 @@ impl Mapping {
             let Some((reader, aborted)) = &mut self.current else {
                 let Some(segment) = self.segments.pop_front() else { return Ok(true) };
                 let aborted = Aborted::of(&segment, &plan.view);
-                self.current = Some((Reader::near(segment, self.mapped.start), aborted));
+                self.current = Some((Reader::new(segment, self.mapped.start), aborted));
                 continue;
             };
             let Some(batch) = reader.next(&plan.epochs)? else {
@@ -69,19 +68,17 @@ impl Mapping {
             if !is_data || batch.header.last_offset() < self.mapped.start || aborted.holds(&batch.header) {
                 continue;
             }
-            self.hash_keys(&batch, plan.max_decompressed, work);
-            self.map.prefetch(self.hashes.iter().map(|(hash, _)| *hash));
-            if let Some((_, offset)) = self.hashes.iter().find(|(hash, offset)| !self.map.insert(*hash, *offset)) {
-                self.mapped.end = *offset;
+            if let Some(offset) = self.enter_keys(&batch, plan.max_decompressed, work) {
+                self.mapped.end = offset;
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Fills `hashes` with the keys of the batch's dirty records.
-    fn hash_keys(&mut self, batch: &Batch, max_decompressed: usize, work: &mut Work) {
-        self.hashes.clear();
+    /// Enters the keys of the batch's dirty records. If the map gets full, returns the offset of the first record that
+    /// does not fit.
+    fn enter_keys(&mut self, batch: &Batch, max_decompressed: usize, work: &mut Work) -> Option<Offset> {
         let plain = batch.header.plain_records(&batch.bytes, max_decompressed);
         work.decompressed += plain.as_ref().map_or(max_decompressed, |plain| plain.len()) as u64;
         let Some(records) = plain.as_ref().ok().and_then(|plain| batch.parse(plain)) else {
@@ -89,15 +86,24 @@ impl Mapping {
             // prevents that.
             let last = batch.header.last_offset();
             let hash = self.map.hash(&last.to_be_bytes());
-            self.hashes.push(((hash.0, !hash.1), last));
             self.unreadable += 1;
-            return;
+            return self.enter(&[((hash.0, !hash.1), last)]);
         };
-        for record in records.iter().filter(|record| batch.header.offset_of(record) >= self.mapped.start) {
-            match record.key {
-                Some(key) => self.hashes.push((self.map.hash(key), batch.header.offset_of(record))),
-                None => self.keyless += 1,
+        records.chunks().find_map(|chunk| {
+            let mut hashes = Vec::with_capacity(chunk.len());
+            for record in chunk.iter().filter(|record| batch.header.offset_of(record) >= self.mapped.start) {
+                match record.key {
+                    Some(key) => hashes.push((self.map.hash(key), batch.header.offset_of(record))),
+                    None => self.keyless += 1,
+                }
             }
-        }
+            self.enter(&hashes)
+        })
+    }
+
+    /// Enters keys with their offsets. Returns the first offset whose key does not fit.
+    fn enter(&mut self, hashes: &[(KeyHash, Offset)]) -> Option<Offset> {
+        self.map.prefetch(hashes.iter().map(|(hash, _)| *hash));
+        hashes.iter().find(|(hash, offset)| !self.map.insert(*hash, *offset)).map(|(_, offset)| *offset)
     }
 }

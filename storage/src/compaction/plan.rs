@@ -76,6 +76,10 @@ pub(crate) struct Plan {
     pub(super) config: CompactionConfig,
     /// The segments of the pass, from the start of the log.
     pub(super) segments: Vec<Arc<Segment>>,
+    /// The log start offset. It may lie inside the first segment.
+    pub(super) start: Offset,
+    /// Transaction markers below this offset may have been removed.
+    pub(crate) markers_from: Offset,
     /// The offsets of `segments` that are not compacted yet.
     pub(super) dirty: Range<Offset>,
     /// The end of the records that every consumer may read.
@@ -118,6 +122,8 @@ impl Plan {
             view,
             config,
             segments,
+            start,
+            markers_from: 0,
             dirty: cleaned.max(start)..end,
             stable,
             removal_limit: 0,
@@ -138,7 +144,8 @@ impl Plan {
         // The first timestamp of a segment is unknown after a restart. Such a segment counts as overdue.
         let oldest = dirty().map(|segment| segment.content().read().first_timestamp().unwrap_or(0).max(0)).min();
         let is_overdue = oldest.is_some_and(|oldest| now.saturating_sub(oldest) > self.config.max_lag_ms);
-        let was_interrupted = state.compared > self.dirty.start;
+        // A follower takes over its leader's compared offset. One pass is enough, once it can reach that offset.
+        let was_interrupted = state.compared > self.dirty.start && self.dirty.end >= state.compared;
         (dirty_bytes > 0 && (is_dirty || is_overdue || was_interrupted)) || backlog.is_due(self, now)
     }
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_types::Offset;
@@ -17,6 +17,8 @@ use crate::upkeep::verify;
 
 /// Bytes that are read at once.
 const READ: u64 = 256 << 10;
+/// Maximum number of parsed records that are held at once. A parsed record can be ten times as large as its bytes.
+const CHUNK: usize = 1024;
 
 /// Why a pass ends early.
 #[derive(Debug)]
@@ -43,21 +45,45 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Parses `plain`, the batch's uncompressed records. Returns `None` if they do not fit the header.
-    pub(super) fn parse<'a>(&self, mut plain: &'a [u8]) -> Option<Vec<RawRecord<'a>>> {
-        let count = usize::try_from(self.header.records).ok()?;
-        // A record has at least 7 bytes, which bounds the allocation.
-        let mut records = Vec::with_capacity(count.min(plain.len() / 7));
-        let mut previous = -1;
-        for _ in 0..count {
-            let record = RawRecord::take(&mut plain).ok()?;
-            if record.offset_delta <= previous || record.offset_delta > self.header.last_offset_delta {
+    /// Validates `plain`, the batch's uncompressed records. Returns `None` if they do not fit the header.
+    pub(super) fn parse<'a>(&self, plain: &'a [u8]) -> Option<Records<'a>> {
+        let (mut rest, mut last_delta) = (plain, -1);
+        for _ in 0..u32::try_from(self.header.records).ok()? {
+            let record = RawRecord::take(&mut rest).ok()?;
+            if record.offset_delta <= last_delta || record.offset_delta > self.header.last_offset_delta {
                 return None;
             }
-            previous = record.offset_delta;
-            records.push(record);
+            last_delta = record.offset_delta;
         }
-        plain.is_empty().then_some(records)
+        rest.is_empty().then_some(Records { rest: plain, last_delta })
+    }
+}
+
+/// The validated records of a batch. Each is parsed again when it is needed, because a batch can hold millions.
+#[derive(Debug, Clone)]
+pub(super) struct Records<'a> {
+    rest: &'a [u8],
+    /// The offset delta of the batch's last record.
+    pub(super) last_delta: i32,
+}
+
+impl<'a> Records<'a> {
+    /// Returns the records in lists of a bounded length.
+    pub(super) fn chunks(mut self) -> impl Iterator<Item = Vec<RawRecord<'a>>> {
+        std::iter::from_fn(move || {
+            // A record has at least 7 bytes.
+            let mut chunk = Vec::with_capacity(CHUNK.min(self.rest.len() / 7));
+            chunk.extend(self.by_ref().take(CHUNK));
+            (!chunk.is_empty()).then_some(chunk)
+        })
+    }
+}
+
+impl<'a> Iterator for Records<'a> {
+    type Item = RawRecord<'a>;
+
+    fn next(&mut self) -> Option<RawRecord<'a>> {
+        RawRecord::take(&mut self.rest).ok()
     }
 }
 
@@ -67,48 +93,67 @@ pub(super) struct Reader {
     segment: Arc<Segment>,
     /// The file position and base offset of the next batch.
     at: (u64, Offset),
+    /// Batches that end below this offset are skipped.
+    from: Offset,
     /// The bytes of the file from that position on that have been read already.
     buffer: Bytes,
 }
 
 impl Reader {
-    /// Reads `segment` from its first batch.
-    pub(super) fn new(segment: Arc<Segment>) -> Self {
-        Self { at: (0, segment.base()), segment, buffer: Bytes::new() }
+    /// Reads `segment` from the batch that holds offset `from`, or from its first batch if that is a later one.
+    ///
+    /// The checksums of earlier batches are not verified. Those batches may be deleted, and nobody repairs them then.
+    pub(super) fn new(segment: Arc<Segment>, from: Offset) -> Self {
+        // Without the index, the reader follows the batch headers from the start of the file.
+        let is_indexed = from > segment.base() && segment.load_index().is_ok();
+        let at = if is_indexed { segment.floor_of(from) } else { (0, segment.base()) };
+        Self { at, from, segment, buffer: Bytes::new() }
     }
 
-    /// Reads `segment` from a batch at or shortly before `offset`.
-    pub(super) fn near(segment: Arc<Segment>, offset: Offset) -> Self {
-        // Without the index, the reader begins at the first batch, which is only slower.
-        if offset <= segment.base() || segment.load_index().is_err() {
-            return Self::new(segment);
-        }
-        Self { at: segment.floor_of(offset), segment, buffer: Bytes::new() }
+    /// The file position of the next batch.
+    pub(super) const fn position(&self) -> u64 {
+        self.at.0
     }
 
     /// Returns the next batch, or `None` at the end of the segment.
     pub(super) fn next(&mut self, epochs: &EpochCache) -> Result<Option<Batch>, Stop> {
-        let (position, due) = self.at;
-        let (used, end) = (self.segment.used(), self.segment.next());
-        if due >= end {
-            return Ok(None);
+        let end = self.segment.next();
+        while self.at.1 < end {
+            let (due, from) = (self.at.1, self.from);
+            let corrupt = |reason: String| Stop::Corrupt(due.max(from), reason);
+            self.fill().map_err(|error| corrupt(error.to_string()))?;
+            let is_earlier = |header: &BatchHeader| {
+                let is_whole = header.base_offset == due && header.size() <= self.buffer.len();
+                is_whole && (due..from).contains(&header.last_offset())
+            };
+            if let Some(earlier) = BatchHeader::parse(&self.buffer).ok().filter(is_earlier) {
+                self.take(earlier);
+                continue;
+            }
+            let header = verified(&self.buffer, (due, end), epochs).map_err(corrupt)?;
+            return Ok(Some(self.take(header)));
         }
-        let corrupt = |reason: String| Stop::Corrupt(due, reason);
+        Ok(None)
+    }
+
+    /// Reads from the file unless the buffer holds the whole next batch.
+    fn fill(&mut self) -> Result<(), DiskError> {
         // The first read shows the size of the batch. A second one is needed if the batch is larger.
         for _ in 0..2 {
             let size = BatchHeader::parse(&self.buffer).map(|header| header.size());
             if size.is_ok_and(|size| size <= self.buffer.len()) {
                 break;
             }
-            let range = position..used.min(position + READ.max(size.unwrap_or(0) as u64));
-            let read = self.segment.file().and_then(|file| file.copy(range));
-            self.buffer = read.map_err(|error| corrupt(error.to_string()))?;
+            let end = self.segment.used().min(self.position() + READ.max(size.unwrap_or(0) as u64));
+            self.buffer = self.segment.file()?.copy(self.position()..end)?;
         }
-        let header = verified(&self.buffer, (due, end), epochs).map_err(corrupt)?;
-        let bytes = self.buffer.slice(..header.size());
-        self.buffer.advance(header.size());
-        self.at = (position + header.size() as u64, header.last_offset() + 1);
-        Ok(Some(Batch { header, bytes }))
+        Ok(())
+    }
+
+    /// Removes the first batch, which has `header`, from the buffer.
+    fn take(&mut self, header: BatchHeader) -> Batch {
+        self.at = (self.position() + header.size() as u64, header.last_offset() + 1);
+        Batch { header, bytes: self.buffer.split_to(header.size()) }
     }
 }
 

@@ -95,6 +95,7 @@ impl Log {
             ((self.partition, self.view(), self.permit()), (self.compacted.cleaned, self.flushed_offset()));
         let mut plan = Plan::new(log, &self.config, offsets, now.wall)?;
         plan.removal_limit = removal_limit;
+        plan.markers_from = self.compacted.markers_from(self.log_start());
         Some(plan)
     }
 

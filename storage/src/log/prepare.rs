@@ -190,7 +190,7 @@ fn finish_all(home: &Home, backlog: &Backlog) {
 }
 
 fn finish(home: &Home, seal: &Seal) -> Result<(), DiskError> {
-    seal.segment.finish_seal()?;
+    unless_deleted(home, seal.segment.finish_seal())?;
     match &seal.snapshot {
         Some((offset, bytes)) => write_snapshot(home, *offset, bytes),
         None => Ok(()),
@@ -200,8 +200,16 @@ fn finish(home: &Home, seal: &Seal) -> Result<(), DiskError> {
 /// Writes a producer snapshot. It must be durable, because the earlier segments and their snapshots may be deleted
 /// later.
 fn write_snapshot(home: &Home, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
-    write_whole(&home.disk, &home.dir, &file_name(offset, FileKind::Snapshot), bytes)?;
-    home.disk.sync_dir(&home.dir)
+    let written = write_whole(&home.disk, &home.dir, &file_name(offset, FileKind::Snapshot), bytes);
+    unless_deleted(home, written.and_then(|()| home.disk.sync_dir(&home.dir)))
+}
+
+/// Ignores the failure of a write if the log's directory is gone. The partition was deleted, so nobody needs the file.
+fn unless_deleted(home: &Home, result: Result<(), DiskError>) -> Result<(), DiskError> {
+    match result {
+        Err(error) if error.is_not_found() && home.disk.list(&home.dir).is_err_and(|dir| dir.is_not_found()) => Ok(()),
+        result => result,
+    }
 }
 
 impl Log {
@@ -340,5 +348,20 @@ impl Log {
             return None;
         }
         (self.active.used() > len / 2 && len < limit).then(|| (self.active.clone(), file, grown(len, 0, limit)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_for_a_deleted_partition_is_no_failure() {
+        let disk = Arc::new(crate::disk::SimDisk::new(1, crate::disk::FaultPlan::default()));
+        let home = Home { disk, dir: "deleted".into(), pool: crate::LogConfig::default().open_segments };
+        assert!(write_snapshot(&home, 5, b"state").is_ok());
+        assert!(
+            unless_deleted(&Home { dir: "".into(), ..home }, Err(DiskError::NotFound { path: "a".into() })).is_err()
+        );
     }
 }

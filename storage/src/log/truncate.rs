@@ -196,6 +196,7 @@ impl Log {
             index_interval_bytes,
             limit,
             max_producers,
+            markers_from: self.compacted.markers_from(self.log_start()),
         }
     }
 
@@ -239,6 +240,8 @@ pub struct TruncationJob {
     index_interval_bytes: u32,
     limit: u64,
     max_producers: usize,
+    /// Transaction markers below this offset may have been removed by compaction.
+    markers_from: Offset,
 }
 
 /// The result of a [`TruncationJob`].
@@ -272,7 +275,7 @@ impl TruncationJob {
         if let Some(last) = last {
             self.truncate_segment(last, to)?;
         }
-        rebuild(&self.home, &self.kept, to, self.max_producers, list_snapshots(&self.home))
+        rebuild(&self.home, &self.kept, to, self.max_producers, &list_snapshots(&self.home), self.markers_from)
     }
 
     /// Removes, durably, every file of the later segments, the sidecar of `last`, and the producer snapshots above

@@ -17,6 +17,9 @@ use crate::segment::{FileKind, Home, Segment, file_name, parse_file_name, read_w
 /// sequence numbers may be stale. With a stale sequence, the log would reject the producer's valid batches. Forgetting
 /// the producer is safe, because an unknown producer may begin with any sequence.
 ///
+/// A snapshot below `markers_from` is ignored if it has an open transaction. Compaction may have removed that
+/// transaction's marker, and the replay would then leave it open for ever.
+///
 /// # Errors
 /// When a segment cannot be read.
 pub(crate) fn rebuild(
@@ -24,11 +27,12 @@ pub(crate) fn rebuild(
     segments: &[Arc<Segment>],
     upto: Offset,
     max_producers: usize,
-    snapshots: Vec<Offset>,
+    snapshots: &[Offset],
+    markers_from: Offset,
 ) -> Result<ProducerState, DiskError> {
     let first = segments.first().map_or(0, |segment| segment.base());
-    let snapshots = snapshots.into_iter().rev().filter(|offset| (first..=upto).contains(offset));
-    let (mut state, from) = newest_snapshot(home, snapshots);
+    let snapshots = snapshots.iter().copied().rev().filter(|offset| (first..=upto).contains(offset));
+    let (mut state, from) = newest_snapshot(home, snapshots, markers_from);
     for segment in segments.iter().filter(|segment| segment.next() > from && segment.base() < upto) {
         replay(&mut state, segment, from, max_producers)?;
     }
@@ -46,12 +50,13 @@ pub(crate) fn find_aborted(
     segments: &[Arc<Segment>],
     max_producers: usize,
     snapshots: &[Offset],
+    markers_from: Offset,
 ) -> Result<(), DiskError> {
     let mut replayed: Option<(Offset, ProducerState)> = None;
     for segment in segments.iter().filter(|segment| segment.content().read().has_added_markers()) {
         let mut state = match replayed.take() {
             Some((end, state)) if end == segment.base() => state,
-            _ => rebuild(home, segments, segment.base(), max_producers, snapshots.to_vec())?,
+            _ => rebuild(home, segments, segment.base(), max_producers, snapshots, markers_from)?,
         };
         let aborted = replay(&mut state, segment, segment.base(), max_producers)?;
         segment.content().write().set_aborted(aborted);
@@ -98,10 +103,15 @@ pub(crate) fn list_snapshots(home: &Home) -> Vec<Offset> {
     entries.iter().filter_map(|entry| Some(snapshot(&entry.name)?.0)).collect()
 }
 
-fn newest_snapshot(home: &Home, newest_first: impl Iterator<Item = Offset>) -> (ProducerState, Offset) {
+fn newest_snapshot(
+    home: &Home,
+    newest_first: impl Iterator<Item = Offset>,
+    markers_from: Offset,
+) -> (ProducerState, Offset) {
     for offset in newest_first {
         let path = home.dir.join(file_name(offset, FileKind::Snapshot));
         match read_whole(&home.disk, &path).map(|bytes| decode_snapshot(offset, &bytes)) {
+            Ok(Ok(state)) if offset < markers_from && state.open_transactions().next().is_some() => {}
             Ok(Ok(state)) => return (state, offset),
             Ok(Err(error)) => tracing::warn!(path = %path.display(), %error, "skipping an invalid producer snapshot"),
             Err(error) => tracing::warn!(%error, "skipping an unreadable producer snapshot"),

@@ -346,8 +346,9 @@ impl Opening<'_> {
         epochs.raise_start(start);
         let snapshots = std::mem::take(&mut self.snapshots);
         let odd_snapshot = snapshots.last().copied().filter(|offset| !self.has(*offset));
-        find_aborted(self.home, &self.segments, self.config.max_producers, &snapshots)?;
-        let producers = rebuild(self.home, &self.segments, end, self.config.max_producers, snapshots)?;
+        let markers_from = self.known.compacted.markers_from(start);
+        find_aborted(self.home, &self.segments, self.config.max_producers, &snapshots, markers_from)?;
+        let producers = rebuild(self.home, &self.segments, end, self.config.max_producers, &snapshots, markers_from)?;
         let flushed = self.flushed_after_scan(start, end);
         let suffix_lost = self.lacks_acknowledged();
         let truncated = self.tail.as_ref().filter(|_| self.corruption.is_none()).map(|tail| TruncatedTail {

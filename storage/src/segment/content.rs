@@ -170,6 +170,14 @@ impl Content {
         &self.summary.epochs
     }
 
+    /// Splits the part of `offsets` that lies in this segment into one range for each leader epoch.
+    pub(crate) fn epoch_ranges(&self, offsets: Range<Offset>) -> Vec<(Range<Offset>, LeaderEpoch)> {
+        let ends = self.epochs().iter().skip(1).map(|(_, start)| *start).chain([self.next()]);
+        let epochs = self.epochs().iter().zip(ends);
+        let ranges = epochs.map(|(&(epoch, start), end)| (start.max(offsets.start)..end.min(offsets.end), epoch));
+        ranges.filter(|(range, _)| !range.is_empty()).collect()
+    }
+
     pub(crate) fn summary(&self) -> Summary {
         self.summary.clone()
     }

@@ -97,6 +97,12 @@ pub struct CompactionState {
 }
 
 impl CompactionState {
+    /// The offset from which the log's segments still hold every transaction marker. Compaction also drops the markers
+    /// below `log_start`, and does not raise the purged offset for them.
+    pub(crate) fn markers_from(&self, log_start: Offset) -> Offset {
+        self.purged.max(self.compared.min(log_start))
+    }
+
     /// Updates the state for a truncation to `to`. The records that are appended there next are not compacted yet.
     pub(crate) fn truncate(&mut self, to: Offset) {
         self.cleaned = self.cleaned.min(to);

@@ -3,7 +3,7 @@
 use super::*;
 use crate::command::{CreatePartitions, DeleteTopics, NewPartitions, TopicRef};
 use crate::image::tests::broker;
-use crate::membership::{FEATURE_LEVEL, MembershipChange};
+use crate::membership::{FEATURE_LEVEL, MembershipChange, MembershipCommand};
 use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 
 #[test]
@@ -100,5 +100,24 @@ fn the_transaction_topic_needs_a_finalized_upgrade_and_flushes_every_record() {
         cluster.run(ensure());
         let adopted = cluster.image.topic(TRANSACTION_STATE).unwrap();
         assert!(adopted.settings.compact && adopted.overrides["flush.messages"] == "1");
+    }
+}
+
+#[test]
+fn finalizing_an_upgrade_shrinks_the_segments_of_the_offsets_topic_unless_an_operator_chose_them() {
+    for (before, largest_batch, after) in [(100, 1, 8), (50, 1, 50), (100, 20, 100)] {
+        let mut cluster = Cluster::new(1, &[]);
+        cluster.run(Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() });
+        let topic = cluster.image.topic(CONSUMER_OFFSETS).unwrap().clone();
+        let mut overrides = topic.overrides.clone();
+        overrides.insert("segment.bytes".to_owned(), (before << 20).to_string());
+        overrides.insert("max.message.bytes".to_owned(), (largest_batch << 20).to_string());
+        commit(&mut cluster, crate::Change::SetTopicConfig { id: topic.id, overrides });
+        let mut upgraded = cluster.image.brokers().values().next().unwrap().clone();
+        upgraded.feature_level = FEATURE_LEVEL;
+        commit(&mut cluster, crate::Change::RegisterBroker(upgraded));
+        cluster.run(Command::Membership(MembershipCommand::Finalize));
+        assert!(cluster.image.membership().is_finalized());
+        assert_eq!(cluster.image.topic(CONSUMER_OFFSETS).unwrap().settings.segment_bytes, after << 20);
     }
 }
