@@ -2,7 +2,7 @@
 //! `cargo run --example latest_values -- 127.0.0.1:9092 topic [follow]`.
 
 use futures_util::TryStreamExt;
-use millrace_client::{ConsumerConfig, Isolation, KeyUpdate, LatestValues, Result};
+use millrace_client::{ConsumerConfig, KeyUpdate, LatestValues, Result};
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -10,8 +10,7 @@ async fn main() -> Result<()> {
     let bootstrap = args.next().unwrap_or_else(|| "127.0.0.1:9092".to_owned());
     let topic = args.next().unwrap_or_else(|| "example".to_owned());
     let follows = args.next().is_some_and(|word| word == "follow");
-    let mut config = ConsumerConfig::new(&bootstrap);
-    config.isolation = Isolation::ReadCommitted;
+    let config = ConsumerConfig::new(&bootstrap);
     let mut updates = std::pin::pin!(LatestValues::connect(config, &topic, 1 << 30).await?.stream());
     while let Some(update) = updates.try_next().await? {
         match update {

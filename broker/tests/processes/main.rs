@@ -10,6 +10,7 @@ mod admin_http;
 mod admin_http_cluster;
 mod check;
 mod clean_marker;
+mod client_api;
 mod cluster;
 mod command_line;
 mod console;

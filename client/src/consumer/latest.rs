@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use futures_util::Stream;
 use millrace_types::{ErrorCode, Offset};
+use uuid::Uuid;
 
 use super::Consumer;
-use crate::config::{ConsumerConfig, OffsetReset};
+use crate::config::{ConsumerConfig, Isolation, OffsetReset};
 use crate::core::Machine;
 use crate::core::consumer::{ConsumerCore, Polled};
 use crate::core::latest::Snapshot;
@@ -30,10 +31,15 @@ pub enum KeyUpdate {
 /// The reader first reads all partitions to their end, and keeps the latest values in memory. So it returns each key
 /// once before [`KeyUpdate::CaughtUp`], however much of the topic the brokers have compacted. It skips records without
 /// a key. A reader that takes longer than the topic's `delete.retention.ms` to catch up may miss a deletion.
+///
+/// The reader always uses [`Isolation::ReadCommitted`], because compaction keeps only committed values. It does not see
+/// records behind an open transaction until that transaction ends.
 #[derive(Debug)]
 pub struct LatestValues {
     consumer: Consumer,
     topic: Arc<str>,
+    /// The id that the topic had when the reader connected. It is nil if the brokers do not report topic ids.
+    topic_id: Uuid,
     /// The end offsets that the reader must reach, and the values so far. `None` once it has reached them.
     loading: Option<(BTreeMap<TopicPartition, Offset>, Snapshot)>,
     ready: VecDeque<KeyUpdate>,
@@ -43,16 +49,18 @@ pub struct LatestValues {
 
 impl LatestValues {
     /// Connects to the cluster and looks up the end of `topic`. `max_bytes` limits the memory for the latest values.
-    /// The settings `group_id` and `offset_reset` are ignored.
+    /// The settings `group_id`, `offset_reset` and `isolation` are ignored.
     ///
     /// # Errors
     /// The errors of [`Consumer::connect`], or the topic does not exist, or its end is not known within `api_timeout`.
     pub async fn connect(mut config: ConsumerConfig, topic: &str, max_bytes: usize) -> Result<Self> {
         (config.group_id, config.offset_reset, config.allow_auto_create_topics) = (None, OffsetReset::Earliest, false);
+        config.isolation = Isolation::ReadCommitted;
         let (consumer, topic) = (Consumer::connect(config).await?, Arc::from(topic));
         let found = tokio::time::timeout(consumer.api_timeout, find_topic(&consumer, &topic)).await;
-        found.unwrap_or_else(|_| Err(ClientError::timeout("waiting for the topic's metadata", consumer.obstacle())))?;
-        let mut reader = Self { consumer, topic, loading: None, ready: VecDeque::new(), failure: None };
+        let topic_id =
+            found.map_err(|_| ClientError::timeout("waiting for the topic's metadata", consumer.obstacle()))??;
+        let mut reader = Self { consumer, topic, topic_id, loading: None, ready: VecDeque::new(), failure: None };
         reader.assign_all_partitions()?;
         let specs = reader.consumer.assignment().into_iter().map(|partition| (partition, OffsetSpec::Latest));
         let ends = reader.consumer.offsets(&specs.collect()).await?;
@@ -64,7 +72,8 @@ impl LatestValues {
     /// Waits for the next item. No item is lost if the future is dropped.
     ///
     /// # Errors
-    /// The errors of [`Consumer::poll`], or the latest values need more memory than `max_bytes`.
+    /// The errors of [`Consumer::poll`], or the latest values need more memory than `max_bytes`, or the topic was
+    /// deleted and created again. After the last two errors, only a new reader can continue.
     pub async fn next(&mut self) -> Result<KeyUpdate> {
         let notify = Arc::clone(&self.consumer.changed);
         loop {
@@ -80,14 +89,20 @@ impl LatestValues {
             changed.as_mut().enable();
             self.assign_all_partitions()?;
             // `Consumer::poll` would keep waiting if a partition ends with batches that have no records to return.
-            match self.consumer.host.with(|front, _| front.core.poll(self.consumer.max_poll_records))? {
+            let polled = self.consumer.host.with(|front, _| front.core.poll(self.consumer.max_poll_records));
+            let has_reached_ends = self.has_reached_ends();
+            // This check comes last, so that the records and the positions above are known to be from the first topic.
+            if self.is_recreated() {
+                let reason = "the topic was deleted and created again, so the values read so far are obsolete";
+                self.failure = Some(ClientError::State { reason });
+                continue;
+            }
+            match polled? {
                 Polled::Records(records) => self.failure = self.take(records).err(),
-                _ if self.has_reached_ends() => {}
+                _ if has_reached_ends => {}
                 _ => changed.await,
             }
-            if self.has_reached_ends()
-                && let Some((_, snapshot)) = self.loading.take()
-            {
+            if has_reached_ends && let Some((_, snapshot)) = self.loading.take() {
                 self.ready.extend(snapshot.into_records().into_iter().map(KeyUpdate::Value));
                 self.ready.push_back(KeyUpdate::CaughtUp);
             }
@@ -121,6 +136,12 @@ impl LatestValues {
         ends.iter().all(|(partition, end)| positions.get(partition).is_some_and(|position| position >= end))
     }
 
+    /// Whether the cached metadata has another topic under the same name. The consumer then reads that topic.
+    fn is_recreated(&self) -> bool {
+        let id = self.consumer.host.peek(|front, _| topic_id(&mut front.core, &self.topic));
+        !id.is_nil() && !self.topic_id.is_nil() && id != self.topic_id
+    }
+
     /// Assigns all partitions of the topic to the consumer, if the cached metadata has more than are assigned.
     fn assign_all_partitions(&self) -> Result<()> {
         let count = self.consumer.host.peek(|front, _| partition_count(&mut front.core, &self.topic));
@@ -133,18 +154,25 @@ impl LatestValues {
     }
 }
 
-/// Waits until the consumer knows the partitions of `topic`.
-async fn find_topic(consumer: &Consumer, topic: &Arc<str>) -> Result<()> {
+/// Waits until the consumer knows the partitions of `topic`, and returns the topic's id.
+async fn find_topic(consumer: &Consumer, topic: &Arc<str>) -> Result<Uuid> {
     consumer.host.with(|front, now| front.core.cluster().metadata.want(now.instant, topic));
     loop {
         let moved = consumer.host.moved.notified();
         tokio::pin!(moved);
         moved.as_mut().enable();
-        if consumer.host.peek(|front, _| partition_count(&mut front.core, topic))?.is_some() {
-            return Ok(());
+        let (count, id) =
+            consumer.host.peek(|front, _| (partition_count(&mut front.core, topic), topic_id(&mut front.core, topic)));
+        if count?.is_some() {
+            return Ok(id);
         }
         moved.await;
     }
+}
+
+/// The id of `topic` in the cached metadata, or nil if it is not known.
+fn topic_id(core: &mut ConsumerCore, topic: &str) -> Uuid {
+    core.cluster().metadata.topic(topic).map_or(Uuid::nil(), |known| known.id)
 }
 
 /// The number of partitions of `topic` in the cached metadata, or `None` if the client has to wait for it.

@@ -83,8 +83,7 @@ impl ConsumerGroup {
     }
 
     pub(super) fn is_supported_by_all(&self, protocol: &str) -> bool {
-        let mut classic = self.members.values().filter_map(|member| member.classic.as_ref());
-        classic.all(|classic| classic.protocols.iter().any(|offered| *offered.name == *protocol))
+        self.supported.get(protocol).copied().unwrap_or(0) == self.classic_members
     }
 
     /// Returns the id of a joining member, and the existing member whose place it takes.

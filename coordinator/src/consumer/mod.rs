@@ -68,6 +68,8 @@ pub(crate) struct ConsumerGroup {
     subscriptions: BTreeMap<Subscription, usize>,
     /// The number of members that use the classic protocol.
     classic_members: usize,
+    /// The number of classic members that support each protocol.
+    supported: BTreeMap<Arc<str>, usize>,
 
     /// The version of the cluster metadata with which the subscribed topics were last compared.
     compared_version: Option<i64>,
@@ -98,6 +100,7 @@ impl ConsumerGroup {
             statics: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
             classic_members: 0,
+            supported: BTreeMap::new(),
             compared_version: None,
             refused_epoch: None,
             searches: patterns::Searches::default(),

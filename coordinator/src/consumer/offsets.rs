@@ -50,8 +50,7 @@ impl ConsumerGroup {
 
     /// Returns those of `topics` to which a member subscribes.
     pub(crate) fn subscribed_among<'a>(&self, topics: impl Iterator<Item = &'a Arc<str>>) -> BTreeSet<Arc<str>> {
-        let all: BTreeSet<_> =
-            self.subscriptions.keys().flat_map(|subscription| self.topics_of(subscription)).collect();
+        let all: BTreeSet<_> = self.subscribed_names().collect();
         topics.filter(|topic| all.contains(topic)).cloned().collect()
     }
 

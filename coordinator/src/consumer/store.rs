@@ -1,5 +1,6 @@
 //! Writes and replays the records of a group, and keeps the indexes over them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -95,6 +96,10 @@ impl ConsumerGroup {
     fn apply_member(&mut self, id: Arc<str>, member: Option<ConsumerMember>) {
         if let Some(old) = self.members.remove(&id) {
             self.classic_members -= usize::from(old.classic.is_some());
+            for name in protocol_names(&old) {
+                let others = self.supported.get(name).map(|count| count - 1);
+                set(&mut self.supported, name.clone(), others.filter(|count| *count > 0));
+            }
             if let Some(instance_id) = old.instance_id.filter(|instance_id| self.statics.get(instance_id) == Some(&id))
             {
                 self.statics.remove(&instance_id);
@@ -104,6 +109,9 @@ impl ConsumerGroup {
         }
         let Some(mut member) = member else { return };
         self.classic_members += usize::from(member.classic.is_some());
+        for name in protocol_names(&member) {
+            *self.supported.entry(name.clone()).or_default() += 1;
+        }
         self.statics.extend(member.instance_id.clone().map(|instance_id| (instance_id, id.clone())));
         let entry = self.subscriptions.entry(member.subscription);
         // Members with equal subscriptions share one copy of the topic names.
@@ -178,6 +186,11 @@ impl ConsumerGroup {
     pub(super) fn stored_bytes(&self, key: &ConsumerKey) -> usize {
         self.records.get(key).map_or(0, |value| RECORD_OVERHEAD_BYTES + key.encoded_len(&self.id) + value.len())
     }
+}
+
+/// The distinct names of the classic protocols that `member` supports.
+fn protocol_names(member: &ConsumerMember) -> BTreeSet<&Arc<str>> {
+    member.classic.iter().flat_map(|classic| &classic.protocols).map(|protocol| &protocol.name).collect()
 }
 
 fn set<K: Ord, V>(map: &mut std::collections::BTreeMap<K, V>, key: K, value: Option<V>) {

@@ -51,8 +51,7 @@ impl ConsumerGroup {
     /// Hashes the ids and partition counts of the subscribed topics. The hash is stored, so that the next coordinator
     /// can tell whether the topics have changed (KIP-1101).
     pub(super) fn topics_hash(&self, catalog: &dyn Catalog) -> i64 {
-        let names: BTreeSet<_> =
-            self.subscriptions.keys().flat_map(|subscription| self.topics_of(subscription)).collect();
+        let names: BTreeSet<_> = self.subscribed_names().collect();
         let mut hasher = SipHasher13::new();
         for (id, partitions) in names.into_iter().filter_map(|name| catalog.topic(name)) {
             hasher.write(id.0.as_bytes());
@@ -61,10 +60,16 @@ impl ConsumerGroup {
         hasher.finish().cast_signed()
     }
 
-    /// The topic names of a subscription. A name appears twice if it is listed and also matches the pattern.
-    pub(super) fn topics_of<'a>(&'a self, subscription: &'a Subscription) -> impl Iterator<Item = &'a Arc<str>> {
-        let matches = subscription.pattern.as_ref().and_then(|pattern| self.patterns.get(pattern));
-        subscription.names.iter().chain(matches.into_iter().flat_map(|matches| &matches.topics))
+    /// The names of all subscribed topics. A name can appear several times, but each pattern is expanded only once.
+    pub(crate) fn subscribed_names(&self) -> impl Iterator<Item = &Arc<str>> {
+        let listed = self.subscriptions.keys().flat_map(|subscription| subscription.names.iter());
+        listed.chain(self.used_patterns().into_values().flatten())
+    }
+
+    /// The patterns to which members subscribe, each with its topics. Leaves out patterns that are not resolved yet.
+    fn used_patterns(&self) -> BTreeMap<&Arc<str>, &BTreeSet<Arc<str>>> {
+        let patterns = self.subscriptions.keys().filter_map(|subscription| subscription.pattern.as_ref());
+        patterns.filter_map(|pattern| Some((pattern, &self.patterns.get(pattern)?.topics))).collect()
     }
 
     /// Computes and stores the target assignment for the current group epoch.
@@ -85,9 +90,11 @@ impl ConsumerGroup {
             return;
         }
         let positions: BTreeMap<&Subscription, usize> = self.subscriptions.keys().zip(0..).collect();
+        let patterns: BTreeMap<&Arc<str>, usize> = self.used_patterns().into_keys().zip(positions.len()..).collect();
         for (id, member) in &order {
-            let subscription = positions.get(&member.subscription).copied().unwrap_or_default();
-            problem.members.push(Candidate { subscription, previous: self.targets.get(*id) });
+            let names = positions.get(&member.subscription).copied().unwrap_or_default();
+            let pattern = member.subscription.pattern.as_ref().and_then(|pattern| patterns.get(pattern)).copied();
+            problem.members.push(Candidate { names, pattern, previous: self.targets.get(*id) });
         }
         let targets = problem.solve(self.assignor(&work.config.consumer));
         let ids: Vec<Arc<str>> = order.into_iter().map(|(id, _)| id.clone()).collect();
@@ -99,17 +106,24 @@ impl ConsumerGroup {
         self.write(Change::TargetEpoch(Some(EpochValue { epoch: self.epoch.epoch, detail: work.now.wall })), work);
     }
 
-    /// Returns the assignor's input without the members.
+    /// Returns the assignor's input without the members. Its topic lists are the names of each subscription, followed
+    /// by the matches of each pattern.
     fn subscribed_topics(&self, catalog: &dyn Catalog) -> Problem<'_> {
-        let mut problem = Problem { subscriptions: self.subscriptions.len(), ..Problem::default() };
-        for (at, subscription) in self.subscriptions.keys().enumerate() {
-            for (id, partitions) in self.topics_of(subscription).filter_map(|name| catalog.topic(name)) {
-                let topic = problem.topics.entry(id).or_default();
-                topic.partitions = partitions;
-                if topic.subscriptions.last() != Some(&at) {
-                    topic.subscriptions.push(at);
-                }
-            }
+        let patterns = self.used_patterns();
+        let mut problem = Problem { lists: self.subscriptions.len() + patterns.len(), ..Problem::default() };
+        let mut add = |list: usize, name: &Arc<str>| {
+            let Some((id, partitions)) = catalog.topic(name) else { return };
+            let topic = problem.topics.entry(id).or_default();
+            topic.partitions = partitions;
+            topic.lists.push(list);
+        };
+        for (list, subscription) in self.subscriptions.keys().enumerate() {
+            let matches = subscription.pattern.as_ref().and_then(|pattern| patterns.get(pattern));
+            let unmatched = subscription.names.iter().filter(|name| matches.is_none_or(|all| !all.contains(*name)));
+            unmatched.for_each(|name| add(list, name));
+        }
+        for (list, matches) in (self.subscriptions.len()..).zip(patterns.into_values()) {
+            matches.iter().for_each(|name| add(list, name));
         }
         problem
     }

@@ -90,6 +90,11 @@ impl ConsumerGroup {
         assert!(self.targets.keys().all(|id| self.members.contains_key(id)));
         assert_eq!(self.sessions.len(), self.members.len());
         assert_eq!(self.subscriptions.values().sum::<usize>(), self.members.len());
+        let classic = self.members.values().filter_map(|member| member.classic.as_ref());
+        assert_eq!(
+            self.supported.values().sum::<usize>(),
+            classic.map(|classic| classic.protocols.len()).sum::<usize>()
+        );
         assert_eq!(self.statics.len(), self.members.values().filter(|member| member.instance_id.is_some()).count());
         assert_eq!(self.record_bytes, self.records.keys().map(|key| self.stored_bytes(key)).sum::<usize>());
         let owned = self.current.iter().flat_map(|(id, current)| current.owned().map(move |at| (at, id)));

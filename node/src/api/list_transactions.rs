@@ -24,12 +24,10 @@ const MAX_MATCH_COST: usize = 16 << 30;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListTransactionsRequest = wire::decode(body, cx.version)?;
-    let pattern =
-        match request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty()).map(Pattern::new).transpose()
-        {
-            Err(_) => return cx.reply(&failed(ErrorCode::InvalidRegularExpression)),
-            Ok(pattern) => pattern,
-        };
+    let pattern = request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
+    let Ok(pattern) = pattern.map(Pattern::new).transpose() else {
+        return cx.reply(&failed(ErrorCode::InvalidRegularExpression));
+    };
     let filter = Arc::new(TransactionFilter {
         states: request.state_filters.iter().map(ToString::to_string).collect(),
         producers: request.producer_id_filters.iter().map(|id| id.0).collect(),

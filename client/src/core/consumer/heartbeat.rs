@@ -37,6 +37,10 @@ impl ConsumerCore {
             let id = Arc::clone(&group.id);
             group.last_contact = now;
             group.heartbeat = None;
+            if let Some(member) = &mut group.incremental {
+                // The abandoned heartbeat may have carried a new subscription, or its response a new assignment.
+                member.needs_full_heartbeat = true;
+            }
             self.cluster.forget_coordinator(&id);
         }
         let Some(group) = &mut self.group else { return };

@@ -8,13 +8,13 @@ use super::*;
 
 /// Assigns topics with these partition counts. Bit `t` of a member's mask subscribes it to the topic `t`.
 fn solve(assignor: Assignor, counts: &[i32], masks: &[u8], previous: &[Partitions]) -> Vec<Partitions> {
-    let mut problem = Problem { subscriptions: 16, ..Problem::default() };
+    let mut problem = Problem { lists: 16, ..Problem::default() };
     for (topic, partitions) in counts.iter().copied().enumerate() {
-        let subscriptions = (0..16).filter(|mask| mask >> topic & 1 == 1).collect();
-        problem.topics.insert(TopicId(Uuid::from_u128(topic as u128)), Subscribed { partitions, subscriptions });
+        let lists = (0..16).filter(|mask| mask >> topic & 1 == 1).collect();
+        problem.topics.insert(TopicId(Uuid::from_u128(topic as u128)), Subscribed { partitions, lists });
     }
     let candidate =
-        |(at, mask): (usize, &u8)| Candidate { subscription: usize::from(*mask), previous: previous.get(at) };
+        |(at, mask): (usize, &u8)| Candidate { names: usize::from(*mask), pattern: None, previous: previous.get(at) };
     problem.members = masks.iter().enumerate().map(candidate).collect();
     let targets = problem.solve(assignor);
     let wanted = counts.iter().enumerate().filter(|(topic, _)| masks.iter().any(|mask| mask >> topic & 1 == 1));
@@ -63,4 +63,31 @@ fn range_splits_topics_of_equal_size_in_the_same_way() {
     let targets = solve(Assignor::Range, &[5, 5, 2], &[7, 7, 3], &[]);
     let numbers = |target: &Partitions| target.iter().map(|at| at.partition).collect::<Vec<_>>();
     assert_eq!(targets.iter().map(numbers).collect::<Vec<_>>(), [vec![0, 1, 0, 1, 0], vec![2, 3, 2, 3, 1], vec![4, 4]]);
+}
+
+#[test]
+fn many_large_pools_are_narrowed_and_their_partitions_stay_with_their_owners() {
+    // 1,000 members subscribe to all topics by a pattern. Each topic has one more subscriber, and so a pool of its own.
+    let (topics, pattern) = (400, 401);
+    let mut problem = Problem { lists: pattern + 1, ..Problem::default() };
+    for topic in 0..topics {
+        let subscribed = Subscribed { partitions: 7, lists: vec![topic, pattern] };
+        problem.topics.insert(TopicId(Uuid::from_u128(topic as u128)), subscribed);
+        problem.members.push(Candidate { names: topic, pattern: None, previous: None });
+    }
+    problem.members.extend((0..1_000).map(|_| Candidate { names: topics, pattern: Some(pattern), previous: None }));
+    assert!(problem.pools().iter().map(|pool| pool.members.len()).sum::<usize>() <= MAX_POOL_MEMBERS);
+
+    let mut previous = problem.solve(Assignor::Range);
+    assert_eq!(previous.iter().map(Partitions::len).sum::<usize>(), 7 * topics);
+    let of_topic =
+        |topic: usize| (0..7).map(move |at| TopicPartition::new(TopicId(Uuid::from_u128(topic as u128)), at));
+    assert!((0..topics).all(|topic| previous[topic].is_subset(&of_topic(topic).collect())));
+
+    // A balanced assignment must survive, although many of its owners are outside the narrowed pools.
+    previous = (0..topics).map(|topic| of_topic(topic).take(2).collect()).collect();
+    let rest: Vec<_> = (0..topics).flat_map(|topic| of_topic(topic).skip(2)).collect();
+    previous.extend(rest.chunks(2).map(|pair| pair.iter().copied().collect::<Partitions>()));
+    problem.members.iter_mut().zip(&previous).for_each(|(member, target)| member.previous = Some(target));
+    assert_eq!(problem.solve(Assignor::Uniform), previous);
 }

@@ -115,3 +115,28 @@ fn a_member_of_another_kind_cannot_join_consumers() {
     stage.restart();
     assert_eq!(stage.describe(), None);
 }
+
+#[test]
+fn classic_members_need_a_common_protocol_however_many_they_offer() {
+    // Comparing each offered name with each stored one would take billions of steps.
+    let offering = |prefix: &str, last: &str| {
+        let mut request = join("", &[]);
+        let names = (0..40_000).map(|at| format!("{prefix}{at}")).chain([last.to_owned()]);
+        request.protocols.extend(names.map(|name| JoinProtocol { name: name.into(), metadata: Bytes::new() }));
+        request.protocols[0].name = prefix.into();
+        request
+    };
+    let mut stage = Stage::new(|config| config.consumer.migration = Migration::Upgrade);
+    stage.beat(full("new", 0, &[])).unwrap();
+    let mut ask = |request| match stage.ask(GroupRequest::Join(request)) {
+        GroupResponse::Join(joined) => joined.error,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(ask(offering("x", "common")), ErrorCode::None);
+    assert_eq!(ask(offering("y", "other")), ErrorCode::InconsistentGroupProtocol);
+    assert_eq!(ask(offering("y", "common")), ErrorCode::None);
+    assert_eq!(ask(offering("x", "other")), ErrorCode::InconsistentGroupProtocol, "only one member supports x");
+    stage.beat(plain("new", -1)).unwrap();
+    let (_, protocol, _) = stage.shard.groups["g"].consumer().unwrap().downgrade(&stage.topics).unwrap();
+    assert_eq!(&*protocol, "common");
+}

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use millrace_types::{ErrorCode, Instant, Now, TopicId, TopicPartition};
@@ -15,6 +16,8 @@ use crate::*;
 pub(super) struct Topics {
     pub(super) version: i64,
     pub(super) topics: BTreeMap<Arc<str>, (u128, i32)>,
+    /// Counts the lookups by name, in all copies.
+    pub(super) lookups: Arc<AtomicUsize>,
 }
 
 impl Catalog for Topics {
@@ -23,6 +26,7 @@ impl Catalog for Topics {
     }
 
     fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
+        self.lookups.fetch_add(1, Ordering::Relaxed);
         self.topics.get(name).map(|(id, count)| (TopicId(Uuid::from_u128(*id)), *count))
     }
 

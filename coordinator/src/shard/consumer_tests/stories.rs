@@ -1,6 +1,7 @@
 //! One story for each rule of the consumer protocol.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use millrace_types::ErrorCode;
@@ -149,6 +150,28 @@ fn a_pattern_matches_whole_names_in_slices_and_follows_the_topics() {
     stage.beat(plain("one", epoch)).unwrap();
     stage.pass(0);
     assert_eq!(told(stage.beat(plain("one", epoch))).1.unwrap().len(), 13);
+}
+
+#[test]
+fn a_pattern_is_expanded_once_for_all_subscriptions_that_share_it() {
+    let mut stage = Stage::new(|_| {});
+    (0..100).for_each(|at| stage.set_topic(&format!("shared-{at}"), 1));
+    (0..19).for_each(|at| stage.set_topic(&format!("own-{at}"), 1));
+    for at in 0..20 {
+        let topics = Some(vec![format!("own-{at}").into(), "shared-0".into()]);
+        stage.topics.lookups.store(0, Ordering::Relaxed);
+        stage
+            .beat(ConsumerHeartbeat { topics, pattern: Some("shared-.*".into()), ..full(&format!("{at:02}"), 0, &[]) })
+            .unwrap();
+    }
+    // The last member's join hashes the subscribed topics once, and assigns them once.
+    assert!(stage.topics.lookups.load(Ordering::Relaxed) <= 2 * (100 + 20));
+    assert_eq!(stage.shard.groups["g"].consumer().unwrap().subscribed_names().count(), 100 + 2 * 20);
+    let members = stage.describe().unwrap().members;
+    let names = |at: usize| members[at].target.iter().map(|topic| &*topic.name).collect::<Vec<_>>();
+    assert!((0..19).all(|at| names(at).contains(&&*format!("own-{at}"))));
+    assert_eq!((0..20).map(|at| names(at).len()).sum::<usize>(), 119);
+    assert!((0..20).all(|at| (5..=6).contains(&names(at).len())));
 }
 
 #[test]

@@ -38,7 +38,7 @@ pub(super) struct Incremental {
     has_news: bool,
     /// Whether the next heartbeat must repeat the subscription. The coordinator answers such a heartbeat with the
     /// assignment, even if that has not changed.
-    needs_full_heartbeat: bool,
+    pub(super) needs_full_heartbeat: bool,
     /// Whether commits wait for the next heartbeat response, because the coordinator knows a newer member epoch.
     pub(super) awaits_epoch: bool,
     /// The names of the target's topics, as far as they are known.

@@ -93,6 +93,19 @@ fn a_new_coordinator_gets_a_full_heartbeat_and_causes_no_rebalance() {
 }
 
 #[test]
+fn a_heartbeat_that_is_abandoned_after_the_session_timeout_is_followed_by_a_full_one() {
+    let (mut core, mut net) = member(None);
+    core.config.session_timeout = 5_000 * MILLI;
+    net.pass(&mut core, 400 * MILLI);
+    net.next_of(ApiKey::ConsumerGroupHeartbeat).expect("a heartbeat, which stays unanswered");
+    // The session ends before the request itself times out.
+    net.pass(&mut core, 4_800 * MILLI);
+    let sent = net.next_of(ApiKey::ConsumerGroupHeartbeat).expect("another heartbeat");
+    let RequestKind::ConsumerGroupHeartbeat(again) = sent.request else { panic!() };
+    assert!(again.member_epoch == 1 && again.subscribed_topic_names.is_some() && again.rebalance_timeout_ms > 0);
+}
+
+#[test]
 fn a_fenced_member_loses_its_partitions_and_cannot_commit_in_a_transaction() {
     let (mut core, mut net) = member(None);
     assert_eq!(core.group_offsets().map(|offsets| offsets.generation), Ok(1));
@@ -141,6 +154,15 @@ fn the_topics_of_a_pattern_are_looked_up_by_id_and_a_list_replaces_the_pattern()
     core.subscribe(net.now, &["t"]).expect("there is a group");
     net.run(&mut core);
     assert_eq!(beat(&mut core, &mut net, Ok(1), None).subscribed_topic_regex.as_deref(), Some(""));
+}
+
+#[test]
+fn an_instance_id_that_is_still_in_use_is_a_fatal_error() {
+    let (mut core, mut net) = start(None);
+    core.subscribe_pattern(net.now, ".*").expect("the consumer has a group");
+    assert_eq!(poll(&mut core, &mut net), Ok(Polled::Nothing));
+    beat(&mut core, &mut net, Err(ErrorCode::UnreleasedInstanceId), None);
+    assert!(poll(&mut core, &mut net).is_err_and(|error| error.is_fatal()), "the consumer never joins again");
 }
 
 #[test]
