@@ -50,6 +50,10 @@ pub(crate) fn encode_subscription(topics: &BTreeSet<Arc<str>>) -> Bytes {
     writer.finish()
 }
 
+/// The start of the user data that Millrace's own client adds to every assignment. The data lists how many partitions
+/// each topic had when the group first subscribed to it. The client also works without it.
+const PARTITION_COUNTS: &[u8] = b"\xff\xff\xff\xffseen";
+
 /// Decodes a `ConsumerProtocolAssignment` into its partitions, and whether the assignor has added data of its own.
 pub(crate) fn decode_assignment(bytes: &[u8]) -> Result<(NamedPartitions, bool), FormatError> {
     if bytes.is_empty() {
@@ -58,7 +62,8 @@ pub(crate) fn decode_assignment(bytes: &[u8]) -> Result<(NamedPartitions, bool),
     let mut reader = Reader::new(bytes);
     reader.int16("version")?;
     let partitions = read_partitions(&mut reader)?;
-    Ok((partitions, reader.nullable_bytes("userData")?.is_some_and(|data| !data.is_empty())))
+    let user_data = reader.nullable_bytes("userData")?;
+    Ok((partitions, user_data.is_some_and(|data| !data.is_empty() && !data.starts_with(PARTITION_COUNTS))))
 }
 
 /// Encodes a `ConsumerProtocolAssignment` of version 0, which every client reads. Later versions have the same fields.
@@ -77,4 +82,19 @@ fn read_partitions(reader: &mut Reader<'_>) -> Result<NamedPartitions, FormatErr
     (0..reader.count(6, "topics")?)
         .map(|_| Ok((reader.string("topic")?.into(), reader.int32s("partitions")?)))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_partition_counts_of_our_client_are_not_data_of_a_custom_assignor() {
+        let is_custom = |data: &[u8]| {
+            let length = u32::try_from(data.len()).unwrap().to_be_bytes();
+            decode_assignment(&[&[0, 2, 0, 0, 0, 0][..], &length, data].concat()).unwrap().1
+        };
+        assert!(!is_custom(b"") && !is_custom(b"\xff\xff\xff\xffseen\0\0\0\0"));
+        assert!(is_custom(b"\0\0\0\x0btasks"));
+    }
 }

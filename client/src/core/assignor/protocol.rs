@@ -17,6 +17,9 @@ const VERSION: i16 = 2;
 /// The extension is in the user data because other clients ignore extra bytes there. Some clients would reject extra
 /// bytes at the end of the whole message. Within the user data, the extension follows the generation, because Java's
 /// cooperative-sticky assignor expects the generation first.
+///
+/// Millrace's coordinator knows these bytes. It converts a running group to the protocol of KIP-848 although its
+/// assignments have this extension.
 const SEEN: [u8; 4] = *b"seen";
 
 /// Number of partitions that each topic had when a member of the group first subscribed to it.
