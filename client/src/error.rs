@@ -267,6 +267,8 @@ impl ClientError {
                 ErrorCode::ProducerFenced
                     | ErrorCode::InvalidProducerEpoch
                     | ErrorCode::FencedInstanceId
+                    | ErrorCode::UnreleasedInstanceId
+                    | ErrorCode::UnsupportedAssignor
                     | ErrorCode::SaslAuthenticationFailed
                     | ErrorCode::ClusterAuthorizationFailed
                     | ErrorCode::UnsupportedSaslMechanism
