@@ -162,7 +162,7 @@ pub struct Reached {
     pub unguarded: u64,
     /// Coordinators that were moved in the middle of a request.
     pub unseated: u64,
-    /// The times that the copiers' group became a classic group or ceased to be one.
+    /// Upgrades and downgrades of the copiers' group between the classic and the KIP-848 protocol.
     pub conversions: u64,
     /// Committed records that compaction has removed from at least one replica.
     pub removed: u64,

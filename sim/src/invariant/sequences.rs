@@ -1,5 +1,5 @@
-//! Invariant I23: in a partition, the epoch of a producer never falls. Within an epoch, its sequence numbers have no gap
-//! and no repetition.
+//! Invariant I23: in a partition, the epoch of a producer never falls. Within an epoch, its sequence numbers have no
+//! gap and no repetition.
 
 use crate::ledger::{Batch, Ledger};
 

@@ -39,6 +39,12 @@ impl Roster {
         Some(())
     }
 
+    /// Whether the group is a classic one. `None` if it has neither a classic record nor a KIP-848 member.
+    #[must_use]
+    pub fn is_classic(&self) -> Option<bool> {
+        (self.classic.is_some() || !self.owned.is_empty()).then_some(self.classic.is_some())
+    }
+
     /// Whether the group has a member with this id.
     #[must_use]
     pub fn has(&self, member: &str) -> bool {

@@ -7,7 +7,7 @@ use millrace_raft::mutation::Mutation as Raft;
 use millrace_replica::mutation::Mutation as Replica;
 use millrace_storage::mutation::Mutation as Storage;
 
-use super::Catcher::{self, Test};
+use super::Catcher::{self, Simulator, Test};
 
 const CLUSTER_TESTS: Catcher = Test("the tests of cluster/");
 const COORDINATOR_TESTS: Catcher = Test("the tests of coordinator/");
@@ -23,7 +23,7 @@ pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
 ];
 
 pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
-    (Coordinator::GiveUnreleasedPartition, COORDINATOR_TESTS),
+    (Coordinator::GiveUnreleasedPartition, Simulator),
     (Coordinator::SilenceReleasesPartitions, COORDINATOR_TESTS),
     (Coordinator::FenceAfterLostResponse, COORDINATOR_TESTS),
     (Coordinator::CommitByFormerOwner, COORDINATOR_TESTS),
@@ -33,11 +33,11 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::ApplyRepeatedMarker, COORDINATOR_TESTS),
     (Coordinator::DeleteStagedOffset, COORDINATOR_TESTS),
     (Coordinator::MarkersBeforeDecision, COORDINATOR_TESTS),
-    (Coordinator::CompleteBeforeMarkers, COORDINATOR_TESTS),
-    (Coordinator::GiveUpMarkers, COORDINATOR_TESTS),
-    (Coordinator::AbortWithoutFencing, COORDINATOR_TESTS),
+    (Coordinator::CompleteBeforeMarkers, Simulator),
+    (Coordinator::GiveUpMarkers, Simulator),
+    (Coordinator::AbortWithoutFencing, Simulator),
     (Coordinator::HandOutHighestEpoch, COORDINATOR_TESTS),
-    (Coordinator::ServeOlderConnections, COORDINATOR_TESTS),
+    (Coordinator::ServeOlderConnections, Simulator),
     (Coordinator::RestartTimeoutAtLoad, COORDINATOR_TESTS),
 ];
 
@@ -48,7 +48,7 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
 ];
 
 pub(super) const RAFT: &[(Raft, Catcher)] = &[
-    (Raft::KeepLogAfterAbsence, RAFT_TESTS),
+    (Raft::KeepLogAfterAbsence, Simulator),
     (Raft::CopyAcrossLeaders, RAFT_TESTS),
     (Raft::CopyAcrossRemovals, RAFT_TESTS),
     (Raft::TakeEarlierCopy, RAFT_TESTS),
@@ -69,28 +69,28 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
 ];
 
 pub(super) const STORAGE: &[(Storage, Catcher)] = &[
-    (Storage::FillerOverEpochs, STORAGE_TESTS),
-    (Storage::ExchangeNotFlushed, STORAGE_TESTS),
+    (Storage::FillerOverEpochs, Simulator),
+    (Storage::ExchangeNotFlushed, Simulator),
     (Storage::NoExchangeNote, STORAGE_TESTS),
     (Storage::ExchangeTooLate, STORAGE_TESTS),
     (Storage::ExchangeTakesAllSpace, STORAGE_TESTS),
-    (Storage::CompactToLogEnd, STORAGE_TESTS),
+    (Storage::CompactToLogEnd, Simulator),
     (Storage::CompactUnverified, STORAGE_TESTS),
     (Storage::CompactLastRecord, STORAGE_TESTS),
     (Storage::ServeFillersAlone, STORAGE_TESTS),
-    (Storage::CompactByAborted, STORAGE_TESTS),
-    (Storage::MarkerBeforeItsBatches, STORAGE_TESTS),
-    (Storage::PurgeInOnePass, STORAGE_TESTS),
-    (Storage::ForgetRecentBatches, STORAGE_TESTS),
-    (Storage::ForgetLastMarker, STORAGE_TESTS),
+    (Storage::CompactByAborted, Simulator),
+    (Storage::MarkerBeforeItsBatches, Simulator),
+    (Storage::PurgeInOnePass, Simulator),
+    (Storage::ForgetRecentBatches, Simulator),
+    (Storage::ForgetLastMarker, Simulator),
     (Storage::MergeAcrossRetention, STORAGE_TESTS),
     (Storage::NoVerificationToken, STORAGE_TESTS),
     (Storage::TakeMarkerTwice, STORAGE_TESTS),
     (Storage::TakeMarkerOfFormerCoordinator, STORAGE_TESTS),
     (Storage::TakeMarkerOfSameEpoch, STORAGE_TESTS),
-    (Storage::StableAtAppendedMarker, STORAGE_TESTS),
-    (Storage::AbortedOfOneSegment, STORAGE_TESTS),
-    (Storage::ForgetAbortedAtStart, STORAGE_TESTS),
+    (Storage::StableAtAppendedMarker, Simulator),
+    (Storage::AbortedOfOneSegment, Simulator),
+    (Storage::ForgetAbortedAtStart, Simulator),
     (Storage::KeepTruncatedAborts, STORAGE_TESTS),
     (Storage::BorrowUnlistedAborts, STORAGE_TESTS),
 ];

@@ -243,7 +243,8 @@ impl Client for Copier {
         let is_behind = consumer.assignment().iter().any(|partition| {
             consumer.position(partition).ok().flatten() != ends.get(&Part::new(PAYMENTS, partition.partition)).copied()
         });
-        let is_busy = is_behind || self.work.is_some() || !session.is_ready() || self.restart != Instant::NEVER;
+        let is_idle = consumer.group_offsets().is_ok() && session.is_ready() && self.work.is_none();
+        let is_busy = is_behind || !is_idle || self.restart != Instant::NEVER;
         is_busy.then(|| format!("copier {} at {:?}, {:?}", session.describe(), consumer.positions(), self.last_error))
     }
 

@@ -1,5 +1,5 @@
-//! An application that writes keyed records and tombstones. With a transactional id, it commits and aborts transactions,
-//! and sometimes crashes or hangs in the middle of one.
+//! An application that writes keyed records and tombstones. With a transactional id, it commits and aborts
+//! transactions, and sometimes crashes or hangs in the middle of one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -121,9 +121,10 @@ impl World {
         self.trace.line(now, format_args!("ledger {part} {offsets:?} {kind:?} of {producer:?} at {sequence}: {ids:?}"));
         let history = &mut self.history;
         if is_offsets {
-            let was_classic = history.owners.roster.classic.is_some();
+            let before = history.owners.roster.is_classic();
             let result = history.owners.apply(COPIERS, records);
-            history.reached.conversions += u64::from(was_classic != history.owners.roster.classic.is_some());
+            let protocols = before.zip(history.owners.roster.is_classic());
+            history.reached.conversions += u64::from(protocols.is_some_and(|(before, after)| before != after));
             result.unwrap_or_else(|text| history.violated("owners", format!("{part}: {text}")));
         }
         let Some(ledger) = history.ledgers.get_mut(part) else { return };

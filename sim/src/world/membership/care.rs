@@ -52,17 +52,24 @@ impl World {
             None if self.lacks_brokers_for_groups(&image) => {
                 self.spare().into_iter().for_each(|at| self.enlist(at, Duty::Member, None));
             }
+            // The cluster must not shrink again before the group's members have had their topic created.
+            None if operations.is_empty() && self.awaits_offsets_topic(&image) => {}
             None if operations.is_empty() => self.pursue_ending(&image),
             None => self.add_receiver(&image),
         }
     }
 
-    /// Whether `__consumer_offsets` does not exist yet, and has more replicas than there are brokers. A single broker
+    /// Whether the run has a consumer group, and `__consumer_offsets` does not exist yet.
+    fn awaits_offsets_topic(&self, image: &Image) -> bool {
+        self.options.clients[3] > 0 && image.topic("__consumer_offsets").is_none()
+    }
+
+    /// Whether a group waits for `__consumer_offsets`, which has more replicas than there are brokers. A single broker
     /// creates it with one replica.
     fn lacks_brokers_for_groups(&self, image: &Image) -> bool {
         let staying = self.members_where(|machine| !image.membership().is_leaving(machine.broker)).len();
         let needed = usize::try_from(image.defaults().offsets_topic_replication_factor).unwrap_or(0);
-        image.topic("__consumer_offsets").is_none() && (2..needed).contains(&staying)
+        self.awaits_offsets_topic(image) && (2..needed).contains(&staying)
     }
 
     /// Adds a broker if too few would remain to take the replicas of the leaving brokers.
