@@ -13,8 +13,8 @@ mod repair;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use check::{STEP, verify};
 pub use check::{CorruptRange, intact_prefix};
+pub(crate) use check::{STEP, verify};
 pub use handle::{DetectedBy, ScrubTurn, Upkeep, UpkeepSnapshot};
 pub(crate) use job::Cursor;
 pub use job::{ScrubPosition, UpkeepJob, UpkeepResult};
