@@ -142,6 +142,8 @@ metrics! {
         "Groups that this broker coordinates.";
     GROUPS_CONSUMER_PROTOCOL = "millrace_groups_consumer_protocol", Gauge, Count, "",
         "Groups that this broker coordinates and that use the consumer protocol (KIP-848). The others are classic groups.";
+    HANGING_TRANSACTIONS = "millrace_hanging_transactions_aborted_total", Counter, Count, "",
+        "Transactions that a partition has aborted because their marker was lost.";
     IN_SYNC_EXPANSIONS = "millrace_in_sync_expansions_total", Counter, Count, "",
         "Replicas that have joined the in-sync replicas of a partition led by this broker.";
     IN_SYNC_SHRINKS = "millrace_in_sync_shrinks_total", Counter, Count, "",
@@ -258,8 +260,6 @@ metrics! {
         "Bytes of unanswered requests. A connection with 32 MiB of them is not read.";
     REQUESTS_REFUSED = "millrace_requests_refused_total", Counter, Count, "",
         "Connections closed because of a request that is malformed or not supported.";
-    HANGING_TRANSACTIONS = "millrace_hanging_transactions_aborted_total", Counter, Count, "",
-        "Transactions that a partition has aborted because their marker was lost.";
     ROUTED_CALLS = "millrace_routed_calls", Gauge, Count, "",
         "Transaction markers and checks between brokers that wait for an answer; at most 65,536.";
     STORAGE_COMMITS = "millrace_storage_commits_total", Counter, Count, "",

@@ -130,9 +130,9 @@ fn pipelined_behind_a_refusal() {
 
 fn pipelined_behind_a_refusal_by_the_replica() {
     let mut scene = Scene::new(9);
-    // The first batch takes its token during an election, so the replica refuses it. A later token would be valid.
+    // The first batch takes its token in another leader epoch, so the replica refuses it. A later token would be valid.
     let epoch = scene.world.view(scene.partition).epoch();
-    scene.world.lead(scene.partition, epoch - 1, &[1]);
+    scene.world.lead(scene.partition, epoch + 1, &[1]);
     scene.send(0, 0);
     scene.send(0, 1);
     scene.world.lead(scene.partition, epoch, &[1]);

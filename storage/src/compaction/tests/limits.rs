@@ -43,12 +43,16 @@ fn an_old_snapshot_does_not_reopen_a_transaction_whose_marker_is_gone() {
     for is_deleted in [false, true] {
         let mut rig = Rig::new(1);
         rig.configure(|config, _| config.producer_expiration_ms = 0);
+        // Segments from different periods of `segment.ms` are not merged, so the snapshot between them stays.
+        rig.configure(|config, _| (config.retention_ms, config.segment_ms) = (100 * DELAY, DELAY));
+        rig.append(By::Anonymous, "k=1");
         rig.append(By::Transactional(7), "a=1");
         rig.seal();
+        rig.wall += DELAY;
         rig.end_transaction(7, Commit);
         rig.segment("a=2|b=1");
         if is_deleted {
-            delete_below(&mut rig, 2);
+            delete_below(&mut rig, 3);
         }
         for _ in 0..3 {
             rig.wall += DELAY;
@@ -58,12 +62,12 @@ fn an_old_snapshot_does_not_reopen_a_transaction_whose_marker_is_gone() {
         rig.segment("c=1");
         rig.append(By::Anonymous, "d=1");
         rig.flush();
-        for offset in [4, 5] {
+        for offset in [5, 6] {
             rig.disk.remove_file(&Path::new(DIR).join(format!("{offset:020}.snapshot"))).unwrap();
         }
-        assert!(rig.files().contains(&format!("{:020}.snapshot", 1)));
+        assert!(rig.files().contains(&format!("{:020}.snapshot", 2)), "{:?}", rig.files());
         assert_eq!(rig.crashed(CrashKind::Process).log.view().open_transactions(), []);
-        let truncation = rig.log.truncate_to(5).unwrap();
+        let truncation = rig.log.truncate_to(6).unwrap();
         rig.log.apply_truncation(truncation).unwrap();
         assert_eq!(rig.log.view().open_transactions(), []);
     }
