@@ -100,7 +100,9 @@ pub(crate) async fn describe(state: Data<State>, id: Path<String>) -> Result<Jso
         return Err(missing());
     }
     // Version 5 describes every group in classic terms, while version 6 refuses a group with the consumer protocol.
-    let strict = state.ask(coordinator, &request, 6).await?.groups;
+    // Until an upgrade is finalized all groups are classic, and the coordinator may be too old for version 6.
+    let is_finalized = state.shared.node.directory.image().membership().is_finalized();
+    let strict = if is_finalized { state.ask(coordinator, &request, 6).await?.groups } else { Vec::new() };
     let is_classic = strict.iter().all(|group| group.error_code != ErrorCode::GroupIdNotFound.code());
     let member = |member: kafka_protocol::messages::describe_groups_response::DescribedGroupMember| Member {
         id: member.member_id.to_string(),
