@@ -52,6 +52,7 @@ pub(crate) fn run(root: &Path, check: bool) -> Result<(), String> {
 /// It is built the way `cargo test --workspace` builds it. `cargo build` would select other features of the
 /// dependencies, and so compile all of them a second time.
 fn build_broker(root: &Path) -> Result<PathBuf, String> {
+    // Any integration test of the broker makes cargo build the binary. `garbage` is a small one.
     let arguments = ["test", "--workspace", "--locked", "--no-run", "--test", "garbage", "--message-format", "json"];
     let messages = cargo::output(root, &arguments)?;
     let artifacts = serde_json::Deserializer::from_slice(&messages).into_iter::<serde_json::Value>().flatten();

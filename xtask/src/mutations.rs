@@ -26,7 +26,7 @@ const FINDERS: &[(&str, &[&str], &[&str])] = &[
     ("millrace-metadata", &["--test", "cluster"], &["mutations::", "--include-ignored"]),
     ("millrace-metadata", &["--lib"], &[]),
     ("millrace-storage", &["--features", "mutations", "--test", "crash"], &["is_caught"]),
-    ("millrace-storage", &["--features", "mutations", "--lib"], &["is_noticed"]),
+    ("millrace-storage", &["--features", "mutations", "--lib"], &[]),
     ("millrace-coordinator", &["--lib"], &[]),
     ("millrace-replica", &["--lib"], &[]),
     ("millrace-cluster", &["--lib"], &[]),
