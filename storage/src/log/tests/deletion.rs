@@ -1,0 +1,76 @@
+//! The deletion of old records, by retention and by `DeleteRecords`.
+
+use super::*;
+
+#[test]
+fn retention_by_size_and_time_deletes_whole_segments_below_the_high_watermark() {
+    for by_time in [false, true] {
+        let disk = sim();
+        let retention_bytes = if by_time { -1 } else { 6000 };
+        let mut log = open_log(&disk, LogConfig { retention_bytes, ..config() });
+        for _ in 0..9 {
+            log.append(valid(3000, WALL), 1, now(0)).expect("appends");
+        }
+        if by_time {
+            log.set_config(LogConfig { retention_ms: 5000, ..config() });
+        }
+        assert!(log.maintain(now(6), 2).start.is_none(), "nothing is committed");
+        let upkeep = log.maintain(now(6), log.log_end());
+        let start = if by_time { 9 } else { 6 };
+        assert!(
+            matches!(upkeep.start, Some((to, wal::Record::LogStart { offset, .. })) if to == start && offset == start)
+        );
+        assert_eq!(log.log_start(), 0, "until that is durable");
+        log.raise_start(start, now(6).instant);
+        assert_eq!(log.log_start(), start);
+        let tidied = log.tidy(now(6));
+        assert!(
+            upkeep.jobs.is_empty() && tidied.jobs.is_empty() && tidied.next.is_some(),
+            "files are removed after the delay"
+        );
+        let due = log.maintain(now(70), log.log_end());
+        assert_eq!(due.jobs.len(), 1, "one for all segments");
+        due.jobs.into_iter().for_each(crate::flusher::StorageJob::run);
+        assert_eq!(names(&disk).len(), usize::from(!by_time), "{:?}", names(&disk));
+        assert_eq!(log.append(valid(10, WALL), 1, now(70)).expect("appends").base_offset, 9);
+    }
+}
+
+#[test]
+fn an_active_segment_whose_records_were_deleted_is_removed_by_age() {
+    let disk = sim();
+    let mut log = open_log(&disk, LogConfig { retention_ms: 5000, ..config() });
+    log.append(valid(3000, WALL), 1, now(0)).expect("appends");
+    log.view().set_high_watermark(1);
+    assert_eq!(log.delete_records(-1).expect("moves").0, 1);
+    log.raise_start(1, now(0).instant);
+    assert_eq!(names(&disk), ["00000000000000000000.log"], "it is still active");
+    assert!(log.maintain(now(6), 1).start.is_none(), "the log starts there already");
+    let due = log.maintain(now(70), 1);
+    assert_eq!(due.jobs.len(), 1);
+    due.jobs.into_iter().for_each(crate::flusher::StorageJob::run);
+    assert!(names(&disk).is_empty(), "{:?}", names(&disk));
+    assert_eq!(log.append(valid(10, WALL), 1, now(70)).expect("appends").base_offset, 1);
+}
+
+#[test]
+fn delete_records_stops_at_the_high_watermark() {
+    let mut log = open_log(&sim(), config());
+    for _ in 0..5 {
+        log.append(valid(3000, WALL), 1, now(0)).expect("appends");
+    }
+    log.view().set_high_watermark(4);
+    assert!(matches!(log.delete_records(5), Err(LogError::OutOfRange { end: 4, .. })));
+    assert!(matches!(log.delete_records(-2), Err(LogError::OutOfRange { .. })));
+    let (low, record) = log.delete_records(2).expect("moves");
+    assert_eq!(low, 2);
+    assert!(matches!(record, Some(wal::Record::LogStart { offset: 2, .. })));
+    assert_eq!(log.log_start(), 0, "until that is durable");
+    log.raise_start(2, now(0).instant);
+    assert_eq!(log.delete_records(1).expect("no effect"), (2, None));
+    log.raise_start(1, now(0).instant);
+    assert_eq!(log.log_start(), 2, "it never moves down");
+    assert_eq!(log.delete_records(-1).expect("moves").0, 4);
+    log.raise_start(4, now(0).instant);
+    assert!(matches!(log.view().read(3, 5, 1000, true), Err(ReadError::OutOfRange { start: 4, end: 5 })));
+}
