@@ -298,11 +298,6 @@ impl ServerState {
         !self.peer_report.load().sessions.is_empty()
     }
 
-    /// Whether this broker decides the metadata without any other.
-    pub(crate) fn is_only_acceptor(&self) -> bool {
-        matches!(self.node.directory.image().acceptors(), [only] if only.directory == self.directory_id)
-    }
-
     /// Makes this broker stop.
     pub(crate) fn expel(&self, why: Expulsion) {
         self.expulsion.send_replace(Some(why));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_types::{BrokerId, TopicId};
+use millrace_types::{BrokerId, DirectoryId, TopicId};
 
 use crate::broker::Broker;
 use crate::chain::ChainHash;
@@ -163,6 +163,12 @@ impl Image {
     pub fn is_vacated(&self, id: BrokerId) -> bool {
         let is_in_use = self.brokers.contains_key(&id) || self.membership.admitted.contains_key(&id);
         !is_in_use && self.membership.has_removed_id(id)
+    }
+
+    /// Whether the broker on this data directory decides the metadata without any other.
+    #[must_use]
+    pub fn is_only_acceptor(&self, directory: DirectoryId) -> bool {
+        matches!(self.acceptors(), [only] if only.directory == directory)
     }
 
     /// The registered brokers, ordered by id, without those that an operation such as a decommission is removing.
@@ -354,7 +360,6 @@ pub(crate) mod tests {
     use super::*;
     use crate::broker::Endpoint;
     use crate::entry::{Change, Entry};
-    use millrace_types::DirectoryId;
     use uuid::Uuid;
 
     /// A broker with one listener.

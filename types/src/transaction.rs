@@ -36,7 +36,7 @@ pub struct Marker {
     pub producer: Producer,
     /// Commit or abort.
     pub outcome: TransactionOutcome,
-    /// The protocol version with which the transaction began.
+    /// The protocol version by which the transaction ends.
     pub flow: TransactionFlow,
     /// The leader epoch of the coordinator's partition of `__transaction_state`.
     pub coordinator_epoch: i32,

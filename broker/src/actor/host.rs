@@ -178,7 +178,9 @@ impl Observer for ArbiterHost<'_> {
             _ if !by_remote => {}
             Refusal::Removed => return shared.expel(Expulsion::Removed),
             // Any other broker loses its quorums when it is refused. The only acceptor would go on serving clients.
-            Refusal::Stale { .. } if shared.is_only_acceptor() => return shared.expel(Expulsion::Superseded),
+            Refusal::Stale { .. } if shared.node.directory.image().is_only_acceptor(shared.directory_id) => {
+                return shared.expel(Expulsion::Superseded);
+            }
             Refusal::Stale { .. } | Refusal::History { .. } | Refusal::Cloned => shared.set_refused_as_duplicate(),
             _ => {}
         }

@@ -3,7 +3,7 @@
 //! Compaction alone does not give a reader that result. It leaves the newest part of a log as it is, and keeps
 //! tombstones for a while.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -53,10 +53,10 @@ impl Snapshot {
     }
 
     /// Returns the records in the order of their partitions and offsets.
-    pub(crate) fn into_records(self) -> VecDeque<ConsumerRecord> {
+    pub(crate) fn into_records(self) -> Vec<ConsumerRecord> {
         let mut records: Vec<ConsumerRecord> = self.records.into_values().collect();
         records.sort_unstable_by_key(|record| (record.partition, record.offset));
-        records.into()
+        records
     }
 }
 

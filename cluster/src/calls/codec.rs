@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use millrace_types::{ErrorCode, Marker, Producer, TopicId, TopicPartition, TransactionFlow, TransactionOutcome};
 
 use super::{Destination, RoutedCall};
-use crate::sessions::{Fields, PeerWireError, Plane, PlaneMessage};
+use crate::sessions::{Fields, PeerWireError, Plane, PlaneMessage, put_count};
 
 const ANSWER: u8 = 1;
 const WRITE_MARKER: u8 = 2;
@@ -130,7 +130,7 @@ fn read_producer(fields: &mut Fields) -> Result<Producer, PeerWireError> {
 }
 
 fn put_text(out: &mut BytesMut, text: &str) {
-    out.put_u32(u32::try_from(text.len()).unwrap_or(u32::MAX));
+    put_count(out, text.len());
     out.put_slice(text.as_bytes());
 }
 

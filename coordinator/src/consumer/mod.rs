@@ -37,6 +37,9 @@ pub(crate) const CONSUMER: &str = "consumer";
 /// The member epoch with which a static member leaves while it keeps its partitions.
 const AWAY: i32 = -2;
 
+/// The epochs of a new group. They begin at 1, because a member epoch of 0 means that the member is joining.
+const FIRST_EPOCH: EpochValue = EpochValue { epoch: 1, detail: 0 };
+
 /// The members and assignments of a group that uses the consumer protocol. Its offsets are stored outside.
 ///
 /// Each kind of record has a field of its own, and replaying a record changes no other kind. The records may therefore
@@ -84,12 +87,10 @@ pub(crate) struct ConsumerGroup {
 
 impl ConsumerGroup {
     pub(crate) fn new(id: Arc<str>) -> Self {
-        // The epochs begin at 1, because a member epoch of 0 means that the member is joining.
-        let first = EpochValue { epoch: 1, detail: 0 };
         Self {
             id,
-            epoch: first,
-            target_epoch: first,
+            epoch: FIRST_EPOCH,
+            target_epoch: FIRST_EPOCH,
             members: BTreeMap::new(),
             targets: BTreeMap::new(),
             current: BTreeMap::new(),
@@ -114,10 +115,12 @@ impl ConsumerGroup {
     }
 }
 
-fn duration(millis: i32) -> Duration {
+/// Converts a timeout of a record. A negative one counts as zero.
+pub(crate) fn duration(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 
-fn millis(duration: Duration) -> i32 {
+/// Converts a timeout for a record. One that is too long becomes the longest that fits.
+pub(crate) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

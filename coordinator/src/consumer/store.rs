@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::ConsumerGroup;
+use super::{ConsumerGroup, FIRST_EPOCH};
 use crate::record::{
     ConsumerKey, ConsumerMember, CurrentValue, EpochValue, FormatError, Partitions, PatternValue, decode_target,
     encode_target,
@@ -81,10 +81,9 @@ impl ConsumerGroup {
         self.record_bytes -= self.stored_bytes(&key);
         set(&mut self.records, key.clone(), value);
         self.record_bytes += self.stored_bytes(&key);
-        let first = EpochValue { epoch: 1, detail: 0 };
         match change {
-            Change::Epoch(value) => self.epoch = value.unwrap_or(first),
-            Change::TargetEpoch(value) => self.target_epoch = value.unwrap_or(first),
+            Change::Epoch(value) => self.epoch = value.unwrap_or(FIRST_EPOCH),
+            Change::TargetEpoch(value) => self.target_epoch = value.unwrap_or(FIRST_EPOCH),
             Change::Member(id, member) => self.apply_member(id, member),
             Change::Target(id, target) => set(&mut self.targets, id, target),
             Change::Current(id, current) => self.apply_current(id, current),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::consumer::{duration, millis};
 use crate::member_id::drawn_len;
 use crate::record::MemberValue;
 use crate::request::{JoinGroup, JoinProtocol};
@@ -50,15 +51,14 @@ impl Member {
 
     /// Restores a member from the log. The log stores only the group's selected protocol, not the member's full list.
     pub(crate) fn from_value(value: MemberValue, protocol: Option<&Arc<str>>) -> Self {
-        let millis = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let metadata = value.subscription;
         Self {
             id: value.member_id,
             instance_id: value.instance_id,
             client_id: value.client_id,
             client_host: value.client_host,
-            session_timeout: millis(value.session_timeout_ms),
-            rebalance_timeout: millis(value.rebalance_timeout_ms),
+            session_timeout: duration(value.session_timeout_ms),
+            rebalance_timeout: duration(value.rebalance_timeout_ms),
             protocols: protocol.map(|name| JoinProtocol { name: name.clone(), metadata }).into_iter().collect(),
             assignment: value.assignment,
             join: None,
@@ -68,7 +68,6 @@ impl Member {
     }
 
     pub(crate) fn to_value(&self, protocol: Option<&str>) -> MemberValue {
-        let millis = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
         MemberValue {
             member_id: self.id.clone(),
             instance_id: self.instance_id.clone(),

@@ -66,9 +66,8 @@ pub(super) fn encode_value(stored: &Stored) -> Bytes {
     writer.count(topics.len());
     for (name, numbers) in topics {
         writer.string(&name);
-        writer.count(numbers.len());
-        numbers.into_iter().for_each(|number| writer.int32(number));
-        writer.tagged(&[]);
+        writer.int32s(&numbers);
+        writer.no_tags();
     }
     writer.int64(stored.updated);
     writer.int64(stored.started);

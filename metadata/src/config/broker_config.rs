@@ -80,8 +80,7 @@ impl BrokerConfig {
     #[must_use]
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
     pub fn rate(&self, name: &str) -> u64 {
-        let value = self.values.get(name).cloned().or_else(|| broker_key(name)?.default_text());
-        value.and_then(|value| value.parse::<f64>().ok()).unwrap_or(f64::MAX) as u64
+        self.value(name).and_then(|value| value.parse::<f64>().ok()).unwrap_or(f64::MAX) as u64
     }
 
     /// Returns an error if settings that are valid on their own conflict with each other.

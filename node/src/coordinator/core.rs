@@ -287,7 +287,7 @@ impl<S: Shard> Coordinator<S> {
             Phase::Waiting { .. } | Phase::Stopping(_) | Phase::Stopped => {}
         }
         self.settle_early(now, out);
-        self.call(now, out);
+        self.call(out);
         self.append(now, out);
         self.delete(out);
         self.set_timer(now, out);
@@ -312,9 +312,9 @@ impl<S: Shard> Coordinator<S> {
     }
 
     /// Makes the calls that the shard has queued.
-    fn call(&mut self, now: Now, out: &mut Effects<S>) {
+    fn call(&mut self, out: &mut Effects<S>) {
         let Phase::Serving(_, serve) = &mut self.phase else { return };
-        while let Some(call) = serve.next_call(now, self.next_token + 1) {
+        while let Some(call) = serve.next_call(self.next_token + 1) {
             self.next_token += 1;
             out.push(CoordinatorEffect::Call { token: self.next_token, call });
         }

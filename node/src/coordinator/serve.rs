@@ -133,8 +133,8 @@ impl<S: Shard> Serve<S> {
     }
 
     /// Returns the next call of the shard, whose answer will carry `token`.
-    pub(super) fn next_call(&mut self, now: Now, token: u64) -> Option<Call> {
-        let (own, call) = self.shard.next_call(now)?;
+    pub(super) fn next_call(&mut self, token: u64) -> Option<Call> {
+        let (own, call) = self.shard.next_call()?;
         self.calls.insert(token, own);
         Some(call)
     }

@@ -78,7 +78,7 @@ pub trait Shard: Debug + Sized {
     fn on_written(&mut self, _written: Written, _out: &mut Outcome<Self::Response>) {}
 
     /// Returns the next call that the shard makes to another core, with the token for [`Shard::on_answer`].
-    fn next_call(&mut self, _now: Now) -> Option<(u64, Call)> {
+    fn next_call(&mut self) -> Option<(u64, Call)> {
         None
     }
 

@@ -77,7 +77,7 @@ impl Shard for TransactionShard {
         Self::on_committed(self, records, base_offset);
     }
 
-    fn next_call(&mut self, _now: Now) -> Option<(u64, Call)> {
+    fn next_call(&mut self) -> Option<(u64, Call)> {
         let MarkerToSend { token, partition: (topic, partition), marker } = self.next_marker()?;
         Some((token, Call::Routed(RoutedCall::WriteMarker { topic, partition, marker })))
     }

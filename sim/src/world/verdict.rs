@@ -157,7 +157,8 @@ impl World {
         let mut logs = BTreeMap::new();
         let mut found = Vec::new();
         // The topics with compaction or transactions have checkers of their own.
-        let is_plain = |part: &Part| self.options.plain_topics().iter().any(|topic| topic.name == part.topic);
+        let plain = self.options.plain_topics();
+        let is_plain = |part: &Part| plain.iter().any(|topic| topic.name == part.topic);
         for (part, view) in self.leaders() {
             if !is_plain(&part) || self.history.parts.get(&part).is_some_and(|known| known.corrupt) {
                 continue;

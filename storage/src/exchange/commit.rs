@@ -11,8 +11,8 @@ impl Exchange {
     /// Durably replaces the old segments by the new ones, and shows the new ones to readers in one step. Bytes that
     /// were read from the old segments stay valid.
     ///
-    /// Returns `false` and changes nothing if the exchange [is late](Exchange::is_late), or if one of the old segments
-    /// has been deleted.
+    /// Returns `false` and changes nothing if the log was truncated, closed or changed by another exchange since this
+    /// one began, or if one of the old segments has been deleted.
     ///
     /// # Errors
     /// The disk fails, or the new batches do not cover all offsets. If files may have been renamed already, the log is

@@ -55,13 +55,6 @@ impl Exchange {
         base..self.replaced.last().map_or(base, |segment| segment.next())
     }
 
-    /// Whether the log was truncated, closed or changed by another exchange since this one began. It can then no
-    /// longer be committed.
-    #[must_use]
-    pub fn is_late(&self) -> bool {
-        self.permit.is_revoked()
-    }
-
     /// Appends one complete batch, which the caller has verified.
     ///
     /// # Errors

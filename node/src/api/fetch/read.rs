@@ -245,7 +245,7 @@ fn slice(
         seen: high_watermark,
         caught_up: from >= end,
         has_more: from < end,
-        ..Outcome::of(view)
+        ..Outcome::failed(Some(view.partition), ErrorCode::None)
     };
     let max_bytes = target.wanted.max_bytes.min(budget.left);
     let spent = max_bytes == 0 && !budget.at_least_one;

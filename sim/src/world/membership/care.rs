@@ -1,7 +1,7 @@
 //! After the faults, the simulated operator repairs the cluster as the manual describes, until it has fully recovered.
 
 use millrace_metadata::membership::{MembershipCommand, Operation, OperationKind};
-use millrace_metadata::{Image, acceptor_count};
+use millrace_metadata::{CONSUMER_OFFSETS, Image, acceptor_count};
 use millrace_types::BrokerId;
 
 use crate::broker::{Entry, Process};
@@ -61,7 +61,7 @@ impl World {
 
     /// Whether the run has a consumer group, and `__consumer_offsets` does not exist yet.
     fn awaits_offsets_topic(&self, image: &Image) -> bool {
-        self.options.clients[3] > 0 && image.topic("__consumer_offsets").is_none()
+        self.options.clients[3] > 0 && image.topic(CONSUMER_OFFSETS).is_none()
     }
 
     /// Whether a group waits for `__consumer_offsets`, which has more replicas than there are brokers. A single broker
