@@ -94,8 +94,12 @@ impl Blank {
     ///
     /// It asks for admission once a cluster member has answered, and this broker has durably chosen that cluster's
     /// founder as its own. Until then it only asks whether the receiver has a cluster.
+    ///
+    /// It also waits until the knock at each seed has been answered or has failed. Otherwise a broker with seeds of two
+    /// clusters would join the faster one, instead of reporting the mistake.
     pub(super) fn knock(&self) -> Knock {
         let cluster = self.cluster().ok().flatten().filter(|member| Some(member.founder) == self.options.names);
+        let cluster = cluster.filter(|_| self.seeds.have_all_results());
         let join = |member: &BoundAnswer| Purpose::Join { cluster_id: member.cluster_id.clone(), id: self.options.id };
         let purpose = cluster.map_or(Purpose::Ask, join);
         Knock { directory: self.options.directory, address: self.options.address.clone(), purpose }

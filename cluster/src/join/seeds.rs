@@ -62,6 +62,11 @@ impl Seeds {
         self.answers.contains_key(name)
     }
 
+    /// Whether the knock at each of this broker's own seeds has been answered or has failed.
+    pub(super) fn have_all_results(&self) -> bool {
+        self.own.iter().all(|name| self.has_result(name))
+    }
+
     fn at(&self, name: &PeerAddress) -> &[Answer] {
         self.answers.get(name).and_then(|answers| answers.as_deref().ok()).unwrap_or_default()
     }

@@ -161,10 +161,27 @@ fn a_name_for_several_brokers_serves_to_join_and_not_to_found() {
 
     places.0[2] = Node::Bound { directory: directory(30), founder: directory(30) };
     for _ in 0..3 {
+        places.knock_by(0, 0, &[0]);
+        places.knock_by(0, 1, &[1]);
         places.knock_by(0, 2, &[0, 1, 2]);
         places.decide(&[0]);
     }
     assert_eq!(places.founders()[0], Some(30));
+}
+
+#[test]
+fn the_faster_of_two_clusters_is_joined_only_if_the_other_seed_fails() {
+    let founder = |id| Node::Bound { directory: directory(id), founder: directory(id) };
+    let mut places = Places(vec![founder(10), founder(20), Node::new(2, 30, [0, 1])]);
+    for _ in 0..4 {
+        places.knock_by(2, 0, &[0]);
+        places.decide(&[2]);
+    }
+    assert_eq!(places.founders()[2], None);
+    places.knock_by(2, 1, &[1]);
+    assert!(matches!(places.waits(2), Wait::Clusters(_)));
+    places.settle(&[0, 2]);
+    assert_eq!(places.founders()[2], Some(10));
 }
 
 #[test]
