@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_protocol::{BatchHeader, RawRecord};
+use millrace_protocol::{BatchHeader, HEADER_LEN, RawRecord};
 use millrace_types::Offset;
 
 use crate::disk::DiskError;
@@ -130,8 +130,41 @@ impl Reader {
                 self.take(earlier);
                 continue;
             }
-            let header = verified(&self.buffer, (due, end), epochs).map_err(corrupt)?;
-            return Ok(Some(self.take(header)));
+            let header = match verified(&self.buffer, (due, end), epochs) {
+                // A corrupt header of an earlier batch may have led to this position.
+                Err(reason) if due <= from => self.search_first(epochs).ok().flatten().ok_or(reason),
+                verified => verified,
+            };
+            return Ok(Some(self.take(header.map_err(corrupt)?)));
+        }
+        Ok(None)
+    }
+
+    /// Searches byte by byte for the batch that holds offset `from`, between the two index entries around it. Moves
+    /// there and returns its header if it is intact.
+    fn search_first(&mut self, epochs: &EpochCache) -> Result<Option<BatchHeader>, DiskError> {
+        let (used, end, from) = (self.segment.used(), self.segment.next(), self.from);
+        let (start, start_offset) = self.segment.floor_of(from);
+        if start_offset >= from {
+            return Ok(None);
+        }
+        let (file, limit) = (self.segment.file()?, self.segment.resume_behind(start, (used, end)).0);
+        let read = |position: u64, len: u64| file.copy(position..used.min(position + len + HEADER_LEN as u64));
+        let mut window = Bytes::new();
+        for position in start + 1..limit {
+            window = if window.len() > HEADER_LEN { window.split_off(1) } else { read(position, READ)? };
+            let holds = |header: &BatchHeader| {
+                (start_offset + 1..=from).contains(&header.base_offset) && header.last_offset() >= from
+            };
+            let Some(header) = BatchHeader::parse(&window).ok().filter(holds) else { continue };
+            let bytes = read(position, header.size() as u64)?;
+            // No checksum covers a base offset, so the following batch has to confirm it.
+            let following = bytes.get(header.size()..).and_then(|rest| BatchHeader::parse(rest).ok());
+            let is_continued = following.map_or(end, |next| next.base_offset) == header.last_offset() + 1;
+            if is_continued && verify(&bytes, header.base_offset, end, epochs).is_ok() {
+                (self.at, self.buffer) = ((position, header.base_offset), bytes);
+                return Ok(Some(header));
+            }
         }
         Ok(None)
     }

@@ -39,6 +39,26 @@ fn corruption_below_the_log_start_is_replaced_by_fillers_once() {
 }
 
 #[test]
+fn a_corrupt_header_just_below_the_log_start_does_not_stop_compaction() {
+    // The positions are in the base offset, the length, the magic byte and the last offset delta of a header.
+    for (field, batch) in [7, 8, 11, 16, 26].into_iter().flat_map(|field| [(field, 0), (field, 1), (field, 2)]) {
+        let mut rig = Rig::new(1);
+        rig.segment("a=1|b=1|c=1|d=1|d=2|e=1");
+        let position = rig.history[..batch].iter().map(|batch| batch.len()).sum::<usize>() + field;
+        rig.disk.flip_bit(&Path::new(DIR).join(format!("{:020}.log", 0)), position as u64, 0).unwrap();
+        // The first three batches share an index entry.
+        delete_below(&mut rig, 2);
+        let result = (rig.pass().unwrap().corrupt_at, rig.log.compaction_state().cleaned);
+        if batch == 2 {
+            assert_eq!(result, (Some(2), 2), "position {field} of a batch that is not deleted");
+        } else {
+            assert_eq!(result, (None, 6), "position {field} of batch {batch}");
+            rig.crashed(CrashKind::Power).check();
+        }
+    }
+}
+
+#[test]
 fn an_old_snapshot_does_not_reopen_a_transaction_whose_marker_is_gone() {
     for is_deleted in [false, true] {
         let mut rig = Rig::new(1);
