@@ -4,6 +4,7 @@
 //! [`Waiting`] that is resumed with each answer to its calls. Handlers keep no state between requests; the state of a
 //! connection is in its [`ConnectionState`](crate::connection_state::ConnectionState).
 
+mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod alter_configs;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 
 use super::{
-    Context, Step, add_offsets_to_txn, add_partitions_to_txn, alter_configs, alter_partition_reassignments,
+    Context, Step, acls, add_offsets_to_txn, add_partitions_to_txn, alter_configs, alter_partition_reassignments,
     alter_replica_log_dirs, api_versions, consumer_group_describe, consumer_group_heartbeat, create_partitions,
     create_topics, delete_groups, delete_records, delete_topics, describe_cluster, describe_configs, describe_groups,
     describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions, describe_transactions,
@@ -41,6 +41,9 @@ pub const APIS: &[Api] = &[
     end_txn::API,
     write_txn_markers::API,
     txn_offset_commit::API,
+    acls::DESCRIBE,
+    acls::CREATE,
+    acls::DELETE,
     describe_configs::API,
     alter_configs::API,
     alter_replica_log_dirs::API,
