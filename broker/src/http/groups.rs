@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use actix_web::get;
 use actix_web::web::{Data, Json, Path};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{DescribeGroupsRequest, FindCoordinatorRequest, GroupId, OffsetFetchRequest};
+use kafka_protocol::messages::{
+    DescribeGroupsRequest, DescribeGroupsResponse, FindCoordinatorRequest, GroupId, OffsetFetchRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_types::{BrokerId, ErrorCode};
@@ -99,11 +101,8 @@ pub(crate) async fn describe(state: Data<State>, id: Path<String>) -> Result<Jso
     if group.group_state.as_str() == "Dead" && offsets.is_empty() {
         return Err(missing());
     }
-    // Version 5 describes every group in classic terms, while version 6 refuses a group with the consumer protocol.
-    // Until an upgrade is finalized all groups are classic, and the coordinator may be too old for version 6.
     let is_finalized = state.shared.node.directory.image().membership().is_finalized();
-    let strict = if is_finalized { state.ask(coordinator, &request, 6).await?.groups } else { Vec::new() };
-    let is_classic = strict.iter().all(|group| group.error_code != ErrorCode::GroupIdNotFound.code());
+    let is_classic = is_classic(is_finalized, async |version| state.ask(coordinator, &request, version).await).await?;
     let member = |member: kafka_protocol::messages::describe_groups_response::DescribedGroupMember| Member {
         id: member.member_id.to_string(),
         instance_id: member.group_instance_id.map(|id| id.to_string()),
@@ -122,6 +121,17 @@ pub(crate) async fn describe(state: Data<State>, id: Path<String>) -> Result<Jso
         total_lag: offsets.iter().map(|offset| offset.lag).sum(),
         offsets,
     }))
+}
+
+/// Whether a group uses the classic protocol. `ask` sends `DescribeGroups` in the given version to its coordinator.
+///
+/// Version 5 describes every group in classic terms, while version 6 refuses a group with the consumer protocol. Until
+/// an upgrade is finalized all groups are classic, and the coordinator may be too old for version 6.
+async fn is_classic(
+    is_finalized: bool,
+    ask: impl AsyncFnOnce(i16) -> Result<DescribeGroupsResponse, ApiError>,
+) -> Result<bool, ApiError> {
+    Ok(!is_finalized || ask(6).await?.groups.iter().all(|group| group.error_code != ErrorCode::GroupIdNotFound.code()))
 }
 
 /// Translates the state that `DescribeGroups` reports for a group with the consumer protocol into that protocol's term.
@@ -169,4 +179,26 @@ async fn committed(state: &State, coordinator: BrokerId, group: GroupId) -> Resu
         CommittedOffset { topic, partition, offset, metadata, high_watermark, lag }
     };
     Ok(found.into_iter().map(committed).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::describe_groups_response::DescribedGroup;
+
+    use super::*;
+
+    #[test]
+    fn a_coordinator_is_asked_for_version_6_only_after_the_upgrade_is_finalized() {
+        let ask = |is_finalized, max_version: i16, error: ErrorCode| {
+            let coordinator = async |version: i16| {
+                let group = DescribedGroup::default().with_error_code(if version >= 6 { error.code() } else { 0 });
+                let response = DescribeGroupsResponse::default().with_groups(vec![group]);
+                if version <= max_version { Ok(response) } else { Err(ApiError::bad(&"unsupported version")) }
+            };
+            actix_rt::System::new().block_on(is_classic(is_finalized, coordinator)).ok()
+        };
+        assert_eq!(ask(false, 5, ErrorCode::None), Some(true), "a coordinator of release 0.1.0");
+        assert_eq!(ask(true, 6, ErrorCode::None), Some(true));
+        assert_eq!(ask(true, 6, ErrorCode::GroupIdNotFound), Some(false));
+    }
 }
