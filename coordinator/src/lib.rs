@@ -20,6 +20,7 @@
 
 mod catalog;
 mod config;
+mod connections;
 mod consumer;
 mod group;
 mod member_id;
@@ -41,7 +42,7 @@ pub use outcome::{Outcome, Record, TransactionalWrite, Written};
 pub use pattern::Pattern;
 pub use request::{
     CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,
-    GroupRequest, Heartbeat, JoinGroup, JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions, Verified,
+    GroupRequest, Heartbeat, JoinGroup, JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions,
 };
 pub use response::{
     AssignedTopic, CommittedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, DescribedGroup,

@@ -4,9 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::{ErrorCode, Marker, Producer};
+use millrace_types::{ErrorCode, Marker, Producer, VerificationToken};
 
-use crate::request::Verified;
 use crate::response::GroupResponse;
 
 /// One record of `__consumer_offsets` or `__transaction_state`.
@@ -75,12 +74,12 @@ pub enum TransactionalWrite {
         /// The producer of the batch.
         producer: Producer,
         /// The proof that the transaction is ongoing.
-        verified: Verified,
+        verified: VerificationToken,
         /// The records; there is at least one.
         records: Vec<Record>,
     },
     /// The marker that ends a transaction, with the condition of its request.
-    Marker(Marker, Option<Verified>),
+    Marker(Marker, Option<VerificationToken>),
 }
 
 impl TransactionalWrite {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{LeaderEpoch, Marker, Offset, Producer, Timestamp, TopicPartition, TransactionFlow};
+use millrace_types::{LeaderEpoch, Marker, Offset, Producer, Timestamp, TopicPartition, VerificationToken};
 
 /// A request about groups. Each gets exactly one response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,9 +22,9 @@ pub enum GroupRequest {
     Commit(CommitOffsets),
     /// `TxnOffsetCommit`. The response is [`GroupResponse::Commit`](crate::GroupResponse::Commit).
     CommitInTransaction(CommitInTransaction),
-    /// Ends the transaction of a producer in this partition of `__consumer_offsets`. With a [`Verified`], the
+    /// Ends the transaction of a producer in this partition of `__consumer_offsets`. With a token, the
     /// marker is refused if the producer has written since then.
-    WriteMarker(Marker, Option<Verified>),
+    WriteMarker(Marker, Option<VerificationToken>),
     /// `OffsetFetch` of one group.
     Fetch(FetchOffsets),
     /// `OffsetDelete`.
@@ -243,18 +243,9 @@ pub struct CommitInTransaction {
     pub commit: CommitOffsets,
     /// The producer that owns the transaction.
     pub producer: Producer,
-    /// The circumstances under which the transaction's coordinator has confirmed the transaction.
-    pub verified: Verified,
-}
-
-/// The position of the group's partition of `__consumer_offsets` just before a transaction was verified. The partition
-/// refuses a write if the transaction has changed since then.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Verified {
-    /// The partition's leader epoch.
-    pub leader_epoch: LeaderEpoch,
-    /// The partition's log end offset.
-    pub log_end: Offset,
-    /// The protocol version of the producer.
-    pub flow: TransactionFlow,
+    /// The position of the group's partition just before the transaction's coordinator confirmed the transaction.
+    pub verified: VerificationToken,
+    /// The serial number of the client's connection, which is higher for a newer one. It is `None` with KIP-890, where
+    /// the producer epoch reveals a delayed request.
+    pub connection: Option<u64>,
 }

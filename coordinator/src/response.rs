@@ -24,6 +24,9 @@ pub enum GroupResponse {
     Commit(Vec<CommittedTopic>),
     /// A marker is committed, and the offsets of its transaction are committed or dropped.
     MarkerWritten,
+    /// A `TxnOffsetCommit` is not served, because its producer has used a newer connection since. The broker closes the
+    /// request's connection.
+    Superseded,
     /// `OffsetFetch`.
     Fetch(FetchedOffsets),
     /// `OffsetDelete`: topics and partitions in the order of the request.

@@ -15,13 +15,14 @@ use std::time::Duration;
 
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{CALL_TIMEOUT, RoutedAnswer, RoutedCall};
-use millrace_coordinator::{GroupRequest, Verified};
+use millrace_coordinator::GroupRequest;
 use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_mutation::mutation;
 use millrace_replica::{Core, PartitionOp, PartitionView};
-use millrace_storage::{OpenTransaction, VerificationToken};
+use millrace_storage::OpenTransaction;
 use millrace_types::{
     ErrorCode, Instant, Marker, Now, Offset, ProducerId, TopicPartition, TransactionFlow, TransactionOutcome,
+    VerificationToken,
 };
 
 use crate::call::Call;
@@ -154,20 +155,19 @@ impl Inquiry {
     /// The partition refuses the marker if the producer has written to it since the coordinators were asked. Those
     /// records could belong to a new transaction, which the marker would abort too.
     fn abort(&self, deadline: Instant) -> Call {
-        let VerificationToken { leader_epoch, log_end, flow } = self.token;
+        let token = Some(self.token);
         // A marker without `decided_at` does not raise the coordinator epoch that the partition stores.
         let marker = Marker {
             producer: self.transaction.producer,
             outcome: TransactionOutcome::Abort,
-            flow,
+            flow: self.token.flow,
             coordinator_epoch: i32::MAX,
             decided_at: None,
         };
         if &*self.topic == CONSUMER_OFFSETS {
-            let request = GroupRequest::WriteMarker(marker, Some(Verified { leader_epoch, log_end, flow }));
-            return Call::Group(self.view.partition.partition, request);
+            return Call::Group(self.view.partition.partition, GroupRequest::WriteMarker(marker, token));
         }
-        Call::Partition(self.view.partition, PartitionOp::WriteVerifiedMarker { marker, token: self.token, deadline })
+        Call::Partition(self.view.partition, PartitionOp::WriteMarker { marker, token, deadline })
     }
 
     fn report(&self) {

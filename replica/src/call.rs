@@ -1,8 +1,8 @@
 //! Calls to a partition's replica: the caller, the operation, and the answer.
 
 use millrace_protocol::ValidBatches;
-use millrace_storage::{AppendError, ProducerSummary, VerificationToken};
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Marker, Offset, Timestamp};
+use millrace_storage::{AppendError, ProducerSummary};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Marker, Offset, Timestamp, VerificationToken};
 
 /// Identifies a connection within the broker process. The broker's internal clients also get an id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,18 +52,10 @@ pub enum PartitionOp {
     Produce {
         /// Batches whose checksum and format the connection has checked.
         batches: ValidBatches,
-        /// Selects the replicas that must have the batches before the produce is acknowledged.
-        acks: Acks,
-        /// The time at which the produce fails with `REQUEST_TIMED_OUT`.
-        deadline: Instant,
-    },
-    /// As `Produce`, for a batch that may begin a transaction. Later batches of the transaction need no token.
-    ProduceVerified {
-        /// A transactional batch.
-        batches: ValidBatches,
-        /// From [`PartitionView::verification_token`](crate::PartitionView::verification_token), taken before the
-        /// coordinator confirmed the transaction.
-        token: VerificationToken,
+        /// Lets a batch begin a transaction; other batches need no token. It comes from
+        /// [`PartitionView::verification_token`](crate::PartitionView::verification_token), before the coordinator
+        /// confirmed the transaction.
+        token: Option<VerificationToken>,
         /// Selects the replicas that must have the batches before the produce is acknowledged.
         acks: Acks,
         /// The time at which the produce fails with `REQUEST_TIMED_OUT`.
@@ -74,16 +66,9 @@ pub enum PartitionOp {
     WriteMarker {
         /// The marker.
         marker: Marker,
+        /// With a token, the marker is refused if the producer has written to the partition since the token was taken.
+        token: Option<VerificationToken>,
         /// The time at which the request fails with `REQUEST_TIMED_OUT`. The marker may still be committed.
-        deadline: Instant,
-    },
-    /// As `WriteMarker`, but refused if the producer has written to the partition since `token` was taken.
-    WriteVerifiedMarker {
-        /// The marker that aborts a hanging transaction.
-        marker: Marker,
-        /// Taken before the coordinators said that they do not know the transaction.
-        token: VerificationToken,
-        /// The time at which the request fails with `REQUEST_TIMED_OUT`.
         deadline: Instant,
     },
     /// List the producers that the log knows (`DescribeProducers`).

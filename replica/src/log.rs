@@ -27,9 +27,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::ValidBatches;
-use millrace_storage::VerificationToken;
 use millrace_storage::{AppendError, Appended, DiskError, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob};
-use millrace_types::{Instant, LeaderEpoch, Marker, Now, Offset};
+use millrace_types::{Instant, LeaderEpoch, Marker, Now, Offset, VerificationToken};
 
 use self::compaction::Compacting;
 use self::disk_health::DiskHealth;

@@ -95,17 +95,11 @@ impl Requests {
                     refuse(out, from, ErrorCode::NotLeaderOrFollower);
                 }
             }
-            (PartitionOp::Produce { batches, acks, deadline }, Phase::Opened | Phase::Running) => {
-                return self.produce(now, from, (Entry::Batches(batches, None), acks, deadline), state, out);
+            (PartitionOp::Produce { batches, token, acks, deadline }, Phase::Opened | Phase::Running) => {
+                return self.produce(now, from, (Entry::Batches(batches, token), acks, deadline), state, out);
             }
-            (PartitionOp::ProduceVerified { batches, token, acks, deadline }, Phase::Opened | Phase::Running) => {
-                return self.produce(now, from, (Entry::Batches(batches, Some(token)), acks, deadline), state, out);
-            }
-            (PartitionOp::WriteMarker { marker, deadline }, Phase::Opened | Phase::Running) => {
-                return self.produce(now, from, (Entry::Marker(marker, None), Acks::All, deadline), state, out);
-            }
-            (PartitionOp::WriteVerifiedMarker { marker, token, deadline }, Phase::Opened | Phase::Running) => {
-                return self.produce(now, from, (Entry::Marker(marker, Some(token)), Acks::All, deadline), state, out);
+            (PartitionOp::WriteMarker { marker, token, deadline }, Phase::Opened | Phase::Running) => {
+                return self.produce(now, from, (Entry::Marker(marker, token), Acks::All, deadline), state, out);
             }
             (PartitionOp::DeleteRecords { before, deadline }, Phase::Opened | Phase::Running) => {
                 // On a sole replica, the request waits only for the local disk. So it may wait for at least
@@ -310,10 +304,8 @@ impl Requests {
 /// Turns an append back into the operation that asked for it, so that it can wait for the end of a leadership transfer.
 fn operation(entry: Entry, acks: Acks, deadline: Instant) -> PartitionOp {
     match entry {
-        Entry::Batches(batches, None) => PartitionOp::Produce { batches, acks, deadline },
-        Entry::Batches(batches, Some(token)) => PartitionOp::ProduceVerified { batches, token, acks, deadline },
-        Entry::Marker(marker, None) => PartitionOp::WriteMarker { marker, deadline },
-        Entry::Marker(marker, Some(token)) => PartitionOp::WriteVerifiedMarker { marker, token, deadline },
+        Entry::Batches(batches, token) => PartitionOp::Produce { batches, token, acks, deadline },
+        Entry::Marker(marker, token) => PartitionOp::WriteMarker { marker, token, deadline },
     }
 }
 

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use millrace_storage::{LogView, VerificationToken};
-use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, TransactionFlow};
+use millrace_storage::LogView;
+use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, TransactionFlow, VerificationToken};
 
 /// A counter that increases whenever the topics, brokers or partition leaders known to this broker change.
 ///
@@ -202,8 +202,11 @@ impl PartitionView {
 
     /// Publishes the results of [`Self::compacts`] and [`Self::removals`].
     pub(crate) fn set_compaction(&self, compacts: bool, removals: u64) {
-        self.compacts.store(compacts, Ordering::Release);
-        self.removals.store(removals, Ordering::Release);
+        // This runs after every event, and a store would take the cache line away from the threads that read the view.
+        if (self.compacts(), self.removals()) != (compacts, removals) {
+            self.compacts.store(compacts, Ordering::Release);
+            self.removals.store(removals, Ordering::Release);
+        }
     }
 
     /// The last epoch that this replica led; 0 for none.

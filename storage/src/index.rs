@@ -7,7 +7,7 @@ use millrace_protocol::crc32c;
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 use thiserror::Error;
 
-use crate::aborted::{AbortedList, AbortedTransaction};
+use crate::aborted::{ABORTED_LEN, AbortedList};
 
 /// The maximum timestamp of an empty set of batches. It is lower than any record's timestamp.
 pub(crate) const NO_MAX: Timestamp = i64::MIN;
@@ -18,8 +18,9 @@ const FORMAT_VERSION: u16 = 2;
 /// The version that is written for a segment without aborted transactions, so that earlier releases can read it.
 const WITHOUT_ABORTED: u16 = 1;
 const HEAD_LEN: usize = 48;
+/// The position of the aborted transactions in a sidecar that has some. Their count precedes them.
+pub(crate) const ABORTED_START: usize = HEAD_LEN + size_of::<u32>();
 const EPOCH_LEN: usize = 12;
-const ABORTED_LEN: usize = 24;
 const ENTRY_LEN: usize = 16;
 const CRC_LEN: usize = 4;
 
@@ -166,12 +167,8 @@ pub(crate) fn encode_sidecar(summary: &Summary, index: &Index) -> Vec<u8> {
     out.put_u32(count(summary.epochs.len()));
     out.put_u32(count(index.entries.len()));
     if !summary.aborted.is_empty() {
-        out.put_u32(count(summary.aborted.iter().len()));
-    }
-    for transaction in summary.aborted.iter() {
-        out.put_i64(transaction.producer_id);
-        out.put_i64(transaction.first_offset);
-        out.put_i64(transaction.marker_offset);
+        out.put_u32(count(summary.aborted.len()));
+        out.put_slice(summary.aborted.bytes());
     }
     for (epoch, start) in &summary.epochs {
         out.put_i32(*epoch);
@@ -272,7 +269,7 @@ fn split_summary(bytes: &[u8]) -> Result<(Summary, usize, &[u8]), SidecarError> 
         return Err(SidecarError::Crc);
     }
     let mut body = sum.get(aborted.end..).unwrap_or_default();
-    summary.aborted = decode_aborted(sum.get(aborted).unwrap_or_default())?;
+    summary.aborted = AbortedList::decode(sum.get(aborted).unwrap_or_default()).ok_or(SidecarError::Order)?;
     while body.len() >= EPOCH_LEN {
         summary.epochs.push((body.get_i32(), body.get_i64()));
     }
@@ -292,24 +289,13 @@ pub(crate) fn aborted_range(front: &[u8]) -> Option<Range<usize>> {
         return Some(HEAD_LEN..HEAD_LEN);
     }
     let count = front.get(HEAD_LEN..)?.try_get_u32().ok()? as usize;
-    let start = HEAD_LEN + size_of::<u32>();
-    Some(start..start.saturating_add(count.saturating_mul(ABORTED_LEN)))
-}
-
-fn decode_aborted(bytes: &[u8]) -> Result<AbortedList, SidecarError> {
-    let transactions =
-        bytes.chunks(ABORTED_LEN).filter(|fields| fields.len() == ABORTED_LEN).map(|mut fields| AbortedTransaction {
-            producer_id: fields.get_i64(),
-            first_offset: fields.get_i64(),
-            marker_offset: fields.get_i64(),
-        });
-    let is_sorted = transactions.clone().is_sorted_by_key(|transaction| transaction.marker_offset);
-    if is_sorted { Ok(transactions.collect()) } else { Err(SidecarError::Order) }
+    Some(ABORTED_START..ABORTED_START.saturating_add(count.saturating_mul(ABORTED_LEN)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::aborted::AbortedTransaction;
 
     fn index() -> Index {
         let mut index = Index::default();

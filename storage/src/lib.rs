@@ -49,7 +49,7 @@ pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, part
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
 pub use log::{SegmentCheck, Truncation, TruncationDone, TruncationJob};
 pub use poison::Poison;
-pub use producer_state::{OpenTransaction, ProducerSummary, VerificationToken};
+pub use producer_state::{OpenTransaction, ProducerSummary};
 pub use recovery::{Known, Recovery, TruncatedTail};
 pub use segment::OpenSegments;
 pub use upkeep::{

@@ -17,4 +17,4 @@ pub use id::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, ProducerId
 pub use id::{NO_PRODUCER_ID, NO_SEQUENCE};
 pub use random::Random;
 pub use time::{Instant, Now, Timestamp};
-pub use transaction::{Marker, Producer, TransactionFlow, TransactionOutcome};
+pub use transaction::{Marker, Producer, TransactionFlow, TransactionOutcome, VerificationToken};

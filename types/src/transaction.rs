@@ -1,6 +1,6 @@
 //! The terms that a transaction's coordinator and its partitions share.
 
-use crate::id::{Offset, ProducerId};
+use crate::id::{LeaderEpoch, Offset, ProducerId};
 
 /// A producer id with one of its epochs. A higher epoch fences all lower ones of the same id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,4 +43,19 @@ pub struct Marker {
     /// The offset of the record in `__transaction_state` that decided the outcome. A partition's leader recognizes a
     /// repeated marker by it. It is `None` for a marker from an operator's tool.
     pub decided_at: Option<Offset>,
+}
+
+/// The position of a log at the moment before its leader asks a coordinator whether a transaction is ongoing.
+///
+/// The coordinator may end the transaction right after it has answered. A batch that is appended behind the marker
+/// would begin a transaction that nobody ends. So the token is void once the producer has a marker at or after
+/// `log_end` (transactions T8).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct VerificationToken {
+    /// The leader epoch. In a later epoch the log may have been truncated below `log_end`, so the token is void then.
+    pub leader_epoch: LeaderEpoch,
+    /// The log end offset.
+    pub log_end: Offset,
+    /// The protocol version of the producer's request.
+    pub flow: TransactionFlow,
 }

@@ -21,8 +21,13 @@ const WAITING_INTERVAL: Duration = Duration::from_millis(250);
 /// How long after the end of a silent member's session the other members are asked to send their next heartbeat.
 const EXPIRY_MARGIN: Duration = Duration::from_millis(50);
 
-/// Checks the parts of a request that do not depend on the state of the group.
-pub(crate) fn check_heartbeat(request: &ConsumerHeartbeat, config: &ConsumerConfig) -> Result<(), Refusal> {
+/// Checks the parts of a request that do not depend on the members of the group. `group` is the request's group, if it
+/// exists. A pattern that the group has resolved before is not compiled again.
+pub(crate) fn check_heartbeat(
+    request: &ConsumerHeartbeat,
+    group: Option<&ConsumerGroup>,
+    config: &ConsumerConfig,
+) -> Result<(), Refusal> {
     let is_empty = |text: &Option<Arc<str>>| text.as_deref() == Some("");
     let is_joining = request.epoch == 0;
     let required = [&request.group, &request.member_id, &request.client_id, &request.client_host];
@@ -51,13 +56,16 @@ pub(crate) fn check_heartbeat(request: &ConsumerHeartbeat, config: &ConsumerConf
         let text = format!("The assignor is not one of: {}.", offered().collect::<Vec<_>>().join(", "));
         return Err(Refusal::new(ErrorCode::UnsupportedAssignor, &text));
     }
+    let is_known = |pattern: &str| group.is_some_and(|group| group.patterns.contains_key(pattern));
     match request.pattern.as_deref() {
-        Some(pattern) if !pattern.is_empty() => Pattern::new(pattern).map(drop).map_err(|reason| {
-            Refusal::new(
-                ErrorCode::InvalidRegularExpression,
-                &format!("The regular expression is not valid: {reason}."),
-            )
-        }),
+        Some(pattern) if !pattern.is_empty() && !is_known(pattern) => {
+            Pattern::new(pattern).map(drop).map_err(|reason| {
+                Refusal::new(
+                    ErrorCode::InvalidRegularExpression,
+                    &format!("The regular expression is not valid: {reason}."),
+                )
+            })
+        }
         _ => Ok(()),
     }
 }

@@ -118,11 +118,18 @@ pub(crate) fn encode_target(target: &Partitions) -> Bytes {
 
 /// Groups sorted partitions by their topic.
 pub(crate) fn by_topic<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Vec<(TopicId, Vec<i32>)> {
-    let mut topics: Vec<(TopicId, Vec<i32>)> = Vec::new();
-    for TopicPartition { topic, partition } in partitions {
+    group_by_topic(partitions.into_iter().map(|one| (&one.topic, one.partition)))
+}
+
+/// As [`by_topic`], for topics that are given by any kind of id or name.
+pub(crate) fn group_by_topic<'a, T: Clone + PartialEq + 'a>(
+    partitions: impl Iterator<Item = (&'a T, i32)>,
+) -> Vec<(T, Vec<i32>)> {
+    let mut topics: Vec<(T, Vec<i32>)> = Vec::new();
+    for (topic, number) in partitions {
         match topics.last_mut() {
-            Some((last, numbers)) if last == topic => numbers.push(*partition),
-            _ => topics.push((*topic, vec![*partition])),
+            Some((last, numbers)) if last == topic => numbers.push(number),
+            _ => topics.push((topic.clone(), vec![number])),
         }
     }
     topics

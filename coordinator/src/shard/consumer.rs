@@ -36,7 +36,7 @@ impl GroupShard {
         mut request: ConsumerHeartbeat,
         out: &mut Outcome,
     ) -> Result<ConsumerBeat, Refusal> {
-        check_heartbeat(&request, &self.config.consumer)?;
+        check_heartbeat(&request, self.groups.get(&request.group).and_then(Group::consumer), &self.config.consumer)?;
         if request.member_id.is_empty() {
             request.member_id = self.ids.draw(&request.client_id);
         }

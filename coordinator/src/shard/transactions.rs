@@ -7,18 +7,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{ErrorCode, Marker, Now, ProducerId, TransactionOutcome};
+use millrace_types::{ErrorCode, Marker, Now, ProducerId, TransactionOutcome, VerificationToken};
 
 use super::requests::refuse_topic;
 use super::{GroupShard, ReplayError};
+use crate::connections::{Connections, is_superseded};
 use crate::group::{Group, StagedOffset, staged_bytes};
 use crate::outcome::{Outcome, TransactionalWrite, Written};
 use crate::record::{Key, OffsetValue};
-use crate::request::{CommitInTransaction, CommitOffsets, Verified};
+use crate::request::{CommitInTransaction, CommitOffsets};
 use crate::response::{CommittedTopic, GroupResponse};
 
 /// An upper bound on the bytes that a batch adds to the key and value of each record.
 const RECORD_FRAME_BYTES: usize = 64;
+
+/// The maximum number of producers whose connection a shard remembers.
+const MAX_CONNECTIONS: usize = 16_384;
 
 /// The open transactions of a shard, and its transactional writes that have no result yet.
 #[derive(Debug, Default)]
@@ -29,6 +33,9 @@ pub(super) struct Transactions {
     pending: VecDeque<(u64, PendingWrite)>,
     /// The number of writes that have a result. Serial numbers count the writes from 1.
     finished: u64,
+    /// The newest connection on which each producer has committed offsets without KIP-890. An entry outlives its
+    /// transaction, because a delayed request does harm in the next one.
+    connections: Connections<ProducerId>,
 }
 
 impl Transactions {
@@ -45,6 +52,11 @@ enum PendingWrite {
 }
 
 impl GroupShard {
+    /// Takes over the producers' connections from the shard that ran on this broker until a reload.
+    pub fn inherit(&mut self, previous: &mut Self) {
+        self.transactions.connections = std::mem::take(&mut previous.transactions.connections);
+    }
+
     /// Stages the offsets of a `TxnOffsetCommit`. The reply waits for the result of their write.
     pub(super) fn commit_in_transaction(
         &mut self,
@@ -53,7 +65,17 @@ impl GroupShard {
         request: CommitInTransaction,
         out: &mut Outcome,
     ) {
-        let CommitInTransaction { commit, producer, verified } = request;
+        let CommitInTransaction { commit, producer, verified, connection } = request;
+        if let Some(connection) = connection {
+            let known = &mut self.transactions.connections;
+            if known.len() >= MAX_CONNECTIONS && !known.contains_key(&producer.id) {
+                // Each broker hands out ids in rising order, so a low id is likely to belong to a former producer.
+                known.pop_first();
+            }
+            if is_superseded(known, producer.id, producer, connection) {
+                return out.reply(token, GroupResponse::Superseded);
+            }
+        }
         let checked = self.check_commit(&commit).and_then(|()| self.check_staging(&commit));
         if let Err(error) = checked.and_then(|()| self.validate_transactional(&commit)) {
             let refused = commit.topics.into_iter().map(|topic| refuse_topic(topic, error));
@@ -108,7 +130,13 @@ impl GroupShard {
     }
 
     /// Queues a marker. Its request is answered when the marker is committed and applied.
-    pub(super) fn write_marker(&mut self, token: u64, marker: Marker, verified: Option<Verified>, out: &mut Outcome) {
+    pub(super) fn write_marker(
+        &mut self,
+        token: u64,
+        marker: Marker,
+        verified: Option<VerificationToken>,
+        out: &mut Outcome,
+    ) {
         self.transactions.pending.push_back((token, PendingWrite::Marker(marker)));
         out.transactional.push(TransactionalWrite::Marker(marker, verified));
     }

@@ -135,12 +135,5 @@ pub(super) fn time_left(period: Duration, since: Timestamp, now: Timestamp) -> D
 
 /// Groups partitions by their topic.
 pub(super) fn by_topic(partitions: &BTreeSet<NamedPartition>) -> Vec<(Arc<str>, Vec<i32>)> {
-    let mut topics: Vec<(Arc<str>, Vec<i32>)> = Vec::new();
-    for (topic, number) in partitions {
-        match topics.last_mut() {
-            Some((last, numbers)) if last == topic => numbers.push(*number),
-            _ => topics.push((Arc::clone(topic), vec![*number])),
-        }
-    }
-    topics
+    crate::record::group_by_topic(partitions.iter().map(|(topic, number)| (topic, *number)))
 }

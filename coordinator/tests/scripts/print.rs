@@ -95,6 +95,7 @@ pub(crate) fn response(response: &GroupResponse, names: &mut Names) -> String {
             let words: Vec<_> = words.collect();
             if words.is_empty() { "nothing".to_owned() } else { words.join(" ") }
         }
+        GroupResponse::Superseded => "superseded".to_owned(),
         GroupResponse::MarkerWritten => "marker written".to_owned(),
         GroupResponse::ConsumerHeartbeat(_) | GroupResponse::DescribeConsumerGroups(_) => format!("{response:?}"),
         GroupResponse::Failed(error) => format!("failed {error:?}"),

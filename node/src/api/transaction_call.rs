@@ -9,6 +9,9 @@ use super::{Context, Step, gather};
 use crate::call::{Answer, Call};
 use crate::wire::{Frame, WireError};
 
+/// The reason for closing the connection of a delayed request.
+pub(super) const SUPERSEDED: &str = "its producer has continued the transaction on a newer connection";
+
 /// The answer of a coordinator, or the error code of the request.
 pub(super) type Answered = Result<TransactionResponse, ErrorCode>;
 
@@ -55,7 +58,7 @@ where
     let calls = requests.into_iter().flatten().map(|(partition, request)| Call::Transaction(partition, request));
     gather::all(cx, calls, move |version, answers| {
         if answers.iter().any(|answer| matches!(answer, Answer::Transaction(TransactionResponse::Superseded))) {
-            return Ok(Step::Close("its producer has continued the transaction on a newer connection"));
+            return Ok(Step::Close(SUPERSEDED));
         }
         let mut answers = answers.into_iter().map(read);
         let answers = refusals.into_iter().filter_map(|refusal| refusal.map(Err).or_else(|| answers.next()));

@@ -14,13 +14,12 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{
-    CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, GroupRequest, GroupResponse, Verified,
+    CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, GroupRequest, GroupResponse,
 };
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
-use millrace_storage::VerificationToken;
-use millrace_types::{ErrorCode, Instant, Producer, TransactionFlow};
+use millrace_types::{ErrorCode, Instant, Producer, TransactionFlow, VerificationToken};
 
-use super::{Api, Context, Resume, Step, Waiting, groups, lookup};
+use super::{Api, Context, Resume, Step, Waiting, groups, lookup, transaction_call};
 use crate::call::{Answer, Call};
 use crate::wire::{self, Frame, WireError};
 
@@ -114,7 +113,7 @@ struct Committing {
 #[derive(Clone, Copy)]
 enum Stage {
     /// The transaction's coordinator is asked. `partition` is the group's partition of `__consumer_offsets`.
-    Verifying { token: u64, partition: i32, verified: Verified },
+    Verifying { token: u64, partition: i32, verified: VerificationToken },
     /// The group's coordinator writes the offsets.
     Writing { token: u64 },
     /// The next attempt begins at this time.
@@ -130,11 +129,11 @@ impl Committing {
         // In version 5 the question also changes the transaction, so only the group's coordinator may ask it.
         let view = view.filter(|view| view.leader_epoch().is_some()).ok_or(ErrorCode::NotCoordinator)?;
         let flow = if cx.version >= ADDS_FROM { TransactionFlow::V2 } else { TransactionFlow::V1 };
-        let VerificationToken { leader_epoch, log_end, flow } = view.verification_token(flow);
+        let verified = view.verification_token(flow);
         let (transactional_id, producer) = (Arc::clone(&self.transactional_id), self.producer);
         let call = RoutedCall::Verify { transactional_id, producer, flow, topic: CONSUMER_OFFSETS.into(), partition };
         let token = cx.call(Call::Routed(call));
-        self.stage = Stage::Verifying { token, partition, verified: Verified { leader_epoch, log_end, flow } };
+        self.stage = Stage::Verifying { token, partition, verified };
         Ok(())
     }
 
@@ -185,8 +184,13 @@ impl Waiting for Committing {
         match self.stage {
             Stage::Verifying { token, partition, verified } if token == answered => match answer.routed() {
                 RoutedAnswer::Done => {
-                    let request =
-                        CommitInTransaction { commit: self.commit.clone(), producer: self.producer, verified };
+                    let connection = (verified.flow == TransactionFlow::V1).then_some(cx.connection.serial);
+                    let request = CommitInTransaction {
+                        commit: self.commit.clone(),
+                        producer: self.producer,
+                        verified,
+                        connection,
+                    };
                     let token = cx.call(Call::Group(partition, GroupRequest::CommitInTransaction(request)));
                     self.stage = Stage::Writing { token };
                     Ok(Resume::Wait)
@@ -199,6 +203,7 @@ impl Waiting for Committing {
                     let errors = topics.into_iter().flat_map(|topic| topic.partitions).map(|(_, error)| error);
                     Ok(Resume::Reply(self.finish(cx.version, errors)?))
                 }
+                Answer::Group(GroupResponse::Superseded) => Ok(Resume::Close(transaction_call::SUPERSEDED)),
                 // The partition lacks the marker of the producer's previous transaction. Older clients would treat
                 // `INVALID_TXN_STATE` as fatal, so they are told to retry.
                 Answer::Group(GroupResponse::Failed(ErrorCode::TransactionAbortable))

@@ -220,15 +220,16 @@ impl<S: Shard> Coordinator<S> {
                     load.pause(now);
                 }
             }
-            Phase::Serving(_, serve) if serve.appending == Some(token) && serve.is_transactional => {
-                match transactional::result(&answer) {
-                    Some(written) => serve.written(written, out),
-                    None => self.fail(now, failure(&answer), out),
+            Phase::Serving(_, serve) if serve.writes.contains(token) => {
+                serve.writes.set_result(token, transactional::result(&answer).ok_or_else(|| failure(&answer)));
+                if let Err(error) = serve.take_written(out) {
+                    self.fail(now, error, out);
                 }
             }
             // The request of this write was answered with an error when the stop began.
-            Phase::Stopping(serve) if serve.appending == Some(token) && serve.is_transactional => {
-                serve.appending = None
+            Phase::Stopping(serve) if serve.writes.contains(token) => {
+                serve.writes.set_result(token, Err(ErrorCode::CoordinatorNotAvailable));
+                while serve.writes.pop_result().is_some() {}
             }
             Phase::Serving(_, serve) | Phase::Stopping(serve) if serve.appending == Some(token) => match answer {
                 Answer::Partition(PartitionAnswer::Produced { base_offset, .. }) => serve.committed(base_offset, out),
@@ -280,7 +281,7 @@ impl<S: Shard> Coordinator<S> {
             }
             Phase::Loading(..) => self.load(now, out),
             Phase::Serving(..) => {}
-            Phase::Stopping(serve) if serve.appending.is_none() => {
+            Phase::Stopping(serve) if !serve.is_appending() => {
                 self.phase = Phase::Stopped;
                 out.push(CoordinatorEffect::Stopped);
             }
@@ -320,25 +321,31 @@ impl<S: Shard> Coordinator<S> {
         }
     }
 
-    /// Appends the queued records, unless an append is in progress.
+    /// Appends the writes of transactions that are due, or else the queued records if no append is in progress.
     fn append(&mut self, now: Now, out: &mut Effects<S>) {
-        let token = self.token();
-        let Phase::Serving(_, serve) = &mut self.phase else { return };
         let deadline = now.instant.after(self.commit_timeout);
-        let produce = |batches| PartitionOp::Produce { batches, acks: Acks::All, deadline };
-        let op = match serve.next_transactional() {
-            Some(write) => Some(transactional::operation(write, now, deadline)),
-            None => serve.next_batch(now, self.view.compacts()).map(|batches| batches.map(produce)),
-        };
-        match op {
-            None => {}
-            Some(Ok(op)) => {
+        loop {
+            let token = self.token();
+            let Phase::Serving(_, serve) = &mut self.phase else { return };
+            let op = if let Some(write) = serve.next_transactional(token) {
+                transactional::operation(write, now, deadline)
+            } else {
+                let Some(batches) = serve.next_batch(now, self.view.compacts()) else { return };
                 serve.appending = Some(token);
-                out.push(CoordinatorEffect::Call { token, call: Call::Partition(self.view.partition, op) });
-            }
-            Some(Err(fault)) => {
-                tracing::error!(partition = %self.view.partition, %fault, "cannot build a valid batch for {}", S::TOPIC);
-                self.fail(now, ErrorCode::UnknownServerError, out);
+                batches.map(|batches| PartitionOp::Produce { batches, token: None, acks: Acks::All, deadline })
+            };
+            match op {
+                Ok(op) => out.push(CoordinatorEffect::Call { token, call: Call::Partition(self.view.partition, op) }),
+                Err(fault) => {
+                    tracing::error!(partition = %self.view.partition, %fault, "cannot build a valid batch for {}", S::TOPIC);
+                    let error = ErrorCode::UnknownServerError;
+                    serve.writes.set_result(token, Err(error));
+                    // If earlier writes are in flight, the load begins with the last of their answers.
+                    if serve.appending.is_some() || serve.take_written(out).is_err() {
+                        self.fail(now, error, out);
+                    }
+                    return;
+                }
             }
         }
     }

@@ -7,13 +7,14 @@
 //! with the current value of `yielded`, and is sent when `committed` reaches that value.
 //!
 //! A write of a transaction is a batch of its own, because it has a producer id. It is appended in its turn between the
-//! other records, and is not counted with them.
+//! other records, and is not counted with them. Consecutive writes of transactions are in flight together, so that they
+//! share a flush too.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use millrace_coordinator::{Outcome, Record, TransactionalWrite, Written};
+use millrace_coordinator::{Outcome, Record, TransactionalWrite};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, BatchError, BatchLimits, Codec, RecordError, ValidBatches};
 use millrace_replica::{MAX_BATCH, ReplyTo};
@@ -23,6 +24,7 @@ use millrace_types::{ErrorCode, Now, Offset};
 use super::checkpoint::Checkpoint;
 use super::event::{CoordinatorEffect, Effects};
 use super::shard::Shard;
+use super::transactional::Writes;
 use crate::call::{Answer, Call};
 
 /// Records are combined into one batch up to this size in bytes. The size is chosen so that Kafka's tools can read a
@@ -61,8 +63,8 @@ pub(super) struct Serve<S: Shard> {
     atomic: VecDeque<Range<u64>>,
     /// The queued writes of transactions. The `u64` is the value that `appended` must reach before the write is due.
     transactional: VecDeque<(u64, TransactionalWrite)>,
-    /// Whether the append in progress is a write of a transaction.
-    pub(super) is_transactional: bool,
+    /// The writes of transactions that are in flight. There are none while a batch of other records is in flight.
+    pub(super) writes: Writes,
     /// Deleted topics whose committed offsets have been removed with tombstones that are not committed yet. An entry is
     /// dropped once `committed` reaches the entry's `u64`.
     forgotten: VecDeque<(u64, Arc<BTreeSet<Arc<str>>>)>,
@@ -70,7 +72,7 @@ pub(super) struct Serve<S: Shard> {
     yielded: u64,
     appended: u64,
     committed: u64,
-    /// Token of the append in progress.
+    /// The token of the append in progress, unless that is a write of a transaction.
     pub(super) appending: Option<u64>,
     pub(super) checkpoint: Checkpoint,
     /// The calls of the shard that have no answer yet: the token of the shard by the token of the coordinator.
@@ -89,7 +91,7 @@ impl<S: Shard> Serve<S> {
             queue: VecDeque::new(),
             atomic: VecDeque::new(),
             transactional: VecDeque::new(),
-            is_transactional: false,
+            writes: Writes::default(),
             forgotten: VecDeque::new(),
             queued_bytes: 0,
             yielded: 0,
@@ -215,14 +217,20 @@ impl<S: Shard> Serve<S> {
         records <= self.committed
     }
 
-    /// Returns the next write of a transaction, if all earlier records are committed.
-    pub(super) fn next_transactional(&mut self) -> Option<TransactionalWrite> {
-        if self.appending.is_some() || !self.is_transactional_due() {
+    /// Whether any append is in progress.
+    pub(super) fn is_appending(&self) -> bool {
+        self.appending.is_some() || !self.writes.is_empty()
+    }
+
+    /// Returns the next write of a transaction, if all earlier records outside transactions are committed. Its answer
+    /// will carry `token`.
+    pub(super) fn next_transactional(&mut self, token: u64) -> Option<TransactionalWrite> {
+        if self.appending.is_some() || !self.is_transactional_due() || !self.writes.has_room() {
             return None;
         }
         let (_, write) = self.transactional.pop_front()?;
         self.queued_bytes -= write.size();
-        self.is_transactional = true;
+        self.writes.push(token);
         Some(write)
     }
 
@@ -230,18 +238,21 @@ impl<S: Shard> Serve<S> {
         self.transactional.front().is_some_and(|(after, _)| *after <= self.appended)
     }
 
-    /// Passes the result of the transactional write in progress to the shard.
-    pub(super) fn written(&mut self, written: Written, out: &mut Effects<S>) {
-        (self.appending, self.is_transactional) = (None, false);
-        let mut outcome = Outcome::default();
-        self.shard.on_written(written, &mut outcome);
-        self.take(outcome, out);
+    /// Passes the results of transactional writes to the shard, in the order of the writes. Returns the error of a
+    /// write after which the log must be loaded again.
+    pub(super) fn take_written(&mut self, out: &mut Effects<S>) -> Result<(), ErrorCode> {
+        while let Some(result) = self.writes.pop_result() {
+            let mut outcome = Outcome::default();
+            self.shard.on_written(result?, &mut outcome);
+            self.take(outcome, out);
+        }
+        Ok(())
     }
 
     /// Builds the next batch from the queued records, after queueing the next checkpoint piece if one is due. Returns
     /// `None` if an append is already in flight or nothing is queued. A log that `is_compacted` needs no checkpoints.
     pub(super) fn next_batch(&mut self, now: Now, is_compacted: bool) -> Option<Result<ValidBatches, AppendFault>> {
-        if self.appending.is_some() {
+        if self.is_appending() {
             return None;
         }
         if self.queued_bytes < MAX_BATCH_BYTES {

@@ -68,6 +68,10 @@ impl Shard for GroupShard {
         GroupResponse::Failed(error)
     }
 
+    fn inherit(&mut self, previous: &mut Self) {
+        Self::inherit(self, previous);
+    }
+
     fn replay(&mut self, record: &Record) -> Result<(), impl Display> {
         Self::replay(self, record.key.as_deref().unwrap_or_default(), record.value.as_deref())
     }

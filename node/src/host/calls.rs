@@ -46,7 +46,7 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
         }
         RoutedCall::WriteMarker { marker, .. } => {
             let deadline = now.instant.after(CALL_TIMEOUT);
-            Call::Partition(destination.partition, PartitionOp::WriteMarker { marker, deadline })
+            Call::Partition(destination.partition, PartitionOp::WriteMarker { marker, token: None, deadline })
         }
         RoutedCall::Verify { transactional_id: id, producer, flow, topic, partition } => {
             let request = AddPartitions { id, producer, partitions: vec![(topic, partition)], flow, connection: None };

@@ -402,8 +402,8 @@ impl World {
             }
         };
         let kind = match &op {
-            PartitionOp::Produce { .. } | PartitionOp::ProduceVerified { .. } => "produce",
-            PartitionOp::WriteMarker { .. } | PartitionOp::WriteVerifiedMarker { .. } => "marker",
+            PartitionOp::Produce { .. } => "produce",
+            PartitionOp::WriteMarker { .. } => "marker",
             PartitionOp::Watch { .. } => "watch",
             PartitionOp::DeleteRecords { .. } => "delete",
             PartitionOp::Describe | PartitionOp::DescribeProducers => "describe",

@@ -24,9 +24,7 @@ impl Early {
     /// Queues a write, or returns `Err(from)` if the queue is full. `from` is the caller. If a produce has no deadline
     /// of its own, it expires at the time `latest`.
     pub(super) fn push(&mut self, from: ReplyTo, mut op: PartitionOp, latest: Instant) -> Result<(), ReplyTo> {
-        if let PartitionOp::Produce { deadline, .. }
-        | PartitionOp::ProduceVerified { deadline, .. }
-        | PartitionOp::WriteMarker { deadline, .. } = &mut op
+        if let PartitionOp::Produce { deadline, .. } | PartitionOp::WriteMarker { deadline, .. } = &mut op
             && *deadline == Instant::NEVER
         {
             *deadline = latest;
@@ -66,11 +64,10 @@ impl Early {
 
 fn size(op: &PartitionOp) -> usize {
     match op {
-        PartitionOp::Produce { batches, .. } | PartitionOp::ProduceVerified { batches, .. } => batches.size(),
+        PartitionOp::Produce { batches, .. } => batches.size(),
         PartitionOp::Watch { .. }
         | PartitionOp::DeleteRecords { .. }
         | PartitionOp::WriteMarker { .. }
-        | PartitionOp::WriteVerifiedMarker { .. }
         | PartitionOp::Describe
         | PartitionOp::DescribeProducers => 0,
     }
@@ -79,9 +76,7 @@ fn size(op: &PartitionOp) -> usize {
 fn deadline(op: &PartitionOp) -> Instant {
     match op {
         PartitionOp::Produce { deadline, .. }
-        | PartitionOp::ProduceVerified { deadline, .. }
         | PartitionOp::WriteMarker { deadline, .. }
-        | PartitionOp::WriteVerifiedMarker { deadline, .. }
         | PartitionOp::DeleteRecords { deadline, .. } => *deadline,
         PartitionOp::Watch { .. } | PartitionOp::Describe | PartitionOp::DescribeProducers => Instant::NEVER,
     }

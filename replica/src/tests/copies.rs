@@ -67,7 +67,7 @@ impl Copies {
             Write::End(id, outcome) => {
                 let producer = Producer { id: *id, epoch: 0 };
                 let marker = Marker { producer, outcome: *outcome, flow, coordinator_epoch: 1, decided_at: None };
-                return self.cluster.call(at, PartitionOp::WriteMarker { marker, deadline });
+                return self.cluster.call(at, PartitionOp::WriteMarker { marker, token: None, deadline });
             }
         };
         let builder = BatchBuilder::new(START_WALL, Codec::None);
@@ -77,7 +77,7 @@ impl Copies {
         let batch = builder.producer(id, 0, 0).transactional().push(Some(key), value).build().expect("a batch");
         let batches = ValidBatches::check(batch, &BatchLimits::default(), START_WALL).expect("valid");
         let token = self.cluster.view(at).verification_token(flow);
-        self.cluster.call(at, PartitionOp::ProduceVerified { batches, token, acks, deadline })
+        self.cluster.call(at, PartitionOp::Produce { batches, token: Some(token), acks, deadline })
     }
 
     /// Writes through the leader, and waits for the acknowledgement.

@@ -1,8 +1,10 @@
 //! Transaction markers on replicas of one partition, through elections.
 
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
-use millrace_storage::{LogConfig, VerificationToken};
-use millrace_types::{ErrorCode, Instant, Marker, Offset, Producer, TransactionFlow, TransactionOutcome};
+use millrace_storage::LogConfig;
+use millrace_types::{
+    ErrorCode, Instant, Marker, Offset, Producer, TransactionFlow, TransactionOutcome, VerificationToken,
+};
 
 use crate::call::{Acks, PartitionAnswer, PartitionOp};
 use crate::testing::{Cluster, START_WALL};
@@ -19,13 +21,13 @@ fn produce(sequence: i32, token: VerificationToken) -> PartitionOp {
     let batch = BatchBuilder::new(START_WALL, Codec::None).producer(PRODUCER.id, PRODUCER.epoch, sequence);
     let batch = batch.transactional().push(None, Some(b"value")).build().expect("a batch");
     let batches = ValidBatches::check(batch, &BatchLimits::default(), START_WALL).expect("valid");
-    PartitionOp::ProduceVerified { batches, token, acks: Acks::All, deadline: Instant::NEVER }
+    PartitionOp::Produce { batches, token: Some(token), acks: Acks::All, deadline: Instant::NEVER }
 }
 
 fn abort(decided_at: Offset) -> PartitionOp {
     let (outcome, flow) = (TransactionOutcome::Abort, TransactionFlow::V1);
     let marker = Marker { producer: PRODUCER, outcome, flow, coordinator_epoch: 1, decided_at: Some(decided_at) };
-    PartitionOp::WriteMarker { marker, deadline: Instant::NEVER }
+    PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER }
 }
 
 fn answer(cluster: &mut Cluster, at: usize, op: PartitionOp) -> PartitionAnswer {

@@ -146,10 +146,7 @@ impl Process {
 /// Adds the event of a replica to the trace.
 fn note(port: &mut Port<'_>, partition: TopicPartition, event: &ReplicaEvent) {
     match event {
-        ReplicaEvent::Call {
-            op: PartitionOp::Produce { batches, .. } | PartitionOp::ProduceVerified { batches, .. },
-            ..
-        } => {
+        ReplicaEvent::Call { op: PartitionOp::Produce { batches, .. }, .. } => {
             let BatchHeader { producer_id, producer_epoch, base_sequence, records, .. } = batches.header();
             port.note(format_args!(
                 "{partition} Produce of {producer_id}/{producer_epoch} at {base_sequence}, {records} records"

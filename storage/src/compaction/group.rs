@@ -41,13 +41,13 @@ pub(super) struct Group {
 
 impl Group {
     /// Begins to rewrite `segments`. Returns `None` if there are none.
-    pub(super) fn new(segments: Vec<Arc<Segment>>, plan: &Plan) -> Option<Self> {
+    pub(super) fn new(segments: Vec<Arc<Segment>>, plan: &Plan) -> Result<Option<Self>, Stop> {
         let exchange = Exchange::new(plan.permit.clone(), segments.clone(), plan.segment_bytes);
         let mut later = segments.into_iter();
-        let segment = later.next()?;
-        let (reader, aborted) = (Reader::new(segment.clone(), plan.start), Aborted::of(&segment, &plan.view));
+        let Some(segment) = later.next() else { return Ok(None) };
+        let (reader, aborted) = (Reader::new(segment.clone(), plan.start), Aborted::of(&segment, &plan.view)?);
         let is_writing = later.len() > 0;
-        Some(Self {
+        Ok(Some(Self {
             exchange,
             is_writing,
             first_change: None,
@@ -57,7 +57,7 @@ impl Group {
             reader,
             aborted,
             later,
-        })
+        }))
     }
 
     /// The offset after the group's last segment.
@@ -85,7 +85,7 @@ impl Group {
                 }
             } else if let Some(segment) = self.later.next() {
                 self.reader = Reader::new(segment.clone(), plan.start);
-                self.aborted = Aborted::of(&segment, &plan.view);
+                self.aborted = Aborted::of(&segment, &plan.view)?;
                 self.segment = segment;
             } else {
                 self.exchange.stage()?;

@@ -54,7 +54,7 @@ impl Mapping {
         while !work.is_enough() {
             let Some((reader, aborted)) = &mut self.current else {
                 let Some(segment) = self.segments.pop_front() else { return Ok(true) };
-                let aborted = Aborted::of(&segment, &plan.view);
+                let aborted = Aborted::of(&segment, &plan.view)?;
                 self.current = Some((Reader::new(segment, self.mapped.start), aborted));
                 continue;
             };

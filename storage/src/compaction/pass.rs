@@ -202,9 +202,10 @@ impl Rewriting {
         ticket: &Ticket,
         work: &mut Work,
     ) -> Result<Progress, Stop> {
-        let Some(mut group) = self.current.take().or_else(|| Group::new(self.groups.pop_front()?, plan)) else {
-            return Ok(Progress::Finished);
-        };
+        if self.current.is_none() {
+            self.current = Group::new(self.groups.pop_front().unwrap_or_default(), plan)?;
+        }
+        let Some(mut group) = self.current.take() else { return Ok(Progress::Finished) };
         let end = group.end();
         if std::mem::take(&mut self.is_staged) {
             if !group.exchange.commit()? {

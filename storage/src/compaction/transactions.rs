@@ -7,6 +7,7 @@ use millrace_protocol::BatchHeader;
 use millrace_types::{Offset, ProducerId};
 
 use crate::aborted::AbortedTransaction;
+use crate::disk::DiskError;
 use crate::segment::Segment;
 use crate::view::LogView;
 
@@ -15,9 +16,9 @@ use crate::view::LogView;
 pub(super) struct Aborted(BTreeMap<(ProducerId, Offset), AbortedTransaction>);
 
 impl Aborted {
-    pub(super) fn of(segment: &Segment, view: &LogView) -> Self {
-        let listed = view.aborted_transactions(segment.base()..segment.next()).into_iter();
-        Self(listed.map(|aborted| ((aborted.producer_id, aborted.marker_offset), aborted)).collect())
+    pub(super) fn of(segment: &Segment, view: &LogView) -> Result<Self, DiskError> {
+        let listed = view.load_aborted(segment.base()..segment.next())?.into_iter();
+        Ok(Self(listed.map(|aborted| ((aborted.producer_id, aborted.marker_offset), aborted)).collect()))
     }
 
     /// Whether the data batch belongs to an aborted transaction. Its records must then replace no other record.

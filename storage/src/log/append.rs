@@ -5,14 +5,14 @@
 
 use bytes::Bytes;
 use millrace_protocol::{BatchError, BatchHeader, HEADER_LEN, ValidBatches};
-use millrace_types::{LeaderEpoch, Now, Offset, Timestamp};
+use millrace_types::{LeaderEpoch, Now, Offset, Timestamp, VerificationToken};
 
 use super::Log;
 use crate::config::LogConfig;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::error::AppendError;
-use crate::producer_state::{Sequence, VerificationToken};
+use crate::producer_state::Sequence;
 use crate::segment::{Content, Segment};
 
 /// The result of an append.

@@ -72,6 +72,8 @@ impl Log {
         content.used() + size > self.config.segment_limit()
             || behind > i64::from(i32::MAX)
             || content.entries_after_next() > self.config.index_limit()
+            // Aborted transactions are part of the index file, and stay in memory until that file is written.
+            || content.aborted().len() as u64 >= self.config.index_limit().max(1)
             || age > self.config.segment_ms.saturating_sub(jitter(self.partition, &self.config))
     }
 

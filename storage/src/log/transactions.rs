@@ -1,11 +1,11 @@
 //! A log's part in transactions: it appends markers, and publishes which transactions are open and which are aborted.
 
 use millrace_protocol::{BatchError, BatchHeader, BatchLimits, ValidBatches, marker_batch};
-use millrace_types::{LeaderEpoch, Marker, Now};
+use millrace_types::{LeaderEpoch, Marker, Now, VerificationToken};
 
 use super::{Appended, Log};
 use crate::error::AppendError;
-use crate::producer_state::{MarkerCheck, Transition, VerificationToken};
+use crate::producer_state::{MarkerCheck, Transition};
 
 impl Log {
     /// Appends the marker that ends a producer's transaction, as the leader of `epoch`.
@@ -50,7 +50,10 @@ impl Log {
     pub(super) fn publish_transition(&self, header: &BatchHeader, transition: Transition) {
         match transition {
             Transition::Began(transaction) => return self.published.unstable.begin(transaction),
-            Transition::Aborted(transaction) => self.active.content().write().add_aborted(transaction),
+            Transition::Aborted(transaction) => {
+                self.active.content().write().add_aborted(transaction);
+                self.published.note_aborted(std::slice::from_ref(&self.active));
+            }
             Transition::Committed => {}
         }
         self.published.unstable.end(header.producer_id, header.base_offset);

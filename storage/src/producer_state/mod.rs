@@ -14,7 +14,7 @@ mod update;
 use std::collections::BTreeMap;
 
 use millrace_protocol::BatchHeader;
-use millrace_types::{Offset, Producer, ProducerId, Timestamp};
+use millrace_types::{Offset, Producer, ProducerId, Timestamp, VerificationToken};
 
 use crate::error::AppendError;
 
@@ -22,8 +22,8 @@ use entry::Entry;
 pub(crate) use rebuild::{find_aborted, has_snapshot, list_snapshots, rebuild};
 pub(crate) use snapshot::{decode_snapshot, encode_snapshot};
 pub use summary::ProducerSummary;
+pub use transaction::OpenTransaction;
 pub(crate) use transaction::{MarkerCheck, Transition};
-pub use transaction::{OpenTransaction, VerificationToken};
 
 /// Whether a batch continues the sequence of its producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Rebuilding the producer state of a log from its latest snapshot and the batches after it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
@@ -42,27 +43,32 @@ pub(crate) fn rebuild(
 /// Finds the aborted transactions of the segments that recovery has scanned, by a replay from the producer state at the
 /// start of each. The other segments have their lists from their sidecars. The arguments are those of [`rebuild`].
 ///
+/// Returns the producer state at `end`, if this replay has done exactly what [`rebuild`] would do for that offset.
+///
 /// # Errors
 /// When a segment cannot be read.
-#[mutation(ForgetAbortedAtStart => Ok(()))]
+#[mutation(ForgetAbortedAtStart => Ok(None))]
 pub(crate) fn find_aborted(
     home: &Home,
     segments: &[Arc<Segment>],
+    end: Offset,
     max_producers: usize,
     snapshots: &[Offset],
     markers_from: Offset,
-) -> Result<(), DiskError> {
-    let mut replayed: Option<(Offset, ProducerState)> = None;
+) -> Result<Option<ProducerState>, DiskError> {
+    let mut replayed: Option<(Range<Offset>, ProducerState)> = None;
     for segment in segments.iter().filter(|segment| segment.content().read().has_added_markers()) {
-        let mut state = match replayed.take() {
-            Some((end, state)) if end == segment.base() => state,
-            _ => rebuild(home, segments, segment.base(), max_producers, snapshots, markers_from)?,
+        let (start, mut state) = match replayed.take() {
+            Some((offsets, state)) if offsets.end == segment.base() => (offsets.start, state),
+            _ => (segment.base(), rebuild(home, segments, segment.base(), max_producers, snapshots, markers_from)?),
         };
         let aborted = replay(&mut state, segment, segment.base(), max_producers)?;
         segment.content().write().set_aborted(aborted);
-        replayed = Some((segment.next(), state));
+        replayed = Some((start..segment.next(), state));
     }
-    Ok(())
+    // A later snapshot takes precedence, because it lacks the producers that had expired when it was written.
+    let is_final = |offsets: &Range<Offset>| offsets.end == end && snapshots.iter().all(|at| *at <= offsets.start);
+    Ok(replayed.filter(|(offsets, _)| is_final(offsets)).map(|(_, state)| state))
 }
 
 /// Applies the segment's batches from offset `from` on to `state`. Returns the transactions that they abort.

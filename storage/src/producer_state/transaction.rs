@@ -2,7 +2,7 @@
 
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
-use millrace_types::{LeaderEpoch, Marker, Offset, Producer, ProducerId, TransactionFlow};
+use millrace_types::{Marker, Offset, Producer, ProducerId, TransactionFlow, VerificationToken};
 
 use super::ProducerState;
 use super::entry::Entry;
@@ -16,21 +16,6 @@ pub struct OpenTransaction {
     pub producer: Producer,
     /// The offset of the transaction's first record.
     pub first_offset: Offset,
-}
-
-/// The position of a log at the moment before its leader asks a coordinator whether a transaction is ongoing.
-///
-/// The coordinator may end the transaction right after it has answered. A batch that is appended behind the marker
-/// would begin a transaction that nobody ends. So the token is void once the producer has a marker at or after
-/// `log_end` (transactions T8).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct VerificationToken {
-    /// The leader epoch. In a later epoch the log may have been truncated below `log_end`, so the token is void then.
-    pub leader_epoch: LeaderEpoch,
-    /// The log end offset.
-    pub log_end: Offset,
-    /// The protocol version of the producer's request.
-    pub flow: TransactionFlow,
 }
 
 /// The effect of a batch on its producer's transaction.

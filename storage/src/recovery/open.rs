@@ -347,8 +347,11 @@ impl Opening<'_> {
         let snapshots = std::mem::take(&mut self.snapshots);
         let odd_snapshot = snapshots.last().copied().filter(|offset| !self.has(*offset));
         let markers_from = self.known.compacted.markers_from(start);
-        find_aborted(self.home, &self.segments, self.config.max_producers, &snapshots, markers_from)?;
-        let producers = rebuild(self.home, &self.segments, end, self.config.max_producers, &snapshots, markers_from)?;
+        let max_producers = self.config.max_producers;
+        let producers = match find_aborted(self.home, &self.segments, end, max_producers, &snapshots, markers_from)? {
+            Some(producers) => producers,
+            None => rebuild(self.home, &self.segments, end, max_producers, &snapshots, markers_from)?,
+        };
         let flushed = self.flushed_after_scan(start, end);
         let suffix_lost = self.lacks_acknowledged();
         let truncated = self.tail.as_ref().filter(|_| self.corruption.is_none()).map(|tail| TruncatedTail {

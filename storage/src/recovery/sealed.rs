@@ -67,6 +67,7 @@ impl Opening<'_> {
         let content = Content::sealed(summary, self.config.index_interval_bytes, uncounted);
         let segment = Segment::new(self.home, content, self.config.segment_limit(), true, self.now.wall);
         segment.set_sealed(true);
+        segment.map_aborted();
         self.segments.push(segment);
         true
     }

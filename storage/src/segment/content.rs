@@ -5,7 +5,7 @@ use std::ops::Range;
 use millrace_protocol::BatchHeader;
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
-use crate::aborted::{AbortedList, AbortedTransaction};
+use crate::aborted::{AbortedList, AbortedTransaction, Mapped};
 use crate::index::{Entry, Index, NO_MAX, Summary};
 
 /// Whether compaction has removed all records of the batch. Its timestamp then belongs to no record, so searches by
@@ -84,6 +84,11 @@ impl Content {
 
     pub(crate) fn set_aborted(&mut self, aborted: AbortedList) {
         self.summary.aborted = aborted;
+    }
+
+    /// Reads the aborted transactions from `mapped` from now on, which must have the same bytes.
+    pub(super) fn map_aborted(&mut self, mapped: Mapped) {
+        self.summary.aborted.use_mapped(mapped);
     }
 
     /// The epoch of the batch that holds `offset`.

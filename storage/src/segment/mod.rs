@@ -1,6 +1,7 @@
 //! One segment of a log: a file of record batches and its index. Also the limit on open segment files, which all logs
 //! share.
 
+mod aborted;
 mod content;
 mod durable;
 mod file;

@@ -12,6 +12,7 @@ impl Segment {
         let (used, opened_at) = (content.used(), replaced.iter().map(|old| old.opened_at()).max().unwrap_or(0));
         let segment = Self::new(home, content, used, true, opened_at);
         segment.set_sealed(true);
+        segment.map_aborted();
         let revision = replaced.iter().map(|old| old.revision()).max().unwrap_or(0) + 1;
         segment.revision.store(revision, Ordering::Relaxed);
         segment

@@ -24,6 +24,14 @@ impl Segment {
     /// # Errors
     /// The disk fails. The segment remains usable after the error.
     pub(crate) fn finish_seal(self: &Arc<Self>) -> Result<(), DiskError> {
+        self.write_sidecar()?;
+        if self.is_sealed() && self.is_created() {
+            self.map_aborted();
+        }
+        Ok(())
+    }
+
+    fn write_sidecar(self: &Arc<Self>) -> Result<(), DiskError> {
         loop {
             if self.is_sealed() {
                 // Reload the index for the sidecar: it is dropped from memory when a sealed segment is idle.

@@ -31,6 +31,9 @@ pub(crate) struct PublishedLog {
     end: AtomicI64,
     high_watermark: AtomicI64,
     pub(crate) unstable: Unstable,
+    /// No aborted transaction spans more offsets than this, including its marker. It is 0 if there never was one. It
+    /// rises before readers can see a longer transaction, and never falls.
+    longest_aborted: AtomicI64,
     size: AtomicU64,
     /// Maximum size of a batch (`max.message.bytes`).
     max_message_bytes: AtomicUsize,
@@ -40,6 +43,7 @@ impl PublishedLog {
     pub(crate) fn new(segments: Segments, epochs: EpochCache, start: Offset, end: Offset) -> Arc<Self> {
         let size = segments.iter().map(|segment| segment.used()).sum();
         Arc::new(Self {
+            longest_aborted: AtomicI64::new(longest_aborted_in(&segments)),
             segments: ArcSwap::from_pointee(segments),
             epochs: RwLock::new(epochs),
             corruption: ArcSwapOption::empty(),
@@ -64,6 +68,15 @@ impl PublishedLog {
 
     pub(crate) fn high_watermark(&self) -> Offset {
         self.high_watermark.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn longest_aborted(&self) -> Offset {
+        self.longest_aborted.load(Ordering::Acquire)
+    }
+
+    /// Makes readers search far enough for the aborted transactions of `segments`.
+    pub(crate) fn note_aborted(&self, segments: &[Arc<Segment>]) {
+        self.longest_aborted.fetch_max(longest_aborted_in(segments), Ordering::AcqRel);
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -175,6 +188,7 @@ impl PublishedLog {
 
     /// Puts `new` in the place of the consecutive segments `old`. The owner may append and roll at the same time.
     pub(crate) fn replace_segments(&self, old: &[Arc<Segment>], new: &[Arc<Segment>]) {
+        self.note_aborted(new);
         let base = old.first().map_or(0, |first| first.base());
         self.segments.rcu(|all| {
             let at = all.partition_point(|segment| segment.base() < base);
@@ -190,4 +204,8 @@ impl PublishedLog {
         self.size.store(size, Ordering::Relaxed);
         self.segments.store(Arc::new(segments));
     }
+}
+
+fn longest_aborted_in(segments: &[Arc<Segment>]) -> Offset {
+    segments.iter().map(|segment| segment.content().read().aborted().longest()).max().unwrap_or(0)
 }

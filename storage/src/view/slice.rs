@@ -1,5 +1,6 @@
 //! The results of reads of a log.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -34,12 +35,17 @@ pub struct WarmJob(Warm);
 #[derive(Debug)]
 enum Warm {
     Batches { segment: Arc<Segment>, range: ReadRange },
+    Aborted { segment: Arc<Segment>, offsets: Range<Offset> },
     Search { view: LogView, wanted: Wanted, upto: Offset },
 }
 
 impl WarmJob {
     pub(crate) const fn new(segment: Arc<Segment>, range: ReadRange) -> Self {
         Self(Warm::Batches { segment, range })
+    }
+
+    pub(super) const fn aborted(segment: Arc<Segment>, offsets: Range<Offset>) -> Self {
+        Self(Warm::Aborted { segment, offsets })
     }
 
     pub(super) const fn search(view: LogView, wanted: Wanted, upto: Offset) -> Self {
@@ -50,6 +56,7 @@ impl WarmJob {
     pub fn run(self) {
         match self.0 {
             Warm::Batches { segment, range } => segment.warm(range),
+            Warm::Aborted { segment, offsets } => segment.warm_aborted(offsets),
             // Drop the result: the caller's retry finds the record again, or returns the error stored in the segment.
             Warm::Search { view, wanted, upto } => drop(view.search(wanted, upto, Pages::ReadIn)),
         }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use millrace_mutation::mutation;
 use millrace_types::{Offset, ProducerId};
 
-use super::{LogView, ReadError, Segments, Slice};
+use super::{LogView, ReadError, Slice, WarmJob};
 use crate::aborted::AbortedTransaction;
+use crate::disk::DiskError;
 use crate::producer_state::OpenTransaction;
+use crate::segment::Segment;
 
 /// How often a read is tried while the list of segments keeps changing. After that it returns no records.
 const MAX_READS: usize = 4;
@@ -46,7 +48,27 @@ impl LogView {
     /// is complete for offsets below the last stable offset.
     #[must_use]
     pub fn aborted_transactions(&self, offsets: Range<Offset>) -> Vec<AbortedTransaction> {
-        aborted_in(&self.published.segments.load(), offsets)
+        aborted_in(self.with_markers(&self.published.segments.load(), &offsets), &offsets)
+    }
+
+    /// As [`LogView::aborted_transactions`], but verifies the lists that it reads from files. This may block on disk
+    /// I/O.
+    pub(crate) fn load_aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, DiskError> {
+        let segments = self.published.segments.load_full();
+        let searched = self.with_markers(&segments, &offsets);
+        searched.iter().try_for_each(|segment| segment.load_aborted(offsets.clone()))?;
+        Ok(aborted_in(searched, &offsets))
+    }
+
+    /// Those of `segments` that can hold the abort marker of a transaction that overlaps `offsets`.
+    pub(crate) fn with_markers<'a>(&self, segments: &'a [Arc<Segment>], offsets: &Range<Offset>) -> &'a [Arc<Segment>] {
+        let longest = self.published.longest_aborted();
+        if longest == 0 {
+            return &[];
+        }
+        let first = segments.partition_point(|segment| segment.base() <= offsets.start).saturating_sub(1);
+        let end = segments.partition_point(|segment| segment.base() < markers_end(offsets, longest));
+        segments.get(first..end).unwrap_or_default()
     }
 
     /// As [`LogView::read_records`], and also returns the aborted transactions among the batches that were read.
@@ -66,7 +88,15 @@ impl LogView {
             if slice.bytes.is_empty() {
                 return Ok((slice, Vec::new()));
             }
-            let aborted = aborted_in(&segments, slice.first..slice.next);
+            let offsets = slice.first..slice.next;
+            let searched = self.with_markers(&segments, &offsets);
+            for segment in searched {
+                if !segment.has_aborted_ready(offsets.clone())? {
+                    let cold = Some(WarmJob::aborted(segment.clone(), offsets));
+                    return Ok((Slice { first: from, next: from, cold, ..Slice::default() }, Vec::new()));
+                }
+            }
+            let aborted = aborted_in(searched, &offsets);
             // Compaction replaces segments and their lists. Batches from before that change must not be sent with a
             // list from after it (transactions T11).
             if Arc::ptr_eq(&segments, &self.published.segments.load()) {
@@ -77,17 +107,17 @@ impl LogView {
     }
 }
 
-fn aborted_in(segments: &Segments, offsets: Range<Offset>) -> Vec<AbortedTransaction> {
-    let first = segments.partition_point(|segment| segment.base() <= offsets.start).saturating_sub(1);
+fn aborted_in(segments: &[Arc<Segment>], offsets: &Range<Offset>) -> Vec<AbortedTransaction> {
     let mut aborted = Vec::new();
-    for segment in segments.iter().skip(first).take(segments_with_markers(segments)) {
+    for segment in segments {
         aborted.extend(segment.content().read().aborted().overlapping(offsets.clone()));
     }
     aborted
 }
 
-/// How many segments are searched for the abort markers of a read. A marker can lie in any later segment.
-#[mutation(AbortedOfOneSegment => 1)]
-fn segments_with_markers(segments: &Segments) -> usize {
-    segments.len()
+/// Returns an offset above the abort markers of all transactions that overlap `offsets`, if none of them spans more
+/// than `longest` offsets. A marker can lie in a later segment than its records.
+#[mutation(AbortedOfOneSegment => offsets.start + 1)]
+fn markers_end(offsets: &Range<Offset>, longest: Offset) -> Offset {
+    offsets.end.saturating_add(longest - 1)
 }

@@ -100,8 +100,12 @@ impl Stage {
     }
 
     fn stage(&mut self, id: ProducerId, commit: CommitOffsets) {
-        let verified = Verified { leader_epoch: 1, log_end: 0, flow: TransactionFlow::V1 };
-        let request = CommitInTransaction { commit, producer: Producer { id, epoch: 0 }, verified };
+        self.stage_on(None, id, commit);
+    }
+
+    fn stage_on(&mut self, connection: Option<u64>, id: ProducerId, commit: CommitOffsets) {
+        let verified = VerificationToken { leader_epoch: 1, log_end: 0, flow: TransactionFlow::V1 };
+        let request = CommitInTransaction { commit, producer: Producer { id, epoch: 0 }, verified, connection };
         self.ask(GroupRequest::CommitInTransaction(request));
     }
 
@@ -191,6 +195,24 @@ fn a_repeated_marker_does_not_end_the_next_transaction() {
     stage.write(Written::Repeated);
     assert_eq!(stage.replies.last(), Some(&GroupResponse::MarkerWritten));
     assert_eq!(stage.settle(), [UNSTABLE, -1, -1]);
+}
+
+#[test]
+fn a_delayed_commit_does_not_join_the_next_transaction() {
+    let mut stage = Stage::new();
+    // The producer's request on connection 1 is delayed, so it repeats the request on connection 2.
+    stage.stage_on(Some(2), 7, commit(&[(0, 1), (1, 1)]));
+    stage.end(7, Abort);
+    stage.settle();
+    let mut previous = std::mem::replace(&mut stage.shard, replayed(&stage.log));
+    stage.shard.inherit(&mut previous);
+    stage.stage_on(Some(1), 7, commit(&[(0, 1), (1, 1)]));
+    assert_eq!(stage.replies.last(), Some(&GroupResponse::Superseded));
+    stage.stage_on(Some(2), 7, commit(&[(0, 2)]));
+    stage.stage_on(Some(1), 8, commit(&[(2, 3)]));
+    stage.end(7, Commit);
+    stage.end(8, Commit);
+    assert_eq!(stage.settle(), [2, -1, 3]);
 }
 
 #[test]

@@ -8,7 +8,7 @@ mod views;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use millrace_types::{Instant, LeaderEpoch, Now, Offset, Producer};
+use millrace_types::{Instant, LeaderEpoch, Now, Offset};
 
 pub use views::TransactionCounts;
 
@@ -18,6 +18,7 @@ use super::request::{NamedPartition, TransactionRequest};
 use super::state::TransactionState;
 use super::stored::Stored;
 use super::{Out, record};
+use crate::connections::Connections;
 use crate::outcome::Record;
 use crate::record::FormatError;
 use crate::timers::Timers;
@@ -37,7 +38,7 @@ pub struct TransactionShard {
     /// The requests that wait for the markers of their id's previous transaction, in the order of their arrival.
     parked: BTreeMap<Arc<str>, VecDeque<Parked>>,
     /// The newest connection on which each id's producer has sent a request of the old flow.
-    connections: BTreeMap<Arc<str>, (Producer, u64)>,
+    connections: Connections<Arc<str>>,
     timers: Timers<Timer>,
     markers: Markers,
     /// The `Prepare` records that are not committed yet, each with its serial number.

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Now, Producer, TransactionFlow, TransactionOutcome};
 
 use super::views::memory_of;
 use super::{Parked, TransactionShard};
+use crate::connections::is_superseded;
 use crate::record::MAX_STRING_BYTES;
 use crate::transaction::request::{AddPartitions, EndTransaction, InitProducer, TransactionRequest};
 use crate::transaction::response::TransactionResponse;
@@ -94,7 +94,9 @@ impl TransactionShard {
 
     fn add(&mut self, now: Now, add: &AddPartitions, out: &mut Out) -> Served {
         self.current(&add.id, add.producer)?;
-        if add.connection.is_some_and(|connection| self.is_superseded(&add.id, add.producer, connection)) {
+        if let Some(connection) = add.connection
+            && is_superseded(&mut self.connections, Arc::clone(&add.id), add.producer, connection)
+        {
             return Ok(Some(TransactionResponse::Superseded));
         }
         let stored = self.current(&add.id, add.producer)?;
@@ -124,7 +126,7 @@ impl TransactionShard {
         let next = match end.flow {
             TransactionFlow::V1 => {
                 self.current(&end.id, end.producer)?;
-                if self.is_superseded(&end.id, end.producer, end.connection) {
+                if is_superseded(&mut self.connections, Arc::clone(&end.id), end.producer, end.connection) {
                     return Ok(Some(TransactionResponse::Superseded));
                 }
                 let stored = self.current(&end.id, end.producer)?;
@@ -155,20 +157,6 @@ impl TransactionShard {
         let producer = next.client();
         self.write(now, &end.id, next, out);
         Ok(Some(TransactionResponse::Producer(producer)))
-    }
-
-    /// Whether the producer has used a newer connection than `connection`. If not, notes `connection` as its newest.
-    ///
-    /// In the old flow, a delayed request looks like one of the next transaction. A client repeats a request on a new
-    /// connection, so only the connection tells the two apart (transactions T9).
-    #[mutation(ServeOlderConnections => false)]
-    fn is_superseded(&mut self, id: &Arc<str>, producer: Producer, connection: u64) -> bool {
-        let newest = self.connections.entry(Arc::clone(id)).or_insert((producer, connection));
-        let is_superseded = newest.0 == producer && newest.1 > connection;
-        if !is_superseded {
-            *newest = (producer, connection);
-        }
-        is_superseded
     }
 
     /// Checks that the state `next` of `id` fits into a record and into the shard's memory.

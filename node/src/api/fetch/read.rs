@@ -72,6 +72,12 @@ pub(super) struct Budget {
 }
 
 impl Outcome {
+    /// The bytes that count against the response's limit. Thousands of aborted transactions can overlap one small
+    /// batch, so they count too, at 17 bytes each.
+    pub(super) fn size(&self) -> usize {
+        self.records.len() + 17 * self.aborted.len()
+    }
+
     pub(super) fn failed(partition: Option<TopicPartition>, error: ErrorCode) -> Self {
         Self {
             partition,
@@ -256,11 +262,11 @@ fn slice(
             log.read_records(from, end.min(readable), max_bytes, budget.at_least_one).map(|slice| (slice, Vec::new()))
         };
         let (slice, aborted) = read.map_err(|error| read_error(view, &error))?;
-        budget.take(slice.bytes.len(), slice.cold.is_some());
         outcome.has_more = slice.is_older || slice.next < end.min(readable);
         outcome.records = slice.bytes;
         outcome.aborted = aborted;
         outcome.cold = slice.cold;
+        budget.take(outcome.size(), outcome.cold.is_some());
     }
     Ok(outcome)
 }

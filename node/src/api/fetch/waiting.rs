@@ -164,7 +164,7 @@ impl Fetching {
     fn read_again(&mut self, cx: &mut Context<'_>, at: usize) {
         let (Some(target), Some(outcome)) = (self.opened.targets.get(at), self.outcomes.get_mut(at)) else { return };
         self.bytes -= outcome.records.len();
-        self.budget.left += outcome.records.len();
+        self.budget.left += outcome.size();
         self.budget.at_least_one = self.bytes == 0;
         *outcome = read::read(cx, &cx.directory.image(), target, &self.consumer, &mut self.budget);
         self.bytes += outcome.records.len();

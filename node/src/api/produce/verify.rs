@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_protocol::ValidBatches;
-use millrace_storage::VerificationToken;
-use millrace_types::{ErrorCode, Producer, TopicPartition, TransactionFlow};
+use millrace_types::{ErrorCode, Producer, TopicPartition, TransactionFlow, VerificationToken};
 
 use super::respond::Verdict;
 use super::waiting::{Append, Place};

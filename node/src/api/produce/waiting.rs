@@ -115,10 +115,7 @@ impl Producing {
                 if let Some(first) = first {
                     cx.connection.first_batches.add(cx.now.instant, partition, first);
                 }
-                let op = match token {
-                    Some(token) => PartitionOp::ProduceVerified { batches, token, acks, deadline },
-                    None => PartitionOp::Produce { batches, acks, deadline },
-                };
+                let op = PartitionOp::Produce { batches, token, acks, deadline };
                 self.slots.push(Slot { token: cx.call_partition(partition, op), partition, place, first });
             }
             Admission::Refuse(batch, verdict) => {

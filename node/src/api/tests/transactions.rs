@@ -68,7 +68,7 @@ impl Scene {
     fn end(&mut self, epoch: i16, outcome: TransactionOutcome) {
         let (producer, flow) = (Producer { id: PRODUCER, epoch }, TransactionFlow::V1);
         let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: None };
-        self.world.call(self.partition, 1, PartitionOp::WriteMarker { marker, deadline: Instant::NEVER });
+        self.world.call(self.partition, 1, PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER });
     }
 
     fn fetched(&mut self, consumer: ConnectionId) -> Option<(i32, PartitionData)> {

@@ -1,23 +1,20 @@
 //! Tests of offsets in transactions, with the batches and markers in a real log.
 
-use millrace_coordinator::{CommitInTransaction, Verified};
-use millrace_storage::VerificationToken;
+use millrace_coordinator::CommitInTransaction;
 use millrace_types::TransactionOutcome::{Abort, Commit};
-use millrace_types::{Marker, Producer, TransactionFlow, TransactionOutcome};
+use millrace_types::{Marker, Producer, TransactionFlow, TransactionOutcome, VerificationToken};
 
 use super::*;
 
 const PRODUCER: Producer = Producer { id: 7, epoch: 1 };
 
-fn verified(host: &Host) -> Verified {
-    let VerificationToken { leader_epoch, log_end, flow } =
-        host.world.view(host.partition).verification_token(TransactionFlow::V1);
-    Verified { leader_epoch, log_end, flow }
+fn verified(host: &Host) -> VerificationToken {
+    host.world.view(host.partition).verification_token(TransactionFlow::V1)
 }
 
-fn staging(producer: Producer, verified: Verified, offsets: &[(i32, i64)]) -> GroupRequest {
+fn staging(producer: Producer, verified: VerificationToken, offsets: &[(i32, i64)]) -> GroupRequest {
     let GroupRequest::Commit(commit) = commit(offsets, "") else { panic!("a commit") };
-    GroupRequest::CommitInTransaction(CommitInTransaction { commit, producer, verified })
+    GroupRequest::CommitInTransaction(CommitInTransaction { commit, producer, verified, connection: None })
 }
 
 fn stage(host: &mut Host, offsets: &[(i32, i64)]) {
@@ -74,4 +71,36 @@ fn offsets_behind_their_marker_and_those_of_a_fenced_producer_are_refused() {
     assert_eq!(host.answer(fenced), GroupResponse::Failed(ErrorCode::InvalidProducerEpoch));
     host.answer(marker(Commit, 2));
     assert_eq!(host.offsets(), BTreeMap::new());
+}
+
+#[test]
+fn the_writes_of_many_transactions_reach_the_log_without_waiting_for_a_flush() {
+    let mut host = Host::new();
+    host.world.hold = true;
+    let token = verified(&host);
+    for id in 0..5 {
+        // The partition refuses the third write at once, while the first two are not committed yet.
+        let token = VerificationToken { leader_epoch: token.leader_epoch + i32::from(id == 2), ..token };
+        host.ask(staging(Producer { id: id.into(), epoch: 1 }, token, &[(id, 1)]));
+    }
+    assert_eq!((host.world.view(host.partition).log.log_end(), host.responses.len()), (4, 0));
+    while host.work() {}
+    assert_eq!(host.responses.values().map(is_committed).collect::<Vec<_>>(), [true, true, false, true, true]);
+}
+
+#[test]
+fn after_a_failed_write_the_load_waits_for_the_other_writes() {
+    let mut host = Host::new();
+    host.world.hold = true;
+    let token = verified(&host);
+    host.ask(staging(PRODUCER, token, &[(0, 1)]));
+    host.fault = Some(Fault::Refused(ErrorCode::RequestTimedOut));
+    host.ask(staging(Producer { id: 8, epoch: 1 }, token, &[(1, 1)]));
+    host.ask(staging(Producer { id: 9, epoch: 1 }, token, &[(2, 1)]));
+    assert_eq!((host.appends, host.responses.len()), (2, 0), "no write follows the failed one");
+    while host.work() {}
+    host.world.hold = false;
+    assert_eq!(host.responses.values().map(is_committed).collect::<Vec<_>>(), [true, false, false]);
+    host.answer(marker(Commit, 1));
+    assert_eq!(host.offsets(), [(0, 1)].into());
 }

@@ -2,14 +2,13 @@
 
 mod walk;
 
-use millrace_types::{Marker, Producer, TransactionFlow, TransactionOutcome};
+use millrace_types::{Marker, Producer, TransactionFlow, TransactionOutcome, VerificationToken};
 
 use super::*;
 use crate::aborted::{AbortedList, AbortedTransaction};
 use crate::check::{Severity, check_log};
 use crate::disk::OverlayDisk;
 use crate::index::{decode_sidecar, encode_sidecar};
-use crate::producer_state::VerificationToken;
 use crate::segment::{read_whole, write_whole};
 use TransactionFlow::{V1, V2};
 use TransactionOutcome::{Abort, Commit};
@@ -235,4 +234,45 @@ fn the_check_reports_a_sidecar_with_wrong_aborted_transactions() {
         let [finding] = &findings()[..] else { panic!("one finding") };
         assert!(finding.severity == Severity::Corruption && finding.what.contains(what), "{finding:?}");
     }
+}
+
+#[test]
+fn only_the_active_segment_keeps_many_aborted_transactions_in_memory() {
+    // The index of a segment has room for a few entries, and its file for all batches.
+    let config = LogConfig { segment_index_bytes: 60, index_interval_bytes: 1 << 20, ..LogConfig::default() };
+    let disk = sim();
+    let mut log = open_log(&disk, config.clone());
+    for decided_at in 0..40 {
+        verified(&mut log, (7, 0));
+        assert_eq!(end(&mut log, marker((7, 0), Abort, decided_at)), Ok(true));
+    }
+    finish(&mut log);
+    let check = |log: &Log| {
+        let segments = log.segments();
+        assert!(segments.len() > 4, "a long list ends its segment");
+        assert!(segments.iter().rev().skip(1).all(|sealed| !sealed.content().read().aborted().needs_mapping()));
+        let markers = log.view().aborted_transactions(0..80).into_iter().map(|aborted| aborted.marker_offset);
+        assert!(markers.eq((1..80).step_by(2)));
+    };
+    check(&log);
+    check(&open_known(&disk, config, &Known { flushed: Some(80), clean: true, ..Known::default() }).0);
+}
+
+#[test]
+fn a_read_searches_only_the_segments_that_an_aborted_transaction_can_reach() {
+    let mut log = open_log(&sim(), small());
+    let searched = |log: &Log| log.view().with_markers(&log.segments(), &(0..1)).len();
+    let transaction = |log: &mut Log, batches: usize, outcome| {
+        for _ in 0..batches {
+            verified(log, (7, 0));
+        }
+        let decided_at = log.log_end();
+        assert_eq!(end(log, marker((7, 0), outcome, decided_at)), Ok(true));
+    };
+    transaction(&mut log, 20, Commit);
+    assert_eq!(searched(&log), 0);
+    transaction(&mut log, 1, Abort);
+    assert_eq!(searched(&log), 1);
+    transaction(&mut log, 6, Abort);
+    assert_eq!(searched(&log), 3);
 }

@@ -51,7 +51,8 @@ fn commit_in_transaction(
                 Some((token, Call::Group(..))) if written != ErrorCode::None => {
                     waiting.resume(cx, token, Answer::Group(GroupResponse::Failed(written)))
                 }
-                Some((token, Call::Group(_, GroupRequest::CommitInTransaction(_)))) => {
+                Some((token, Call::Group(_, GroupRequest::CommitInTransaction(request)))) => {
+                    assert_eq!(request.connection, (version < 5).then_some(cx.connection.serial));
                     let committed = CommittedTopic { name: "t".into(), partitions: vec![(0, ErrorCode::None)] };
                     waiting.resume(cx, token, Answer::Group(GroupResponse::Commit(vec![committed])))
                 }
